@@ -33,6 +33,6 @@ def check() -> Iterator[str]:
     yield from pages.differences(PAGE, "header", pages.names(pages.section(PAGE, "Headers")), headers)
 
     causes = [cause.lower() for cause in re.findall(r"PROBLEM_CAUSE_(\w+) = [1-9]", protos)]
-    causes += ["unspecified", *re.findall(r'name: "(\w+)"', repository.read("node/diagnosis/src/kind.rs"))]
+    causes += ["unspecified", *re.findall(r'name: "(\w+)"', repository.read("node/crates/diagnosis/src/kind.rs"))]
     documented = pages.names(pages.section(PROBLEMS, "Causes"))
     yield from pages.differences(PROBLEMS, "cause", documented, causes)

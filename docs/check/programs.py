@@ -19,7 +19,7 @@ T = TypeVar("T")
 WITHIN_S = 120
 PAUSE_S = 0.1
 
-# The timing of the tests: see node/test-support/src/cluster.rs.
+# The timing of the tests: see node/crates/test-support/src/cluster.rs.
 # Unoptimized nodes on a busy machine would miss the default timeouts.
 TIMING = {
     "RAFTDECK_TIMING_TICK_MS": "50",

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_host::{
+use raftdeck_platform::{
     address_book::AddressBook,
     faults::Faults,
     resources::free_space::FreeSpace,

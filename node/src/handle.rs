@@ -14,9 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use raftdeck_access::Users;
 use raftdeck_keys::Auth;
-use raftdeck_machine::LogFormat;
 use raftdeck_placement::{Lineage, Table};
 use raftdeck_raft::{Envelope, Index, NodeId};
 pub use raftdeck_replica::scheduler::{Control, Proposal};
@@ -26,6 +24,8 @@ use raftdeck_replica::{
     storage::{StorageError, recovery::Kept, sealed::Sealed},
 };
 use raftdeck_shared::wire::DiskSpace;
+use raftdeck_state_machine::LogFormat;
+use raftdeck_users::Users;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_rusqlite::rusqlite::Connection;

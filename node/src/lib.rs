@@ -1,6 +1,6 @@
 //! The server of Raftdeck. It gives the replica of each Raft group (`raftdeck_replica`) a disk, a network and an api.
 //!
-//! The clock, memory, disk space, telemetry and injected faults are in `raftdeck_host`; the worker in every node is
+//! The clock, memory, disk space, telemetry and injected faults are in `raftdeck_platform`; the worker in every node is
 //! `raftdeck_executor`. From the bottom up; each part imports only those before it:
 //!
 //! - [`handle`]: how the rest of the process reaches a replica; [`access`]: who calls, and what it may do;

@@ -1,4 +1,4 @@
-"""Fixtures for the tests of the package. The clusters come from `node/test-support/python`."""
+"""Fixtures for the tests of the package. The clusters come from `node/crates/test-support/python`."""
 
 import pytest
 from raftdeck import Client

@@ -1,12 +1,12 @@
 //! The list of all verbs. The arguments of each are in its own file.
 
 use clap::Parser;
-use raftdeck_console::io::settings::ConsoleArgs;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::ClusterArgs,
     commands::{self, Verb},
     verbs::{Family, Verbs},
 };
+use raftdeck_console::io::settings::ConsoleArgs;
 
 use crate::{
     cluster::{

@@ -10,7 +10,7 @@ use clap_complete::{
     ArgValueCandidates, CompleteEnv, CompletionCandidate,
     env::{Bash, EnvCompleter, Fish, Zsh},
 };
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{ClusterArgs, Target},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,

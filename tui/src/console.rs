@@ -10,15 +10,15 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_console::{
-    self,
-    io::{headless::Headless, settings::ConsoleArgs},
-};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{InGroup, Target, View},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, roles},
     failure::Failure,
     text::{count, ms, values},
+};
+use raftdeck_console::{
+    self,
+    io::{headless::Headless, settings::ConsoleArgs},
 };
 use raftdeck_shared::ids::GroupId;
 use serde_json::{Value, json};
@@ -164,7 +164,7 @@ impl Execute for WithConsole<BareKeys> {
 /// `keys` without a command. Its JSON is the page as one string.
 fn keys_as_text(console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let (page, _) = raftdeck_console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
-    out.print(&page, || raftdeck_control::legacy::keys_text(&page))
+    out.print(&page, || raftdeck_admin::legacy::keys_text(&page))
 }
 
 #[derive(Debug, Args)]

@@ -1,7 +1,7 @@
 //! The help of the whole tool: its commands by topic, at the width of the terminal.
 
 use clap::{CommandFactory as _, error::ContextKind};
-use raftdeck_control::failure::usage_line;
+use raftdeck_admin::failure::usage_line;
 
 use crate::args::Cli;
 

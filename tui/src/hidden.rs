@@ -2,7 +2,7 @@
 
 use std::{env, path::Path};
 
-use raftdeck_control::{failure::Failure, launch::keeper, signals::Signals};
+use raftdeck_admin::{failure::Failure, launch::keeper, signals::Signals};
 
 /// Runs the hidden command that the arguments name, if they name one.
 pub(crate) fn run() -> Option<Result<(), Failure>> {

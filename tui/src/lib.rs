@@ -22,7 +22,7 @@ pub mod with_console;
 use std::process::ExitCode;
 
 use clap::{FromArgMatches as _, error::ErrorKind};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{ClusterArgs, Target, temporary},
     commands::{Command, Context, Impact, shell},
     failure::Failure,
@@ -32,7 +32,7 @@ use raftdeck_control::{
 use crate::args::Cli;
 
 pub use self::cluster::watch::Streams;
-pub use raftdeck_control::out::Out;
+pub use raftdeck_admin::out::Out;
 
 pub fn main() -> ExitCode {
     if let Some(done) = hidden::run() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{InGroup, Target, View, diagnosis},
     commands::{
         ANYBODY, Context, Execute, Impact, Outcome, Roles,

@@ -4,7 +4,7 @@ use std::io;
 
 use clap::{Args, CommandFactory as _};
 use clap_mangen::Man;
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
 };

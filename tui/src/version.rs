@@ -1,7 +1,7 @@
 //! `version`: prints what `--version` prints.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
 };

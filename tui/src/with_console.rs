@@ -1,8 +1,8 @@
 //! The arguments of a command together with the global options for the console.
 
 use clap::{ArgMatches, Args, FromArgMatches};
+use raftdeck_admin::failure::Failure;
 use raftdeck_console::ConsoleArgs;
-use raftdeck_control::failure::Failure;
 
 #[derive(Clone, Debug)]
 pub struct WithConsole<A> {

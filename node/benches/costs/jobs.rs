@@ -3,8 +3,8 @@
 use std::{hint::black_box, time::Duration};
 
 use raftdeck_jobs::{Ack, Acks, Claim, NewJob, Op, Reply, Submit};
-use raftdeck_machine::Call;
 use raftdeck_replica::group::{self, Command, Machine};
+use raftdeck_state_machine::Call;
 
 use crate::turns::{Work, timed};
 

@@ -6,7 +6,7 @@
 //! with a hash of 64 KiB, within milliseconds, so that both are slowed down alike. The median of many turns is reported.
 //!
 //! Log and state database are on files in memory, where an fsync costs nothing: this measures our code and SQLite. A test
-//! counts the flushes (`node/sim/tests/flushes.rs`), and `raftdeck bench --limits` measures the time of one.
+//! counts the flushes (`node/crates/sim/tests/flushes.rs`), and `raftdeck bench --limits` measures the time of one.
 //!
 //! | file | content |
 //! |---|---|

@@ -1,5 +1,5 @@
 //! The part of the audit log that only this node has: requests that need no quorum, such as faults and backups, and all requests
-//! while a member is too old for [replicated entries](raftdeck_access::audit).
+//! while a member is too old for [replicated entries](raftdeck_users::audit).
 //!
 //! A request gets a line of JSON with an unknown outcome before it is executed, and a second line with the same id when its outcome
 //! is known. A full file becomes `*.old.jsonl`, and replaces the one before. A thread of its own writes and syncs the files.
@@ -18,8 +18,8 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_access::audit::{TRAIL_BYTES_MAX, Trail};
 use raftdeck_shared::{audit, wire::Observation};
+use raftdeck_users::audit::{TRAIL_BYTES_MAX, Trail};
 use tokio::{sync::oneshot, time::timeout};
 use tracing::error;
 

@@ -12,8 +12,8 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_access::{Denial, Proof};
-use raftdeck_host::{address_book::AddressBook, clock::wall_ms, telemetry::refusals::RecentRefusals};
+use raftdeck_platform::{address_book::AddressBook, clock::wall_ms, telemetry::refusals::RecentRefusals};
+use raftdeck_users::{Denial, Proof};
 use tokio::sync::watch;
 use tonic::{Request, Status, codegen::http};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_host::{address_book::AddressBook, telemetry::refusals::RecentRefusals};
+use raftdeck_platform::{address_book::AddressBook, telemetry::refusals::RecentRefusals};
 use raftdeck_shared::calls::{CLUSTER_HEADER, other_cluster};
 use tokio::{io, net::TcpStream, sync::watch};
 use tonic::{Status, codegen::http::HeaderMap};

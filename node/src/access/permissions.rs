@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use raftdeck_access::Grant;
 use raftdeck_shared::{
     identity::Role,
     operations::{self, Permission, roles::*},
 };
+use raftdeck_users::Grant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Callers {

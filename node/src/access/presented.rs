@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use raftdeck_access::{CERTIFICATE_NAMES_MAX, Certificate, CertificateKind};
+use raftdeck_users::{CERTIFICATE_NAMES_MAX, Certificate, CertificateKind};
 use tokio::sync::Notify;
 
 /// The latest expiry for each name and kind.

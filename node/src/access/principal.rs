@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-use raftdeck_access::{Grant, Role};
 use raftdeck_jobs::Name;
 use raftdeck_keys::{Sender, Span};
 use raftdeck_raft::NodeId;
+use raftdeck_users::{Grant, Role};
 use tonic::Status;
 
 use super::permissions::{self, Callers};

@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use raftdeck_access::Grant;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{identity::Role, wire::DESCRIPTORS};
+use raftdeck_users::Grant;
 
 use super::*;
 
@@ -92,7 +92,7 @@ fn a_node_that_cannot_check_users_sends_clients_of_keys_to_another() {
 
 #[test]
 fn a_removed_node_denies_nothing_for_good() {
-    let book = raftdeck_host::address_book::AddressBook::of(&Default::default());
+    let book = raftdeck_platform::address_book::AddressBook::of(&Default::default());
     let checks = caller::Checks::new(
         &[crate::handle::channel().0],
         book.into(),
@@ -141,14 +141,14 @@ fn a_disabled_name_is_refused_also_in_a_certificate_of_another_ca() {
     caller.is_at_etcd_port = true;
     let put = || caller.enter(&mut tonic::codegen::http::Request::post("/etcdserverpb.KV/Put").body(()).unwrap());
     let open = put().unwrap();
-    let disable = raftdeck_access::Op { user: "app".into(), change: raftdeck_access::Change::Disable };
-    inbox.users.send_modify(|users| users.apply(&disable, raftdeck_machine::At { index: 1, now_ms: 1 }).unwrap());
+    let disable = raftdeck_users::Op { user: "app".into(), change: raftdeck_users::Change::Disable };
+    inbox.users.send_modify(|users| users.apply(&disable, raftdeck_state_machine::At { index: 1, now_ms: 1 }).unwrap());
     assert_eq!(put().unwrap_err().message(), "user app is disabled");
     assert!(open.caller.check_unchanged().is_err());
 }
 
 fn checks(handles: &[crate::handle::Handle]) -> caller::Checks {
-    let book = raftdeck_host::address_book::AddressBook::of(&Default::default());
+    let book = raftdeck_platform::address_book::AddressBook::of(&Default::default());
     book.follow(&raftdeck_raft::Membership::of([NodeId(1)]));
     caller::Checks::new(handles, book.into(), Default::default(), Default::default())
 }

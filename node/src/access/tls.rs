@@ -11,7 +11,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use raftdeck_access::{CertificateKind, Grant};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
     certificate::{Certificate, Files, provider},
@@ -20,6 +19,7 @@ use raftdeck_shared::{
     identity::{Identity, Owner},
     issuer, task,
 };
+use raftdeck_users::{CertificateKind, Grant};
 use rustls::{
     RootCertStore, ServerConfig,
     pki_types::CertificateDer,
@@ -147,7 +147,7 @@ impl Tls {
         principal: &Principal,
         chain: &[CertificateDer<'_>],
         trusted: &RootCertStore,
-    ) -> Option<raftdeck_access::Certificate> {
+    ) -> Option<raftdeck_users::Certificate> {
         let kind = match principal {
             Principal::Client { grant, .. } => {
                 let issuer = match &trusted.roots[..] {
@@ -160,7 +160,7 @@ impl Tls {
             Principal::OfEtcd { .. } => CertificateKind::Etcd,
             Principal::Anybody | Principal::Unknown | Principal::Node(_) => return None,
         };
-        Some(raftdeck_access::Certificate { kind, expires_ms: expires_ms(chain)? })
+        Some(raftdeck_users::Certificate { kind, expires_ms: expires_ms(chain)? })
     }
 
     /// Returns the ids of the CAs whose certificates can give a role.

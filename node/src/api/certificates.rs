@@ -6,8 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
-use raftdeck_access::{Certificate, CertificateKind, Change, Op};
-use raftdeck_host::clock::wall_ms;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_replica::group;
 use raftdeck_shared::{
     client::{Client, ClientError},
@@ -15,6 +14,7 @@ use raftdeck_shared::{
     issuer::RECORDED_AT_ONCE_MAX,
     wire,
 };
+use raftdeck_users::{Certificate, CertificateKind, Change, Op};
 use tokio::time::sleep;
 use tonic::Status;
 use tracing::debug;

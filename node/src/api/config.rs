@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use raftdeck_machine::Feature;
 use raftdeck_placement::{ConfigChange, Op};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::codec::membership::address_bytes;
@@ -10,6 +9,7 @@ use raftdeck_shared::{
     cluster::{ALLOWS_REMOTE, Address, ClusterSettings},
     wire::{self, MemberAddress, configuration_server::Configuration},
 };
+use raftdeck_state_machine::Feature;
 use tonic::{Request, Response, Status};
 
 use super::call::{self, Record};

@@ -3,17 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_access::{Change, Grant, Op, Refusal, Role, Token, User};
-use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::{check_queue_name, limits::NAMES_MAX};
-use raftdeck_machine::At;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group;
 use raftdeck_shared::{
     cluster::check_name,
     wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
 };
+use raftdeck_state_machine::At;
 use raftdeck_types::ordered::Collect as _;
+use raftdeck_users::{Change, Grant, Op, Refusal, Role, Token, User};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use raftdeck_host::clock::wall_ms;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{GroupId, Raft, RoleKind, Term};
 use raftdeck_shared::{
     cluster::Timing,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_host::{address_book::AddressBook, telemetry::observer::Listener};
+use raftdeck_platform::{address_book::AddressBook, telemetry::observer::Listener};
 use raftdeck_shared::{
     describe::describe,
     wire::{JournalRecord, Observation, observation::What},

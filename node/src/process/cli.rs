@@ -6,7 +6,7 @@
 use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command, sync::Arc};
 
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use raftdeck_host::{legacy, resources::free_space};
+use raftdeck_platform::{legacy, resources::free_space};
 use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
     cluster::{ClusterFile, Given, NodeEntry, SETTINGS, SWITCH},
@@ -217,7 +217,7 @@ async fn run_node(run: &Run, given: &[Given]) -> anyhow::Result<()> {
     let stops = signals::listen(Arc::clone(&source.reload))?;
     let (cluster, node) = run.which.load(given)?;
     #[cfg(feature = "otel")]
-    raftdeck_host::telemetry::traces::start(&node.name)?;
+    raftdeck_platform::telemetry::traces::start(&node.name)?;
     let threads = cluster.cpu.threads();
     let running = node::run(Options { cluster, node, data: run.data.clone(), source }, stops);
     if threads == 1 {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use raftdeck_host::telemetry::recent_log::RecentLog;
+use raftdeck_platform::telemetry::recent_log::RecentLog;
 use tracing::{Level, error};
 use tracing_subscriber::{
     Layer as _,

@@ -18,7 +18,7 @@ use std::{
 
 use futures_util::future::{BoxFuture, join_all, select_all};
 use raftdeck_executor::Executor;
-use raftdeck_host::{
+use raftdeck_platform::{
     address_book::AddressBook,
     clock::wall_ms,
     cluster_time,

@@ -3,9 +3,9 @@
 //! Release 0.2.0 counts for each group, and later ones for the cluster. To apply the later rule to the data of 0.2.0 would
 //! delete jobs that its operator has asked to keep. So a data directory that comes from 0.2.0 keeps the rule of that release.
 
-use raftdeck_machine::Feature;
 use raftdeck_replica::storage::{Files, OpenedGroup};
 use raftdeck_shared::cluster::{JobSettings, RetentionScope};
+use raftdeck_state_machine::Feature;
 use tracing::warn;
 
 /// An empty file that records where the data comes from. The state shows that only until all members are upgraded.

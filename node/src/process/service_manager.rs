@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_host::address_book::AddressBook;
+use raftdeck_platform::address_book::AddressBook;
 use raftdeck_shared::system;
 use tokio::sync::watch;
 use tracing::warn;

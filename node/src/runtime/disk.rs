@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
-use raftdeck_host::{resources::free_space::FreeSpace, telemetry::latency::Latencies};
+use raftdeck_platform::{resources::free_space::FreeSpace, telemetry::latency::Latencies};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::{
     Files, GroupFiles, StateStore, StorageError,

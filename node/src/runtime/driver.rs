@@ -11,8 +11,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::ready, stream::FuturesUnordered};
-use raftdeck_host::{cluster_time, faults::Faults};
-use raftdeck_machine::LogFormat;
+use raftdeck_platform::{cluster_time, faults::Faults};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     config::ConfigSources,
@@ -23,6 +22,7 @@ use raftdeck_replica::{
         tasks::{Done, Task},
     },
 };
+use raftdeck_state_machine::LogFormat;
 use raftdeck_types::duration::millis;
 use tokio::{
     sync::watch,

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_host::{faults::Faults, telemetry::latency::Latencies};
+use raftdeck_platform::{faults::Faults, telemetry::latency::Latencies};
 use raftdeck_raft::{Entry, GroupId, HardState, Index, Write};
 use raftdeck_replica::storage::{LOG, LogStore, MARK_SYNCED_AFTER_MS, Mark, StorageError};
 use raftdeck_shared::task;
@@ -173,7 +173,7 @@ mod tests {
     use raftdeck_test_support::wait::{wait_for, wanted};
 
     use super::*;
-    use raftdeck_host::{address_book::AddressBook, telemetry::observer::Observer};
+    use raftdeck_platform::{address_book::AddressBook, telemetry::observer::Observer};
     use raftdeck_replica::storage::{Directory, Identity, open_groups};
 
     const GROUPS: usize = 3;

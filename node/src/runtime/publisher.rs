@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_host::telemetry::{
+use raftdeck_placement::{AgreedSettings, RecordedFiles, StoredConfig, Table};
+use raftdeck_platform::telemetry::{
     latency::{Commits, Latencies},
     observer::Observer,
 };
-use raftdeck_placement::{AgreedSettings, RecordedFiles, StoredConfig, Table};
 use raftdeck_raft::{GroupId, Index, RoleKind, Term};
 use raftdeck_replica::{
     group::{Event, Replica, bootstrap::Standing},
@@ -92,7 +92,7 @@ impl Publisher {
             keys_in_flight: replica.machine().service().keys.in_flight(),
             format: replica.machine().format(),
             replicates_audit: replica.replicates_audit(),
-            records_certificates: replica.support(raftdeck_machine::Feature::CertificateRecords).is_all(),
+            records_certificates: replica.support(raftdeck_state_machine::Feature::CertificateRecords).is_all(),
             health: scheduler.health(),
         };
         inbox.replica_state.send_if_modified(|known| {

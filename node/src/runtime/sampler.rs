@@ -2,8 +2,8 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use raftdeck_host::clock::wall_ms;
 use raftdeck_jobs::JobState;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_replica::{group::Replica, status::BusiestQueues};
 use raftdeck_shared::wire::{Figures, GroupFigures, JournalRecord, QueueFigures};
 use raftdeck_types::ordered::Order as _;

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_host::{address_book::AddressBook, clock::wall_ms, resources::memory::Taken};
 use raftdeck_placement::Placement;
+use raftdeck_platform::{address_book::AddressBook, clock::wall_ms, resources::memory::Taken};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use raftdeck_replica::{
     group::{LogCompaction, bootstrap::Standing},

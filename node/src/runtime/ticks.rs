@@ -5,7 +5,7 @@
 
 use std::{pin::Pin, time::Duration};
 
-use raftdeck_host::cluster_time;
+use raftdeck_platform::cluster_time;
 use raftdeck_shared::cluster::Timing;
 use raftdeck_types::duration::millis;
 use tokio::time::{Instant, Sleep, sleep_until};

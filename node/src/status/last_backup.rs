@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use raftdeck_host::clock::wall_ms;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::task;
 use tokio::time::sleep;

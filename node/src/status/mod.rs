@@ -10,7 +10,7 @@ pub mod problems;
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::try_join_all;
-use raftdeck_host::{clock::wall_ms, cluster_time};
+use raftdeck_platform::{clock::wall_ms, cluster_time};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
     group::{MemoryUse, Replica},

@@ -10,7 +10,6 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use raftdeck_access::Users;
 use raftdeck_diagnosis::{
     Kind,
     capacity::{Capacity, Forecast},
@@ -21,8 +20,8 @@ use raftdeck_diagnosis::{
     replica::{FollowerSample, ReplicaHistory, ReplicaSample},
     waiting::{Executors, Inspection},
 };
-use raftdeck_host::{clock::wall_ms, cluster_time};
 use raftdeck_jobs::JobState;
+use raftdeck_platform::{clock::wall_ms, cluster_time};
 use raftdeck_raft::{Index, NodeId, RoleKind};
 use raftdeck_replica::{
     group::Replica,
@@ -36,6 +35,7 @@ use raftdeck_types::{
     duration::millis,
     ordered::{Collect as _, Order as _},
 };
+use raftdeck_users::Users;
 use tokio::{
     net::lookup_host,
     time::{Instant, timeout},

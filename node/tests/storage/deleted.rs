@@ -3,12 +3,12 @@
 use std::{fs, sync::Arc};
 
 use raftdeck_jobs::{Cancel, Delete, FinishedJobs, JobId, JobState, NewJob, Op, Submit};
-use raftdeck_machine::Call;
 use raftdeck_replica::{
     group::Command,
     storage::{Opened, StateStore, search},
 };
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
+use raftdeck_state_machine::Call;
 
 use super::home::{Home, append, entries, finish, finish_jobs, start, write};
 

@@ -3,12 +3,12 @@
 use std::fs;
 
 use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
-use raftdeck_machine::Call;
 use raftdeck_raft::{Damage, Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use raftdeck_replica::{
     group::Command,
     storage::{Directory, Identity, Opened, StorageError},
 };
+use raftdeck_state_machine::Call;
 use raftdeck_test_support::directory::TestDirectory;
 
 pub(crate) fn identity(node: u64) -> Identity {

@@ -4,7 +4,6 @@ use std::os::unix::fs::FileExt as _;
 
 use raftdeck_jobs::{Cancel, Claim, Failure, Failures, JobId, LeaseToken, NewJob, Op, Submit};
 use raftdeck_keys::{Action, Put};
-use raftdeck_machine::LogFormat;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     group::{self, Command},
@@ -15,6 +14,7 @@ use raftdeck_replica::{
         tasks::{GroupDisk, StateDone, StateTask},
     },
 };
+use raftdeck_state_machine::LogFormat;
 use raftdeck_test_support::noise;
 
 use super::home::{Home, start, with_entries};

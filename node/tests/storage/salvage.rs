@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, fs, os::unix::fs::FileExt as _};
 
 use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
 use raftdeck_keys::{Action, Put};
-use raftdeck_machine::LogFormat;
 use raftdeck_raft::{Entry, EntryKind, GroupId, Index, Term, Write};
 use raftdeck_replica::{
     group::{self, Command},
@@ -14,6 +13,7 @@ use raftdeck_replica::{
         salvage::{Losses, Scope},
     },
 };
+use raftdeck_state_machine::LogFormat;
 use raftdeck_test_support::directory::TestDirectory;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::Connection;

@@ -1,8 +1,8 @@
 //! Sessions in the state database.
 
 use raftdeck_jobs::{NewJob, Op, Reply, SessionCall, Submit, limits::SESSION_TTL_MS};
-use raftdeck_machine::Answer;
 use raftdeck_replica::group::{Command, Reply as AnyReply};
+use raftdeck_state_machine::Answer;
 
 use super::home::{Home, append, entries, start, write};
 

@@ -1,7 +1,7 @@
 //! The client's sessions: each pending call has one to itself, and later calls use it again.
 //!
 //! A session takes one call at a time. When a call with the next number arrives, the cluster drops the reply to the one
-//! before (`node/machine/src/sessions.rs`). So a call keeps its session until it ends. A call whose caller stopped
+//! before (`node/crates/state-machine/src/sessions.rs`). So a call keeps its session until it ends. A call whose caller stopped
 //! waiting gives its session back too: an attempt of it that is still on its way is refused once the next call was
 //! done.
 //!

@@ -3479,7 +3479,7 @@ pub mod forward_request {
         Limits = 5,
         Workers = 6,
         Schedules = 7,
-        /// see node/protocol/src/host.rs
+        /// see node/crates/cross-group/src/host.rs
         Inquiry = 8,
     }
     impl Method {

@@ -3,8 +3,8 @@
 
 use std::process::Command;
 
+use raftdeck_admin::cluster::Target;
 use raftdeck_console::io::{headless::Headless, settings::ConsoleArgs};
-use raftdeck_control::cluster::Target;
 use raftdeck_shared::wire::{self, observe_event::Event};
 use ratatui::{Terminal, backend::TestBackend};
 

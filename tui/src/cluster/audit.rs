@@ -1,7 +1,7 @@
 //! `audit`: what operators asked of the nodes, merged by time.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Target, View},
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::ClusterArgs,
     commands::{
         ANYBODY, ActionKind, Change, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Shown, Statuses, roles,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use clap::{ArgGroup, Args};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, View},
     commands::{
         ActionKind, Change, Cluster, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles,

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     caller::{Buffer, Caller},
     cluster::{Target, View, diagnosis},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},

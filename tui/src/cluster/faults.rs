@@ -1,7 +1,7 @@
 //! `faults`: active and past faults, with their measured effect.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Row, Target, View},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,

@@ -1,7 +1,7 @@
 //! `groups`: the leader and the replicas of each Raft group, and how many of them each node has.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Row, Target, View, groups::Group},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,

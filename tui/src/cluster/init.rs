@@ -11,7 +11,7 @@ use std::{
 };
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
     launch::{

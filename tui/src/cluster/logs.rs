@@ -8,7 +8,7 @@ use std::{io, path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::ClusterArgs,
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
     failure::Failure,

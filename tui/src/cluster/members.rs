@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{
         CALL_TIMEOUT, InGroup, Target, View,
         members::{name, role},

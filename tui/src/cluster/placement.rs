@@ -1,6 +1,6 @@
 //! `raftdeck placement`: compares three ways to place many groups on nodes. It needs no cluster.
 
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     text::placement,

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Row, View, one_node},
     commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,

@@ -1,7 +1,7 @@
 //! `share`: limits what a user may hold, lists what each holds, and frees it.
 
 use clap::{ArgGroup, Args};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::CALL_TIMEOUT,
     commands::{
         ActionKind, Change, Cluster, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview, Roles,

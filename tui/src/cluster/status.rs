@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{
         InGroup, Target, View,
         diagnosis::{self, Finding, Kind},

@@ -1,7 +1,7 @@
 //! The options of `up` and `demo` that put nodes into the tabs or panes of a terminal.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     failure::Failure,
     launch::{Shape, Terminal},
 };

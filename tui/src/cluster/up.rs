@@ -10,7 +10,7 @@ use std::{
 
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{
         ClusterArgs, Target, View,
         ready::{self, Answer},
@@ -457,7 +457,7 @@ mod tests {
     use raftdeck_shared::wire::{Membership, NodeStatus};
 
     use super::*;
-    use raftdeck_control::cluster::{Member, Row, Target};
+    use raftdeck_admin::cluster::{Member, Row, Target};
 
     /// Regression: a removal that timed out was completed later, and `up` did not report the node that still ran.
     #[test]

@@ -5,8 +5,7 @@ mod request;
 use std::time::Duration;
 
 use clap::Args;
-use raftdeck_access::celery_prefix;
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{
         ActionKind, Change, Chosen, Cluster, Context, Difference, Execute, ForRows, Impact, Merge, Outcome, Preview,
         Risk, Roles, Shown, Statuses, roles, words,
@@ -30,6 +29,7 @@ use raftdeck_shared::{
     plain::plain,
     wire::{self, change_user_request::Change as Asked},
 };
+use raftdeck_users::celery_prefix;
 use serde_json::json;
 
 use self::request::{Facts, Plan, check_user_name, no_user, read_list};

@@ -10,16 +10,20 @@ use std::{
 };
 
 use clap::Args;
-use raftdeck_console::{
-    self,
-    io::streams::{self, EventSender},
-    model::msg::{Body, Msg},
-};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{InGroup, Member, Target, View},
     commands::{Context, Execute, Impact, Outcome, Roles, Shown, roles},
     failure::Failure,
     text::clock,
+};
+use raftdeck_cluster::world::{
+    fact::{NodeMsg, Slot},
+    node::Disconnect,
+};
+use raftdeck_console::{
+    self,
+    io::streams::{self, EventSender},
+    model::msg::{Body, Msg},
 };
 use raftdeck_shared::{
     describe::{describe, kind},
@@ -28,10 +32,6 @@ use raftdeck_shared::{
     wire::{Observation, Topic, observation::What},
 };
 use raftdeck_types::ordered::Collect as _;
-use raftdeck_world::world::{
-    fact::{NodeMsg, Slot},
-    node::Disconnect,
-};
 use serde::Serialize;
 use tokio::{
     sync::mpsc,
@@ -208,7 +208,7 @@ mod tests {
     use raftdeck_shared::ids::GroupId;
 
     use super::*;
-    use raftdeck_world::world::fact::Time;
+    use raftdeck_cluster::world::fact::Time;
 
     #[tokio::test]
     async fn the_streams_are_those_of_the_selected_group() {

@@ -23,7 +23,7 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_control::{
+use raftdeck_admin::{
     caller::Caller,
     cluster::{CALL_TIMEOUT, Target, View, groups::State, members::name, one_node, reports::selected_replica},
     commands::{Context, Execute, Impact, Outcome, Roles, roles},

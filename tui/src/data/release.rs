@@ -1,7 +1,7 @@
 //! `release`: lets a cluster that was restored with `--hold` begin to work.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, Target},
     commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,

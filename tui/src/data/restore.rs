@@ -21,7 +21,7 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     caller::Caller,
     cluster::ClusterArgs,
     commands::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},

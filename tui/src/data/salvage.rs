@@ -1,6 +1,6 @@
 //! What `recover` and a backup without a quorum share: the choice among running replicas, and the words for what is lost.
 
-use raftdeck_control::text::count;
+use raftdeck_admin::text::count;
 use raftdeck_replica::storage::salvage::Losses;
 use raftdeck_shared::{plain::plain, wire::GroupStatus};
 

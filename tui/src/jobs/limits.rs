@@ -1,7 +1,7 @@
 //! `raftdeck limits` lists the queues with limits, and the jobs that limits hold back.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::Target,
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,

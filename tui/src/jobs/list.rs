@@ -1,7 +1,7 @@
 //! `raftdeck jobs` lists jobs, and `raftdeck job` shows one.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, Target},
     commands::{
         Context, Execute, Impact, Outcome, Roles,

@@ -4,7 +4,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, Target},
     commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Shown, Statuses, roles},
     failure::Failure,

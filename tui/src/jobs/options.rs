@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, builder::NonEmptyStringValueParser};
-use raftdeck_control::{
+use raftdeck_admin::{
     failure::Failure,
     text::{ms, values},
 };

@@ -1,7 +1,7 @@
 //! `queues`: the jobs of each queue by state, and which queues are paused.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
     read::{

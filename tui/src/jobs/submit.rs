@@ -19,7 +19,7 @@ use clap::{
     Args,
     builder::{FalseyValueParser, NonEmptyStringValueParser},
 };
-use raftdeck_control::{
+use raftdeck_admin::{
     caller::Caller,
     cluster::{CALL_TIMEOUT, Target, View, groups::State},
     commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},

@@ -1,7 +1,7 @@
 //! `raftdeck workers` lists the workers that have registered.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::Target,
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,

@@ -1,7 +1,7 @@
 //! `keys delete`: deletes one key, or all keys with a prefix.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::InGroup,
     commands::{
         ActionKind, Adjustable, Change, Chosen, Cluster, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,

@@ -5,7 +5,7 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::Target,
     failure::{Failure, print_to_stderr},
     launch::process::Process,

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{InGroup, Target},
     commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Statuses, roles},
     failure::Failure,

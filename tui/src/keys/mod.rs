@@ -9,7 +9,7 @@ mod range;
 pub mod revoke;
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{InGroup, Target},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
     failure::Failure,

@@ -3,7 +3,7 @@
 use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::InGroup,
     commands::{ActionKind, Adjustable, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,

@@ -1,7 +1,7 @@
 //! `keys revoke`: ends a lease, which deletes its keys.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{InGroup, Target},
     commands::{
         ActionKind, Adjustable, Change, Chosen, Cluster, Condition, Context, ForRows, Impact, Outcome, Preview, Roles,

@@ -11,14 +11,14 @@ use std::{
 
 use anyhow::Context as _;
 use futures_util::future::LocalBoxFuture;
-use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Target, View, ready, temporary::Temporary},
     commands::{self, ANYBODY, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     failure::Failure,
     launch::{ClusterDirectory, binary, new_file, ports, process},
     signals::Signals,
 };
+use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
 use raftdeck_shared::{client::ClusterCredentials, cluster::Handler};
 use raftdeck_types::ordered::Collect as _;
 

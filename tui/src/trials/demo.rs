@@ -15,8 +15,7 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_console::{self, io::settings::ConsoleArgs};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Target, temporary::Temporary},
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
@@ -28,6 +27,7 @@ use raftdeck_control::{
     read::Reader,
     signals::Signals,
 };
+use raftdeck_console::{self, io::settings::ConsoleArgs};
 use raftdeck_shared::cluster::{ClusterFile, NODES_MAX, Timing};
 
 use self::{own_tmux::Outer, summary::Summary};

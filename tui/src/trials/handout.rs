@@ -3,7 +3,7 @@
 
 use std::sync::mpsc;
 
-use raftdeck_control::{
+use raftdeck_admin::{
     failure::Failure,
     scenario::{library::Entry, throwaway},
     text::count,

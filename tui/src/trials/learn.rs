@@ -8,11 +8,7 @@ use std::{
 
 use clap::Args;
 use futures_util::StreamExt as _;
-use raftdeck_console::{
-    self,
-    io::{headless::Headless, settings::ConsoleArgs},
-};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::Target,
     commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::{Failure, print_to_stderr},
@@ -24,8 +20,12 @@ use raftdeck_control::{
     text::{Table, count, ms, row::Row},
     verbs::Verbs,
 };
+use raftdeck_cluster::history::simulation::Simulation;
+use raftdeck_console::{
+    self,
+    io::{headless::Headless, settings::ConsoleArgs},
+};
 use raftdeck_sim::{PlayError, play};
-use raftdeck_world::history::simulation::Simulation;
 use serde_json::json;
 
 use super::{handout, simulation};

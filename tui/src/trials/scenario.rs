@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Target, View},
     commands::{
         ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles,

@@ -1,6 +1,6 @@
 //! Checks a scenario file before any of it runs.
 
-use raftdeck_control::{failure::Failure, out::Out, verbs::Verbs};
+use raftdeck_admin::{failure::Failure, out::Out, verbs::Verbs};
 use raftdeck_scenario::statement::{Scenario, Statement};
 use raftdeck_shared::plain::plain;
 

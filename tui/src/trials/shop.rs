@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_control::{cluster::CALL_TIMEOUT, ledger::Ledger};
+use raftdeck_admin::{cluster::CALL_TIMEOUT, ledger::Ledger};
 use raftdeck_shared::{
     client::Client,
     wire::NewJob,

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{
         CALL_TIMEOUT, Target,
         poll::{self, Seen},

@@ -16,13 +16,13 @@ use std::{
 };
 
 use clap::Args;
-use raftdeck_console::{self, io::settings::ConsoleArgs};
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{self, ANYBODY, Context, Execute, Impact, Roles, Runs},
     failure::Failure,
     scenario::library,
     text::count,
 };
+use raftdeck_console::{self, io::settings::ConsoleArgs};
 use raftdeck_shared::groups::GROUPS_MAX;
 use raftdeck_sim::{ANY_GROUPS, Outcome, SwarmOptions, run_seeds, shrink};
 use raftdeck_types::ordered::Collect as _;

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Output},
 };
 
-use raftdeck_control::launch::{directory::ClusterDirectory, process::Process};
+use raftdeck_admin::launch::{directory::ClusterDirectory, process::Process};
 use raftdeck_test_support::{
     directory::TestDirectory,
     wait::{TIMEOUT, block_for, wanted},

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use raftdeck_control::launch::certificates::{CertificateAuthority, DAY};
+use raftdeck_admin::launch::certificates::{CertificateAuthority, DAY};
 use raftdeck_shared::{
     certificate::Files,
     client::{Credentials, admin},

@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use raftdeck_control::launch::process::Process;
+use raftdeck_admin::launch::process::Process;
 use raftdeck_shared::wire::ClaimRequest;
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, node_binary},

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
 
-use raftdeck_control::launch::certificates::hosts_in;
+use raftdeck_admin::launch::certificates::hosts_in;
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster, node_binary},
     process,

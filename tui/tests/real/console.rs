@@ -149,7 +149,7 @@ fn a_simulation_runs_step_by_step_and_to_its_end() {
     let directory = tempfile::tempdir().unwrap();
     let before = terminal.settings(directory.path());
     let binary = env!("CARGO_BIN_EXE_raftdeck");
-    let scenario = "../node/sim/scenarios/leader_cut_off_acknowledges_nothing.scn";
+    let scenario = "../node/crates/sim/scenarios/leader_cut_off_acknowledges_nothing.scn";
     let scenario = format!("{}/{scenario}", env!("CARGO_MANIFEST_DIR"));
     terminal.run(&format!("clear; XDG_CONFIG_HOME=/nowhere LC_ALL=C.UTF-8 {binary} sim {scenario} --seed 7"));
     terminal.until("the start of the simulation", |screen| {

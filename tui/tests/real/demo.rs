@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::Target,
     launch::{ClusterDirectory, process::Process},
     ledger::{Ledger, Tally},

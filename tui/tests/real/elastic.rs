@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream};
-use raftdeck_control::cluster::{
+use raftdeck_admin::cluster::{
     Target, View,
     groups::{Group, State},
 };

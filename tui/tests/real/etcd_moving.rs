@@ -20,8 +20,8 @@ use tokio::time::timeout;
 
 use super::etcd::{address, etcdctl};
 
-/// See `node/etcd/snapshot/src/tests.rs` for what it holds.
-const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/etcd/snapshot/etcd-3.5.db.gz");
+/// See `node/crates/etcd-snapshot/src/tests.rs` for what it holds.
+const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/crates/etcd-snapshot/etcd-3.5.db.gz");
 
 fn sample() -> Vec<u8> {
     Command::new("gzip").args(["-dc", SAMPLE]).output().unwrap().stdout

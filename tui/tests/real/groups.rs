@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use raftdeck_control::cluster::{
+use raftdeck_admin::cluster::{
     Health,
     groups::{Group, State},
 };

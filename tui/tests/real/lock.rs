@@ -5,7 +5,7 @@ use std::{
     process::{Child, Stdio},
 };
 
-use raftdeck_control::launch::process::Process;
+use raftdeck_admin::launch::process::Process;
 use raftdeck_test_support::{
     cluster::Cluster,
     wait::{wait_for, wanted},

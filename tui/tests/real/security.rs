@@ -13,7 +13,7 @@ use std::{
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
-use raftdeck_control::launch::certificates::{CertificateAuthority, OWN_CLIENT};
+use raftdeck_admin::launch::certificates::{CertificateAuthority, OWN_CLIENT};
 use raftdeck_shared::{
     certificate::{AUTHORITIES, Certificate, Files},
     client::{Channel, Client, Credentials, never_sent},

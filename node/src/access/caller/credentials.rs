@@ -1,8 +1,8 @@
 //! Tells the diagnosis which credentials are in use, and which are refused.
 
-use raftdeck_access::{Denial, Proof, Role, Users};
 use raftdeck_diagnosis::credentials::Credential;
-use raftdeck_host::clock::wall_ms;
+use raftdeck_platform::clock::wall_ms;
+use raftdeck_users::{Denial, Proof, Role, Users};
 
 use super::{Caller, Checks, Principal};
 

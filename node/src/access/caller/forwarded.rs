@@ -1,10 +1,10 @@
 //! The caller of a request that one node passes to another. The first says who it is, and the leader looks up what it may do.
 
-use raftdeck_access::{Denial, Forwarded, Grant, Proof};
-use raftdeck_host::{address_book::AddressBook, clock::wall_ms};
+use raftdeck_platform::{address_book::AddressBook, clock::wall_ms};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::wire::Origin;
 use raftdeck_types::ordered::Collect as _;
+use raftdeck_users::{Denial, Forwarded, Grant, Proof};
 use tonic::Status;
 
 use super::{Caller, denied};

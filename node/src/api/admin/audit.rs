@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use prost::Message as _;
-use raftdeck_access::audit::{Entry, Trail};
 use raftdeck_replica::storage::StateStore;
 use raftdeck_shared::{
     audit::{self, Page},
@@ -11,6 +10,7 @@ use raftdeck_shared::{
     wire::{AuditReply, Observation, SearchAuditRequest, observation::What},
 };
 use raftdeck_types::ordered::Collect as _;
+use raftdeck_users::audit::{Entry, Trail};
 use tonic::Status;
 
 use crate::{

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_host::clock::wall_ms;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     group::Refused,

@@ -3,7 +3,6 @@
 //! Every call ends by its deadline. A change that has begun continues without its caller: the leader promotes the
 //! learner and ends the joint membership.
 
-use raftdeck_access::audit::Note;
 use raftdeck_placement::State;
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
 use raftdeck_replica::{
@@ -15,6 +14,7 @@ use raftdeck_shared::{
     cluster::check_name,
     wire::{self, MemberRole, check_member_change_request::Change as Asked},
 };
+use raftdeck_users::audit::Note;
 use tonic::Status;
 
 use super::succession;

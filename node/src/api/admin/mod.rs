@@ -10,8 +10,7 @@ mod succession;
 
 use std::sync::Arc;
 
-use raftdeck_access::audit::Outcome;
-use raftdeck_host::{
+use raftdeck_platform::{
     cluster_time::{self, ClockError},
     faults::FaultError,
 };
@@ -21,6 +20,7 @@ use raftdeck_replica::{
     status::{add_statistics, named_queues, page_of_queues},
 };
 use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as Asked};
+use raftdeck_users::audit::Outcome;
 use tonic::{Request, Response, Status};
 
 use self::{
@@ -216,7 +216,7 @@ impl Admin for AdminService {
         &self,
         _: Request<wire::RecordBackupRequest>,
     ) -> Result<Response<wire::RecordBackupReply>, Status> {
-        let stored = self.context.last_backup.record(raftdeck_host::clock::wall_ms()).await;
+        let stored = self.context.last_backup.record(raftdeck_platform::clock::wall_ms()).await;
         stored.map_err(|error| Status::internal(format!("cannot store the time of the backup: {error}")))?;
         Ok(Response::new(wire::RecordBackupReply {}))
     }
@@ -259,7 +259,7 @@ impl Admin for AdminService {
         &self,
         _: Request<wire::ProcessLogRequest>,
     ) -> Result<Response<wire::ProcessLogReply>, Status> {
-        Ok(Response::new(wire::ProcessLogReply { lines: raftdeck_host::telemetry::recent_log::lines() }))
+        Ok(Response::new(wire::ProcessLogReply { lines: raftdeck_platform::telemetry::recent_log::lines() }))
     }
 
     async fn reload(&self, request: Request<wire::ReloadRequest>) -> Result<Response<wire::ReloadReply>, Status> {

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_host::{clock::wall_ms, legacy, telemetry::observer::Page};
+use raftdeck_platform::{clock::wall_ms, legacy, telemetry::observer::Page};
 use raftdeck_replica::codec::summary;
 use raftdeck_shared::{
     describe::kind,

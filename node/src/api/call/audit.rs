@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use raftdeck_access::audit::{Note, Outcome, Trail};
-use raftdeck_host::clock::wall_ms;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_shared::{
     audit,
     describe::describe,
     operations::roles::{ADMINS, OPERATORS},
     wire::{Observation, OperatorRequest, observation::What, operator_request::Request},
 };
+use raftdeck_users::audit::{Note, Outcome, Trail};
 use tonic::{Code, Status};
 use tracing::info;
 

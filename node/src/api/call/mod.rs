@@ -17,11 +17,11 @@ pub(super) mod scope;
 use std::{pin::pin, time::Duration};
 
 use futures_util::future::BoxFuture;
-use raftdeck_access::audit::Outcome;
-use raftdeck_host::cluster_time::timeout;
-use raftdeck_machine::Operation as _;
+use raftdeck_platform::cluster_time::timeout;
 use raftdeck_replica::group::{Applied, Op, Reply, audited};
 use raftdeck_shared::wire::operator_request::Request as Audit;
+use raftdeck_state_machine::Operation as _;
+use raftdeck_users::audit::Outcome;
 use tonic::Status;
 
 use self::refusal::{refused, stopping, unconfirmed};

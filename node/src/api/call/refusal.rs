@@ -12,9 +12,9 @@
 
 use std::time::Duration;
 
-use raftdeck_host::address_book::AddressBook;
 use raftdeck_jobs::Invalid;
 use raftdeck_jobs::SessionRefusal;
+use raftdeck_platform::address_book::AddressBook;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Refused, low_disks};
 use raftdeck_shared::{

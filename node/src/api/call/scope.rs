@@ -3,8 +3,8 @@
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::{NewJob, Op, limits::NAME_BYTES_MAX};
 use raftdeck_keys::{Access, Rights, Span};
-use raftdeck_machine::SessionOwner;
 use raftdeck_shared::{operations::Queues, query::Query, wire};
+use raftdeck_state_machine::SessionOwner;
 use tonic::Status;
 
 use crate::{access::Principal, handle::Proposal};

@@ -1,7 +1,7 @@
 //! The Auth service: users and roles. The rules are in `raftdeck_keys::Auth`.
 
-use raftdeck_host::clock::wall_ms;
 use raftdeck_keys::{Access, Auth, AuthChange, Op, Refusal, Span};
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, auth_server, permission::Type};
 use tonic::{Request, Response, Status};
 

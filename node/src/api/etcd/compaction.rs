@@ -3,9 +3,9 @@
 use std::{collections::VecDeque, time::Duration};
 
 use raftdeck_keys::{Keys, Op, Sender};
-use raftdeck_machine::Feature;
 use raftdeck_replica::group::MemoryUse;
 use raftdeck_shared::cluster::KeySettings;
+use raftdeck_state_machine::Feature;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tracing::{info, warn};
 

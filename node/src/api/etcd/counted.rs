@@ -8,7 +8,7 @@ use axum::{
     middleware::{Next, from_fn},
 };
 use http_body_util::BodyExt as _;
-use raftdeck_host::telemetry::calls;
+use raftdeck_platform::telemetry::calls;
 use tonic::{Code, Status, service::Routes};
 
 use super::{bulky, errors::as_in_go};

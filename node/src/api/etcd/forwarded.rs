@@ -1,8 +1,8 @@
 //! Operations on keys that another node passes on to the leader.
 
 use prost::Message as _;
-use raftdeck_machine::{SessionCall, decode, encode};
 use raftdeck_shared::wire::{self, answer::Outcome};
+use raftdeck_state_machine::{SessionCall, decode, encode};
 use tonic::Status;
 
 use super::leader::execute;

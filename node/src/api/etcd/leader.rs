@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use raftdeck_access::audit::Note;
 use raftdeck_jobs::{SessionCall, SessionRefusal};
 use raftdeck_keys::{Op, Refusal, Reply, Scan};
 use raftdeck_replica::group::{self, Refused};
+use raftdeck_users::audit::Note;
 use tokio::{sync::MutexGuard, task::yield_now, time::timeout};
 
 use super::{reader, values};

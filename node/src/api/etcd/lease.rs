@@ -4,8 +4,8 @@ use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use raftdeck_host::cluster_time;
 use raftdeck_keys::{LeaseId, Op, Outcome, Reply};
+use raftdeck_platform::cluster_time;
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
 use tonic::{Code, Request, Response, Status, Streaming};
 

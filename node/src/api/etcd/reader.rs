@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use raftdeck_keys::{KeyValue, Refusal, Reply, Scan, Span};
-use raftdeck_machine::digest;
+use raftdeck_state_machine::digest;
 use tokio::{
     sync::{Mutex, Semaphore},
     task::{JoinSet, yield_now},

@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use raftdeck_host::telemetry::refusals::RecentRefusals;
+use raftdeck_platform::telemetry::refusals::RecentRefusals;
 use raftdeck_types::size;
 use tonic::Status;
 

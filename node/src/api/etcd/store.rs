@@ -12,11 +12,9 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use prost::Message as _;
-use raftdeck_access::audit::Note;
-use raftdeck_host::{clock::wall_ms, cluster_time};
 use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
-use raftdeck_machine::{Feature, decode, digest, encode};
 use raftdeck_placement::Table;
+use raftdeck_platform::{clock::wall_ms, cluster_time};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{Refused, audited::outcome_of_keys};
 use raftdeck_shared::{
@@ -24,6 +22,8 @@ use raftdeck_shared::{
     etcd::etcdserverpb::ResponseHeader,
     wire,
 };
+use raftdeck_state_machine::{Feature, decode, digest, encode};
+use raftdeck_users::audit::Note;
 use tokio::{
     sync::{Mutex, Semaphore},
     time::{Instant, sleep, timeout},

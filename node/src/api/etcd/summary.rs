@@ -1,8 +1,8 @@
 //! Serves the summary of the keys to the console.
 
 use bytes::Bytes;
-use raftdeck_host::cluster_time;
 use raftdeck_keys::Keys;
+use raftdeck_platform::cluster_time;
 use raftdeck_replica::key_summary::{LOOKED_AT_MAX, absent_values, find_keys, summarize_keys};
 use raftdeck_shared::wire::{FindKeysRequest, KeysSummary};
 use tonic::{Request, Status};

@@ -1,14 +1,14 @@
 //! The two steps by which an operator continues a group that has lost its quorum. [`raftdeck_replica::group::recovery`] decides.
 
-use raftdeck_host::clock::wall_ms;
-use raftdeck_machine::Feature;
 use raftdeck_placement::Recovery;
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{
     group::recovery::{Order, Source},
     storage::recovery::Kept,
 };
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
+use raftdeck_state_machine::Feature;
 use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 

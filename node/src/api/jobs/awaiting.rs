@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{Claim, Op};
-use raftdeck_protocol::LocalGroup as _;
 use raftdeck_replica::group::Refused;
 use raftdeck_shared::wire;
 use tokio::{

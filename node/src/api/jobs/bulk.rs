@@ -1,13 +1,13 @@
-//! The service `BulkActions`. It runs the actions of [`raftdeck_protocol::bulk`] for as long as their callers wait.
+//! The service `BulkActions`. It runs the actions of [`raftdeck_cross_group::bulk`] for as long as their callers wait.
 
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use raftdeck_jobs::JobId;
-use raftdeck_protocol::{
+use raftdeck_cross_group::{
     bulk::{Counts, Run},
     dependents,
 };
+use raftdeck_jobs::JobId;
 use raftdeck_shared::{
     task,
     wire::{BulkReply, BulkRequest, RetryDependentsRequest, RetryRequest, bulk_actions_server::BulkActions},

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use raftdeck_cross_group::LocalGroup;
 use raftdeck_jobs::{Job, JobId};
-use raftdeck_protocol::LocalGroup;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     group::{self, Applied, Refused, Replica},

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use raftdeck_cross_group::{LocalGroup as _, lookups::readings_for, unexpected};
 use raftdeck_diagnosis::waiting::Inspection;
-use raftdeck_host::cluster_time;
 use raftdeck_jobs::{JobId, Op, Reply};
-use raftdeck_protocol::{LocalGroup as _, lookups::readings_for, unexpected};
+use raftdeck_platform::cluster_time;
 use raftdeck_replica::group::{Applied, Prediction, audited::outcome_of_jobs};
 use raftdeck_shared::wire::{self, answer::Outcome, call};
 use tonic::Status;

@@ -1,15 +1,15 @@
-//! Operations for which the leader reads first: retries, and submits that name parents or a lock. `node/jobs/src/leader/lookup.rs` and
-//! `node/jobs/src/ops/submit_checked.rs` decide what follows from the readings.
+//! Operations for which the leader reads first: retries, and submits that name parents or a lock. `node/crates/jobs/src/leader/lookup.rs` and
+//! `node/crates/jobs/src/ops/submit_checked.rs` decide what follows from the readings.
 
 use std::collections::BTreeSet;
 
 use futures_util::{future::BoxFuture, future::join_all};
-use raftdeck_jobs::{JobId, Op, Parcel, Parent, Reply, Submit};
-use raftdeck_protocol::{
+use raftdeck_cross_group::{
     LocalGroup as _, OTHER_GROUP_MAX,
     lookups::{self, LOOKUPS_MAX},
     schedule_names,
 };
+use raftdeck_jobs::{JobId, Op, Parcel, Parent, Reply, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
 use raftdeck_types::ordered::Collect as _;

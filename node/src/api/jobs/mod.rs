@@ -8,7 +8,7 @@
 //! | `Leader` (`leader`, `lookups`) | executes it there, after `operations` has converted it |
 //! | `Group` (`group`) | reads this node's replica, and proposes to it |
 //!
-//! The algorithms that span groups are in `raftdeck_protocol`, and `across::host` runs them.
+//! The algorithms that span groups are in `raftdeck_cross_group`, and `across::host` runs them.
 //! `search` makes pages and counts, `bulk` serves bulk actions, `payloads` loads the payloads of claims, `waiters` waits for jobs, and
 //! `across::outbox` delivers what one group has for another. The other files have the conversions and reads of one topic each.
 

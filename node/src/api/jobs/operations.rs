@@ -6,14 +6,13 @@
 
 use std::time::Duration;
 
-use raftdeck_host::cluster_time;
+use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{
     Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, Failures, Heartbeat, JobId, JobState,
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
     SendEvent, Settled, Submitted,
 };
-use raftdeck_machine::Operation as _;
-use raftdeck_protocol::unexpected;
+use raftdeck_platform::cluster_time;
 use raftdeck_raft::Index;
 use raftdeck_replica::group::Applied;
 use raftdeck_shared::{
@@ -21,6 +20,7 @@ use raftdeck_shared::{
     operations::{Declared, Queues},
     wire,
 };
+use raftdeck_state_machine::Operation as _;
 use tonic::Status;
 
 use super::{

@@ -6,8 +6,8 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{ClaimedJob, Job, JobId, Reply, limits::JOB_BYTES};
-use raftdeck_protocol::LocalGroup as _;
 use raftdeck_replica::scheduler::give_back;
 use raftdeck_shared::task;
 use tonic::Status;

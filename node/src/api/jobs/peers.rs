@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use raftdeck_protocol::VolatileState;
+use raftdeck_cross_group::VolatileState;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{calls::CALLS_MAX, client::Client};
 use tokio::sync::{Semaphore, SemaphorePermit};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
-use raftdeck_protocol::unexpected;
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use tonic::Status;

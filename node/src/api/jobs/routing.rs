@@ -7,14 +7,14 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use raftdeck_machine::{SessionCall, SessionId, SessionOwner, digest};
-use raftdeck_protocol::LocalGroup as _;
+use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{FORWARD_HEADER, GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
     operations::OperationRequest as _,
     wire::{self, call},
 };
+use raftdeck_state_machine::{SessionCall, SessionId, SessionOwner, digest};
 use tonic::{Request, Status};
 use tracing::warn;
 

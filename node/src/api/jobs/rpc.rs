@@ -1,8 +1,8 @@
 //! The gRPC service `Jobs`: one method for each request. Each finds the group, or passes the request to all that it concerns.
 
 use futures_util::future::BoxFuture;
+use raftdeck_cross_group::{LocalGroup as _, claims};
 use raftdeck_jobs::limits::SESSION_TTL_MS;
-use raftdeck_protocol::{LocalGroup as _, claims};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::GroupSet,

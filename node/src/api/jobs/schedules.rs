@@ -3,11 +3,11 @@
 //! The rules of a time zone are looked up here, in the database of this release, and become part of the log.
 
 use bytes::Bytes;
+use raftdeck_cross_group::{LocalGroup as _, unexpected};
 use raftdeck_jobs::{
     Backoff, ChangeSchedule, Extras, Fire, Invalid, JobId, Jobs, Name, NewJob, Op, Reply, RunOutcome, RunRefusal,
     RunSchedule, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, ScheduleState, SetSchedule, Timing, Zone,
 };
-use raftdeck_protocol::{LocalGroup as _, unexpected};
 use raftdeck_raft::Index;
 use raftdeck_shared::{
     plain::shown,

@@ -3,15 +3,15 @@
 use std::{cmp::Reverse, time::Duration};
 
 use futures_util::future::BoxFuture;
+use raftdeck_cross_group::{LocalGroup as _, unexpected};
 use raftdeck_jobs::{Free, FreeCursor, Holding, Jobs, Op, Reply, SetShare, Share};
-use raftdeck_machine::{decode, encode};
-use raftdeck_protocol::{LocalGroup as _, unexpected};
 use raftdeck_replica::group::{Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
     cluster::check_name,
     groups::GroupSet,
     wire::{self, shares_server::Shares},
 };
+use raftdeck_state_machine::{decode, encode};
 use raftdeck_types::ordered::Order as _;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};

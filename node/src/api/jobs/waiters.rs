@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
+use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::JobId;
-use raftdeck_protocol::LocalGroup as _;
 use raftdeck_shared::client::CLAIM_WAIT_MAX;
 use raftdeck_types::ordered::Collect as _;
 use tokio::{

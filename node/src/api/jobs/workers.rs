@@ -1,10 +1,10 @@
 //! Workers: their registrations, their reports, and their list.
 
+use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
-use raftdeck_machine::Skipped;
-use raftdeck_protocol::unexpected;
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
+use raftdeck_state_machine::Skipped;
 use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 

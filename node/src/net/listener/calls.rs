@@ -114,7 +114,7 @@ impl Counted {
             request = request.map(|body| Body::new(RequestBody { body, caller: entered.caller.clone() }));
         }
         #[cfg(feature = "otel")]
-        let span = raftdeck_host::telemetry::traces::begin(&request);
+        let span = raftdeck_platform::telemetry::traces::begin(&request);
         let reply = routes.call(request);
         Box::pin(async move {
             let mut reply = tokio::select! {
@@ -128,7 +128,7 @@ impl Counted {
             };
             cut_status(reply.headers_mut());
             #[cfg(feature = "otel")]
-            raftdeck_host::telemetry::traces::end(span, &reply);
+            raftdeck_platform::telemetry::traces::end(span, &reply);
             Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, entered)) }))
         })
     }

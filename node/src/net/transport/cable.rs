@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_host::cluster_time;
+use raftdeck_platform::cluster_time;
 use raftdeck_replica::codec::summary;
 use raftdeck_shared::wire::{RaftMessage, SentMessage};
 use tokio::time::Instant;

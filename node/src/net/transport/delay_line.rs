@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use raftdeck_host::{cluster_time::sleep_until, faults::Fate};
+use raftdeck_platform::{cluster_time::sleep_until, faults::Fate};
 use raftdeck_types::ordered::Collect as _;
 use tokio::time::Instant;
 

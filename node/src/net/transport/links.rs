@@ -7,7 +7,7 @@ use std::{
 };
 
 use raftdeck_diagnosis::Kind;
-use raftdeck_host::{
+use raftdeck_platform::{
     address_book::AddressBook,
     clock::wall_ms,
     cluster_time,

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_host::{address_book::AddressBook, cluster_time};
+use raftdeck_platform::{address_book::AddressBook, cluster_time};
 use raftdeck_raft::{Body, Envelope, GroupId, Membership, NodeId};
 use raftdeck_replica::codec::message::encode;
 use raftdeck_shared::{task, wire};

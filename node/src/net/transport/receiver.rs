@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt as _, stream};
-use raftdeck_host::{address_book::AddressBook, cluster_time, faults::Way, telemetry::observer::Moment};
+use raftdeck_platform::{address_book::AddressBook, cluster_time, faults::Way, telemetry::observer::Moment};
 use raftdeck_raft::{NodeId, StorageId};
 use raftdeck_replica::{
     codec::{membership, message::decode},

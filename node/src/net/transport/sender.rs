@@ -6,18 +6,18 @@
 use std::{iter::repeat, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
-use raftdeck_host::{
+use raftdeck_platform::{
     address_book::AddressBook,
     cluster_time,
     faults::{Fate, Way},
 };
-use raftdeck_machine::LogFormat;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
     client::{Credentials, Dial, NotConnected},
     wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
 };
+use raftdeck_state_machine::LogFormat;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until, timeout},

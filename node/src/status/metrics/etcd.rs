@@ -7,7 +7,7 @@ use prometheus_client::{
     encoding::DescriptorEncoder,
     metrics::MetricType::{self, Counter, Gauge},
 };
-use raftdeck_host::telemetry::{
+use raftdeck_platform::telemetry::{
     calls::{self, Method},
     latency::Histogram,
 };

@@ -6,7 +6,7 @@ use prometheus_client::{
     encoding::{DescriptorEncoder, NoLabelSet},
     metrics::MetricType,
 };
-use raftdeck_host::telemetry::latency::Histogram;
+use raftdeck_platform::telemetry::latency::Histogram;
 
 pub(super) type Labels<'a> = Vec<(&'static str, &'a str)>;
 

@@ -14,8 +14,8 @@ use prometheus_client::{
     registry::Registry,
 };
 use raftdeck_diagnosis::capacity::Capacity;
-use raftdeck_host::{cluster_time, telemetry::latency::Histogram};
 use raftdeck_jobs::{JobState, Name};
+use raftdeck_platform::{cluster_time, telemetry::latency::Histogram};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::status::HANDLERS_MAX;
 use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role};

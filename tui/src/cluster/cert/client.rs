@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     commands::{Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,
     launch::certificates::{CERTIFICATE_LASTS, CertificateAuthority, DAY, OWN_CLIENT},

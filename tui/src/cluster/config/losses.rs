@@ -2,7 +2,7 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, Target},
     failure::Failure,
     text::count_jobs,

@@ -1,6 +1,6 @@
 //! The status report for given replies of the nodes: leader, quorum, JSON and tables.
 
-use raftdeck_control::cluster::{Member, Row, view::close_links};
+use raftdeck_admin::cluster::{Member, Row, view::close_links};
 use raftdeck_shared::wire::{
     Fault, GroupStatus, Latency, LinkState, Membership, NodeStatus, PeerStatus, QueueStatus, Role,
 };

@@ -1,6 +1,6 @@
 //! The steps that all changes of a user share: read the list, let the leader check the request, send it, and read the result.
 
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::CALL_TIMEOUT,
     commands::{Condition, Context, Outcome, Preview},
     failure::Failure,

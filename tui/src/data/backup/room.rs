@@ -2,7 +2,7 @@
 
 use std::{fs::File, io};
 
-use raftdeck_control::cluster::View;
+use raftdeck_admin::cluster::View;
 use raftdeck_shared::{
     plain::plain,
     wire::{DiskSpace, MB},

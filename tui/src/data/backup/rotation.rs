@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use raftdeck_control::text::{clock, day};
+use raftdeck_admin::text::{clock, day};
 use raftdeck_raft::{NodeId, Origin};
 use raftdeck_replica::storage::backup::read_header;
 use raftdeck_shared::wire::BackupHeader;

@@ -4,7 +4,7 @@
 use std::{io::Write as _, path::Path};
 
 use anyhow::Context as _;
-use raftdeck_control::{
+use raftdeck_admin::{
     failure::Failure,
     text::{count, now_ms},
 };

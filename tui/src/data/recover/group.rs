@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftdeck_control::{
+use raftdeck_admin::{
     caller::Caller,
     cluster::{
         CALL_TIMEOUT, Target, View,

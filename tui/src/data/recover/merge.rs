@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use raftdeck_control::{failure::Failure, text::count};
+use raftdeck_admin::{failure::Failure, text::count};
 use raftdeck_replica::storage::{
     Directory, Files, Identity,
     merge::{GroupOutcome, Merge},

@@ -12,7 +12,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::{ArgGroup, Args};
 use futures_util::future::join_all;
-use raftdeck_control::{
+use raftdeck_admin::{
     caller::{Buffer, Caller},
     cluster::{
         Target,

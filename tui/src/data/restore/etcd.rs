@@ -6,9 +6,9 @@ use std::{
     path::Path,
 };
 
-use raftdeck_control::text::count;
-use raftdeck_host::resources::memory;
+use raftdeck_admin::text::count;
 use raftdeck_keys::Keys;
+use raftdeck_platform::resources::memory;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::storage::{Directory, backup};
 use raftdeck_shared::{

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf, absolute};
 
-use raftdeck_control::failure::Failure;
+use raftdeck_admin::failure::Failure;
 use raftdeck_shared::{
     cluster::{Address, ClusterFile, GroupSettings, NodeEntry},
     wire::{BackupHeader, BackupSource},

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, fmt, path::Path};
 
-use raftdeck_control::launch::ports;
-use raftdeck_control::text::{count, shell_line};
-use raftdeck_host::resources::{free_space, memory};
+use raftdeck_admin::launch::ports;
+use raftdeck_admin::text::{count, shell_line};
+use raftdeck_platform::resources::{free_space, memory};
 use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
     cluster::{ClusterFile, Handler, JobSettings, NodeEntry, RetentionScope, Text, Timing, TlsSettings},

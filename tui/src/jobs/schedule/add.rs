@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::CALL_TIMEOUT,
     commands::{
         ActionKind, Change, Cluster, Context, Difference, Impact, Merge, Outcome, Preview, Roles, Statuses, roles,

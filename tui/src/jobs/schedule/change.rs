@@ -1,7 +1,7 @@
 //! The commands that act on an existing schedule. Each sends one `ChangeSchedule` request.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, releases},
     commands::{
         ActionKind, Change, Chosen, Cluster, Context, ForRows, Impact, Outcome, Preview, Risk, Roles, Statuses, roles,

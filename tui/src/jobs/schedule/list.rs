@@ -1,7 +1,7 @@
 //! `schedule list` and `schedule history`.
 
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::CALL_TIMEOUT,
     commands::{Context, Execute, Impact, Outcome, Roles, roles},
     failure::Failure,

@@ -1,6 +1,6 @@
 //! How a schedule appears in the preview of a change, and in its reply.
 
-use raftdeck_control::{failure::Failure, read::schedules, text::values};
+use raftdeck_admin::{failure::Failure, read::schedules, text::values};
 use raftdeck_shared::{
     plain::plain,
     wire::{self, ScheduleReply},

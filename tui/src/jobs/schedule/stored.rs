@@ -1,6 +1,6 @@
 //! Looks up the schedule that a command is about to change.
 
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::CALL_TIMEOUT,
     commands::{Condition, Context},
     failure::Failure,

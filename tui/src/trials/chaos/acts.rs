@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_control::{
+use raftdeck_admin::{
     caller::Caller,
     cluster::{
         Target, View,
@@ -248,7 +248,7 @@ fn gap(view: &View, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
         if group.state != State::Ok || !group.network.voters.outgoing.is_empty() {
             return Some(format!(
                 "group {id} is not whole: {}",
-                raftdeck_control::read::groups::state(&|id| view.name_of(id.0), group)
+                raftdeck_admin::read::groups::state(&|id| view.name_of(id.0), group)
             ));
         }
         let commit = *commits.entry(id).or_insert(group.commit);

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use raftdeck_control::{cluster::CALL_TIMEOUT, failure::Failure, load::Clients, text::count};
+use raftdeck_admin::{cluster::CALL_TIMEOUT, failure::Failure, load::Clients, text::count};
 use raftdeck_shared::{
     client::{Client, ClientError},
     groups::group_of_job,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
-use raftdeck_control::text::values::xml;
+use raftdeck_admin::text::values::xml;
 
 use super::{
     plan::Kind,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, Target},
     failure::Failure,
     load::{Clients, VIOLATIONS_MAX},

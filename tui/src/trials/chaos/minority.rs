@@ -9,7 +9,7 @@ use std::{
 
 use clap::ValueEnum;
 use futures_util::future::join_all;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{CALL_TIMEOUT, Target, View},
     commands::Command,
     failure::Failure,

@@ -17,7 +17,7 @@ use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::Context as _;
 use clap::Args;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{Target, temporary::Temporary},
     commands::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses, roles},
     failure::Failure,

@@ -188,7 +188,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use raftdeck_control::commands::Command;
+    use raftdeck_admin::commands::Command;
 
     fn nodes(count: usize) -> Vec<String> {
         (1..=count).map(|id| format!("n{id}")).collect()

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use raftdeck_control::text::{clock, ms, values::xml};
+use raftdeck_admin::text::{clock, ms, values::xml};
 use time::OffsetDateTime;
 
 use super::{

@@ -18,7 +18,7 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{
         Target, View, one_node,
         poll::{self, Seen},

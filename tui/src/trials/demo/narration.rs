@@ -6,8 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_console::io::streams::EventSender;
-use raftdeck_control::{
+use raftdeck_admin::{
     cluster::{
         Target, View,
         poll::{self, Seen},
@@ -18,6 +17,7 @@ use raftdeck_control::{
     load::Load,
     text::count,
 };
+use raftdeck_console::io::streams::EventSender;
 use raftdeck_shared::wire::Topic;
 
 use super::RATE;

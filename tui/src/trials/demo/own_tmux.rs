@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use raftdeck_control::{
+use raftdeck_admin::{
     failure::Failure,
     launch::{
         Shape, binary,

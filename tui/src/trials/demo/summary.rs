@@ -1,6 +1,6 @@
 //! What the demo prints when its console has ended.
 
-use raftdeck_control::{
+use raftdeck_admin::{
     failure::Failure,
     ledger::Tally,
     text::{count, count_jobs},

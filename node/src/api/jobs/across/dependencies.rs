@@ -6,11 +6,11 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::{join, join_all};
+use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_jobs::{Condition, Job, JobId, JobState, Jobs, Name};
-use raftdeck_machine::LogFormat;
-use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire;
+use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tonic::Status;
@@ -77,7 +77,7 @@ impl PeerRequest for ReadChildren {
 struct Queues(Option<BTreeSet<Name>>);
 
 impl Queues {
-    fn of(caller: Option<&impl raftdeck_protocol::Caller>) -> Queues {
+    fn of(caller: Option<&impl raftdeck_cross_group::Caller>) -> Queues {
         Queues(caller.and_then(|caller| caller.queues().cloned()))
     }
 

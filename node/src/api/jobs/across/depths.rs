@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
+use raftdeck_cross_group::{Caller as _, Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
-use raftdeck_machine::LogFormat;
-use raftdeck_protocol::{Caller as _, Host, Kind, LocalGroup as _, PeerRequest, ask};
 use raftdeck_shared::groups::GroupSet;
+use raftdeck_state_machine::LogFormat;
 use raftdeck_types::ordered::Order as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;

@@ -6,11 +6,11 @@
 use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
+use raftdeck_cross_group::{Kind, LocalGroup as _, is_not_done};
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
-use raftdeck_host::cluster_time;
-use raftdeck_machine::LogFormat;
-use raftdeck_protocol::{Kind, LocalGroup as _, is_not_done};
+use raftdeck_platform::cluster_time;
 use raftdeck_shared::wire::{Problem, forward_request::Method};
+use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tonic::Status;

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use prost::Message;
-use raftdeck_protocol::Kind;
+use raftdeck_cross_group::Kind;
 use serde::{Serialize, de::DeserializeOwned};
 use tonic::Status;
 
 pub(super) fn pack(value: &impl Serialize) -> Vec<u8> {
-    raftdeck_machine::encode(value, 64)
+    raftdeck_state_machine::encode(value, 64)
 }
 
 pub(super) fn message<T: Message + Default>(bytes: impl bytes::Buf) -> Result<T, Status> {
@@ -15,16 +15,16 @@ pub(super) fn message<T: Message + Default>(bytes: impl bytes::Buf) -> Result<T,
 }
 
 pub(super) fn reply<T: DeserializeOwned>(bytes: Bytes) -> Result<T, Status> {
-    raftdeck_machine::decode(&message::<Bytes>(bytes)?).map_err(|error| Status::internal(error.to_string()))
+    raftdeck_state_machine::decode(&message::<Bytes>(bytes)?).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// A request begins with one byte for the version of its encoding, and one for its kind.
 pub(super) fn kind(packed: &[u8]) -> Result<Kind, Status> {
-    let kind = packed.get(..2).and_then(|head| raftdeck_machine::decode(head).ok());
+    let kind = packed.get(..2).and_then(|head| raftdeck_state_machine::decode(head).ok());
     kind.ok_or_else(|| Status::unimplemented("this node does not know the request"))
 }
 
 pub(super) fn request<R: DeserializeOwned>(packed: &[u8]) -> Result<R, Status> {
-    let decoded: Result<(Kind, R), _> = raftdeck_machine::decode(packed);
+    let decoded: Result<(Kind, R), _> = raftdeck_state_machine::decode(packed);
     decoded.map(|(_, request)| request).map_err(|error| Status::invalid_argument(error.to_string()))
 }

@@ -7,9 +7,8 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::BoxFuture, future::join_all, stream::FuturesUnordered};
+use raftdeck_cross_group::{Host, OTHER_GROUP_MAX, PeerError, ask, claims, is_not_done, is_unknown};
 use raftdeck_jobs::{Op, SessionId};
-use raftdeck_machine::SessionOwner;
-use raftdeck_protocol::{Host, OTHER_GROUP_MAX, PeerError, ask, claims, is_not_done, is_unknown};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
@@ -18,6 +17,7 @@ use raftdeck_shared::{
     operations::OperationRequest as _,
     wire::{self, answer::Outcome, call::Request},
 };
+use raftdeck_state_machine::SessionOwner;
 use raftdeck_types::ordered::Order as _;
 use tokio::time::timeout;
 use tonic::{Code, Status};

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
-use raftdeck_protocol::{Host as _, LocalGroup as _, is_not_done};
+use raftdeck_cross_group::{Host as _, LocalGroup as _, is_not_done};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls,

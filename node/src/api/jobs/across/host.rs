@@ -1,14 +1,12 @@
-//! The server as the host of the algorithms in [`raftdeck_protocol`]. It moves bytes and time, and decides nothing.
+//! The server as the host of the algorithms in [`raftdeck_cross_group`]. It moves bytes and time, and decides nothing.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use raftdeck_access::audit::Outcome;
-use raftdeck_host::cluster_time;
+use raftdeck_cross_group::{Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
 use raftdeck_jobs::{JobId, Name};
-use raftdeck_machine::LogFormat;
-use raftdeck_protocol::{Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
+use raftdeck_platform::cluster_time;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
@@ -18,6 +16,8 @@ use raftdeck_shared::{
     task,
     wire::{self, call::Request, forward_request::Method},
 };
+use raftdeck_state_machine::LogFormat;
+use raftdeck_users::audit::Outcome;
 use tonic::Status;
 
 use super::{
@@ -158,7 +158,7 @@ impl Forwarder {
     }
 }
 
-impl raftdeck_protocol::Caller for Caller {
+impl raftdeck_cross_group::Caller for Caller {
     fn check_current(&self) -> Result<(), Status> {
         Caller::check_current(self)
     }

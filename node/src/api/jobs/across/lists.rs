@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_protocol::{AsOf, Host as _, is_not_done, search::SLICE};
+use raftdeck_cross_group::{AsOf, Host as _, is_not_done, search::SLICE};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},

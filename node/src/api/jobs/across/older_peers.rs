@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use prost::Message as _;
+use raftdeck_cross_group::{Host as _, Kind, PeerError, serve};
 use raftdeck_jobs::{JobId, Parcel};
-use raftdeck_machine::{Feature, LogFormat, decode};
-use raftdeck_protocol::{Host as _, Kind, PeerError, serve};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::{ClientError, Revived},
     wire::{self, forward_request::Method},
 };
+use raftdeck_state_machine::{Feature, LogFormat, decode};
 use tonic::{Code, Status};
 
 use super::{

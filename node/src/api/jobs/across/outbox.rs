@@ -1,10 +1,10 @@
-//! Carries parcels from the outbox of one group to the log of another. `node/jobs/src/leader/courier.rs` decides what is sent.
+//! Carries parcels from the outbox of one group to the log of another. `node/crates/jobs/src/leader/courier.rs` decides what is sent.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use raftdeck_cross_group::{LocalGroup as _, PeerError, ask};
 use raftdeck_jobs::{Courier, Parcel, REMIND_EVERY_MS};
-use raftdeck_protocol::{LocalGroup as _, PeerError, ask};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use prost::Message;
-use raftdeck_protocol::Host as _;
+use raftdeck_cross_group::Host as _;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,

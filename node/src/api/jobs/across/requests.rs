@@ -1,10 +1,10 @@
 //! Requests that only add an entry to the log of a group.
 
-use raftdeck_access::audit::{Note, Outcome};
+use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerRequest};
 use raftdeck_jobs::{MESSAGES_MAX, Name, Op, Parcel, Relay, Reply, SessionId};
-use raftdeck_machine::LogFormat;
-use raftdeck_protocol::{Host, Kind, LocalGroup as _, PeerRequest};
 use raftdeck_replica::group;
+use raftdeck_state_machine::LogFormat;
+use raftdeck_users::audit::{Note, Outcome};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 

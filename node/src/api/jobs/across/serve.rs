@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
-use raftdeck_jobs::BulkStep;
-use raftdeck_protocol::{
+use raftdeck_cross_group::{
     Kind, LocalGroup as _, PeerRequest,
     bulk::steps::{Begin, RetrySelected, Select},
     dependents::{AwaitedAs, FindDependents},
@@ -13,6 +12,7 @@ use raftdeck_protocol::{
     retention::{CountKept, TrimOldest},
     schedule_names::UseOfName,
 };
+use raftdeck_jobs::BulkStep;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls,
@@ -79,7 +79,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
     })
 }
 
-/// The RPC whose roles a read needs. An operation checks its own, and so does [`raftdeck_protocol::serve`].
+/// The RPC whose roles a read needs. An operation checks its own, and so does [`raftdeck_cross_group::serve`].
 fn path_of_read(method: Method) -> Option<&'static str> {
     match method {
         Method::AwaitJobs => Some("/raftdeck.v1.Jobs/AwaitJobs"),
@@ -133,6 +133,6 @@ fn answer<'a, R: PeerRequest>(
 ) -> BoxFuture<'a, Result<Vec<u8>, Status>> {
     Box::pin(async move {
         let request: R = encoding::request(packed)?;
-        Ok(pack(&raftdeck_protocol::serve(&leader.forwarder, leader.group.id(), Some(caller), request).await?))
+        Ok(pack(&raftdeck_cross_group::serve(&leader.forwarder, leader.group.id(), Some(caller), request).await?))
     })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftdeck_protocol::retention;
+use raftdeck_cross_group::retention;
 use tokio::time::sleep;
 use tracing::warn;
 

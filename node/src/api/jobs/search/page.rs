@@ -4,12 +4,12 @@ use std::{ops::ControlFlow, time::Instant};
 
 use futures_util::future::BoxFuture;
 use prost::Message as _;
-use raftdeck_host::{cluster_time, legacy};
-use raftdeck_jobs::{Job, JobId};
-use raftdeck_protocol::{
+use raftdeck_cross_group::{
     AsOf, LocalGroup as _,
     search::{Collector, SLICE, Search, Step},
 };
+use raftdeck_jobs::{Job, JobId};
+use raftdeck_platform::{cluster_time, legacy};
 use raftdeck_shared::{
     client::PAGE_BYTES,
     groups::group_of_job,

@@ -2,8 +2,8 @@
 
 use std::{collections::VecDeque, convert::Infallible, sync::Mutex};
 
+use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{Job, JobId, Jobs};
-use raftdeck_protocol::LocalGroup as _;
 use raftdeck_replica::storage::search::newest_finished;
 use tonic::Status;
 

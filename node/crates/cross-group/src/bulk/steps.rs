@@ -1,0 +1,278 @@
+//! The steps of a bulk action, as the leader of a group takes them.
+
+use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
+
+use futures_util::future::try_join_all;
+use raftdeck_jobs::{
+    BulkChange, BulkStep, Cancel, CancelOutcome, ChangeJob, Delete, HistoryKind, Job, JobId, JobState, Op, Reply,
+    RetryRefusal, Selection,
+};
+use raftdeck_replica::{group::Replica, scheduler::Proposal};
+use raftdeck_shared::client::BulkAction;
+use raftdeck_state_machine::{Feature, LogFormat};
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use crate::{
+    Caller as _, Host, Kind, LocalGroup, PeerRequest,
+    lookups::retry_of,
+    search::{self, Collector, SLICE, Search},
+    unexpected,
+};
+
+/// A selection ends at about this size of its records.
+const SELECTION_BYTES: u64 = 2 << 20;
+
+/// The pause while the state database has enough to write.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The state of a group before the first step in any group.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Start {
+    pub(super) now_ms: u64,
+    pub(super) applied: u64,
+    pub(super) has_blocked_jobs: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Begin;
+
+impl PeerRequest for Begin {
+    const KIND: Kind = Kind::BulkStart;
+    const SINCE: LogFormat = LogFormat(5);
+
+    type Reply = Start;
+
+    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.read_barrier(0).await?;
+        let now_ms = host.unix_ms();
+        let read = group.read_jobs(move |jobs, applied| Start {
+            now_ms,
+            applied,
+            has_blocked_jobs: jobs.total_counts().get(JobState::Blocked) > 0,
+        });
+        read.await
+    }
+}
+
+/// Asks for the next jobs of a bulk action.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Select {
+    /// The action and the query, as they are in the request.
+    pub(super) action: String,
+    pub(super) query: String,
+    pub(super) now_ms: u64,
+    /// The entry at which the jobs were counted, if the action is bound to a count.
+    pub(super) counted_at: Option<u64>,
+    /// The entry of its [`Start`]. Jobs that were submitted or have finished later are not meant.
+    pub(super) started_at: u64,
+    pub(super) only_blocked: bool,
+    pub(super) before: JobId,
+    pub(super) limit: usize,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Selected {
+    pub(super) selection: Selection,
+    /// The number of jobs that match now, but may not have been counted.
+    pub(super) uncounted: u64,
+    pub(super) next: Option<JobId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Stepped {
+    pub(super) done: u64,
+    pub(super) index: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Retried {
+    pub(crate) retried: Vec<JobId>,
+    /// The jobs that a parent or a unique key keeps from their retry, each with the reason.
+    pub(crate) refused: BTreeMap<JobId, String>,
+}
+
+#[derive(Clone, Default)]
+struct Selector {
+    limit: usize,
+    counted_at: Option<u64>,
+    started_at: u64,
+    ignores_progress: bool,
+    jobs: Vec<JobId>,
+    bytes: u64,
+    uncounted: u64,
+}
+
+impl Collector for Selector {
+    fn add(&mut self, job: &Job) -> ControlFlow<()> {
+        let has_ended_later = job.state.is_final() && !job.is_as_it_was(self.started_at, false);
+        if job.submit_index > self.started_at || has_ended_later {
+            return ControlFlow::Continue(());
+        }
+        if self.counted_at.is_none_or(|index| job.is_as_it_was(index, self.ignores_progress)) {
+            self.jobs.push(job.id);
+            self.bytes += (job.head_bytes() + job.payload_bytes() + job.end.result.len()) as u64;
+        } else {
+            self.uncounted += 1;
+        }
+        let is_full = self.jobs.len() >= self.limit || self.bytes >= SELECTION_BYTES;
+        if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+}
+
+/// Selects the next jobs. It selects none while the state database has enough to write: that sets the pace of the action.
+impl PeerRequest for Select {
+    const KIND: Kind = Kind::Select;
+    const SINCE: LogFormat = LogFormat(5);
+
+    type Reply = Selected;
+
+    async fn answer<H: Host>(
+        self,
+        host: &H,
+        group: &H::Group,
+        caller: Option<&H::Caller>,
+    ) -> Result<Self::Reply, Status> {
+        let query = search::parse(&self.query)?;
+        let query = self.action.parse().and_then(|action: BulkAction| action.selection(query));
+        let query = query.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let query = match caller {
+            Some(caller) => caller.confine(query)?,
+            None => query,
+        };
+        let ignores_progress = query.ignores_progress();
+        let query = if self.only_blocked { query.in_states(&[JobState::Blocked]) } else { query };
+        group.read_barrier(0).await?;
+        let until = host.now() + SLICE;
+        while !group.query(Replica::has_room_for_bulk_step).await? {
+            if host.now() >= until {
+                return Err(Status::resource_exhausted("the state database of the leader is behind"));
+            }
+            host.sleep(PAUSE).await;
+        }
+        let search = Search { group, query: query.into(), now_ms: self.now_ms };
+        let empty = Selector {
+            limit: self.limit,
+            counted_at: self.counted_at,
+            started_at: self.started_at,
+            ignores_progress,
+            ..Selector::default()
+        };
+        let step = search.step(self.before, empty).await?;
+        let Selector { jobs, bytes, uncounted, .. } = step.found;
+        Ok(Selected {
+            selection: Selection { jobs, read: step.read, ignores_progress, bytes },
+            uncounted,
+            next: step.searched.next,
+        })
+    }
+}
+
+/// Changes or deletes the selected jobs. Returns `None` if the selection is outdated.
+impl PeerRequest for BulkStep {
+    const KIND: Kind = Kind::BulkStep;
+    const SINCE: LogFormat = LogFormat(5);
+
+    type Reply = Option<Stepped>;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        if !group.read_machine(|machine| machine.format().has(Feature::BulkSteps)).await? {
+            return change_by_id(group, self).await.map(Some);
+        }
+        let applied = group.propose_own(Op::BulkStep(self)).await?;
+        match applied.reply {
+            Reply::BulkStepped(done) => Ok(done.ok().map(|done| Stepped { done, index: applied.index.0 })),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+/// Uses the operations that members of earlier releases know. They do not notice a change since the selection.
+async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: BulkStep) -> Result<Stepped, Status> {
+    const AT_ONCE: usize = 64;
+    let ops = match change {
+        BulkChange::Cancel => selection.jobs.iter().map(|&job| Op::Cancel(Cancel { job })).collect(),
+        BulkChange::Other(change) => {
+            selection.jobs.iter().map(|&job| Op::ChangeJob(ChangeJob { job, change })).collect()
+        }
+        BulkChange::Delete => vec![Op::Delete(Delete { jobs: selection.jobs.clone() })],
+    };
+    let mut stepped = Stepped { done: 0, index: 0 };
+    for ops in ops.chunks(AT_ONCE) {
+        for applied in try_join_all(Vec::from_iter(ops.iter().map(|op| group.propose_own(op.clone())))).await? {
+            stepped.index = applied.index.0;
+            stepped.done += match applied.reply {
+                Reply::Deleted { unfinished } => (selection.jobs.len() - unfinished.len()) as u64,
+                Reply::Cancelled(Ok(CancelOutcome::AlreadyFinished { state })) => {
+                    u64::from(state == Some(JobState::Cancelled))
+                }
+                Reply::Cancelled(outcome) => u64::from(outcome.is_ok()),
+                Reply::JobChanged(outcome) => u64::from(outcome.is_ok()),
+                other => return Err(unexpected(&other)),
+            };
+        }
+    }
+    Ok(stepped)
+}
+
+enum Retrial {
+    Done,
+    /// The job has changed since it was selected.
+    Skipped,
+    Refused(RetryRefusal),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RetrySelected {
+    pub(crate) selection: Selection,
+    pub(crate) force: bool,
+}
+
+impl PeerRequest for RetrySelected {
+    const KIND: Kind = Kind::RetrySelected;
+    const SINCE: LogFormat = LogFormat(5);
+
+    type Reply = Retried;
+
+    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        let RetrySelected { selection, force } = self;
+        group.read_barrier(selection.read.index).await?;
+        let retries =
+            Vec::from_iter(selection.jobs.iter().map(|id| retry_one(host, group, *id, selection.read.index, force)));
+        let mut outcome = Retried::default();
+        for (id, retrial) in selection.jobs.iter().zip(try_join_all(retries).await?) {
+            match retrial {
+                Retrial::Done => outcome.retried.push(*id),
+                Retrial::Skipped => {}
+                Retrial::Refused(refusal) => drop(outcome.refused.insert(*id, refusal.to_string())),
+            }
+        }
+        Ok(outcome)
+    }
+}
+
+async fn retry_one<H: Host>(
+    host: &H,
+    group: &H::Group,
+    id: JobId,
+    selected_at: u64,
+    force: bool,
+) -> Result<Retrial, Status> {
+    loop {
+        let lookup = group.look_up(id).await?;
+        let Some(job) = lookup.job() else { return Ok(Retrial::Skipped) };
+        if !job.is_as_it_was(selected_at, false) {
+            // An earlier attempt at this step may have retried it.
+            let was_retried =
+                job.history.iter().any(|event| event.index > selected_at && event.what == HistoryKind::Retried);
+            return Ok(if was_retried { Retrial::Done } else { Retrial::Skipped });
+        }
+        let retry = retry_of(host, group, &lookup, force, true).await?;
+        return Ok(match group.propose(Proposal::of(Op::Retry(retry))).await?.reply {
+            reply if reply.is_outdated() => continue,
+            Reply::Retried(Ok(outcome)) if outcome.has_changed() => Retrial::Done,
+            Reply::Retried(Err(refusal)) if refusal.holds_back() => Retrial::Refused(refusal),
+            _ => Retrial::Skipped,
+        });
+    }
+}

@@ -1,0 +1,209 @@
+//! Retries the jobs that the failure of others has cancelled, then their dependents, and so on, in any group.
+//!
+//! Each group finds them by the conditions for which they waited, so the cost is that of the jobs that are found. The walk also passes
+//! through blocked jobs: a call that is repeated after an interruption finds the rest behind them.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use raftdeck_jobs::{Condition, Job, JobId, JobState, Lookup, Selection};
+use raftdeck_raft::GroupId;
+use raftdeck_replica::storage::dependents;
+use raftdeck_shared::{
+    client::{BulkAction, Revived},
+    groups::GroupSet,
+    wire::{self, BulkReply},
+};
+use raftdeck_state_machine::LogFormat;
+use raftdeck_types::ordered::Collect as _;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use crate::{
+    Caller, Host, Kind, LocalGroup, PeerError, PeerRequest,
+    bulk::{
+        action::{Action, REFUSALS_MAX},
+        steps::RetrySelected,
+    },
+};
+
+/// Maximum of the jobs, and of the conditions, in one request.
+const PAGE_MAX: usize = 100;
+
+/// Maximum of the ids in a reply, which must fit into a message.
+const DEPENDENTS_MAX: usize = 500_000;
+
+/// Asks for [`Job::awaited_as`] of these jobs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct AwaitedAs(Vec<JobId>);
+
+impl PeerRequest for AwaitedAs {
+    const KIND: Kind = Kind::AwaitedAs;
+    const SINCE: LogFormat = LogFormat(6);
+
+    type Reply = Vec<Condition>;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.read_barrier(0).await?;
+        Ok(visible(&look_up_all(group, self.0).await?, caller).flat_map(Job::awaited_as).collect())
+    }
+}
+
+/// Asks for the next jobs that wait for one of these conditions, or did when a parent cancelled them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FindDependents {
+    conditions: Vec<Condition>,
+    after: JobId,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Dependents {
+    /// Each job, with the conditions under which others wait for it.
+    found: Vec<(JobId, Vec<Condition>)>,
+    cancelled: Selection,
+    /// The next request continues after this job.
+    next: Option<JobId>,
+}
+
+impl PeerRequest for FindDependents {
+    const KIND: Kind = Kind::Dependents;
+    const SINCE: LogFormat = LogFormat(6);
+
+    type Reply = Dependents;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.read_barrier(0).await?;
+        let FindDependents { conditions, after } = self;
+        // Memory first: a job leaves it only after the state database has it.
+        let wanted = conditions.clone();
+        let in_memory = group.read_jobs(move |jobs, applied| {
+            let held = wanted.iter().flat_map(|condition| jobs.held_dependents(condition, after, PAGE_MAX));
+            (BTreeSet::from_iter(held), jobs.read_at(applied))
+        });
+        let (mut ids, read) = in_memory.await?;
+        let wanted = conditions.clone();
+        let stored =
+            group.read_state_db(move |conn, _| dependents::find(conn, &wanted, after, PAGE_MAX as u32)).await?;
+        ids.extend(stored.ok_or_else(|| Status::unimplemented("the group has no index of its cancelled jobs yet"))?);
+
+        let ids = Vec::from_iter(ids.into_iter().take(PAGE_MAX));
+        let cancelled = Selection { jobs: Vec::new(), read, ignores_progress: false, bytes: 0 };
+        let mut page = Dependents { found: Vec::new(), cancelled, next: ids.get(PAGE_MAX - 1).copied() };
+        for job in visible(&look_up_all(group, ids).await?, caller) {
+            let is_cancelled = job.cancelled_by().is_some();
+            if (is_cancelled || job.state == JobState::Blocked) && job.conditions().any(|own| conditions.contains(&own))
+            {
+                page.found.push((job.id, job.awaited_as()));
+                page.cancelled.jobs.extend(is_cancelled.then_some(job.id));
+            }
+        }
+        Ok(page)
+    }
+}
+
+async fn look_up_all(group: &impl LocalGroup, ids: Vec<JobId>) -> Result<Vec<Lookup>, Status> {
+    let lookups = group.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up(*id, applied)).collect());
+    group.completed(lookups.await?).await
+}
+
+fn visible<'a>(lookups: &'a [Lookup], caller: Option<&impl Caller>) -> impl Iterator<Item = &'a Job> {
+    lookups.iter().filter_map(Lookup::job).filter(move |job| caller.is_none_or(|caller| caller.may_use(&job.queue)))
+}
+
+/// Retries the dependents of these jobs, as an action of its own.
+pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Result<BulkReply, Status> {
+    let query = match parents {
+        [parent] => format!("dependents of job {parent}"),
+        _ => format!("dependents of {} jobs", parents.len()),
+    };
+    let bulk = wire::BulkAction { action: BulkAction::Retry.to_string(), query, ..Default::default() };
+    let mut action = Action::new(host, caller, bulk, Vec::new());
+    let outcome = retry_in(&mut action, parents).await;
+    action.counts.send_modify(|counts| counts.done = outcome.as_ref().map_or(0, |reply| reply.done));
+    action.end(outcome.is_ok()).await;
+    outcome
+}
+
+pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId]) -> Result<BulkReply, Status> {
+    let mut walk = Walk { action, revived: Revived::default(), passed: BTreeSet::new(), next_level: BTreeSet::new() };
+    let outcome = walk.run(parents).await;
+    let Revived { mut retried, mut refused } = walk.revived;
+    let partly = |status: Status| Status::unknown(format!("not all dependents were retried: {}", status.message()));
+    match outcome {
+        Ok(()) => {}
+        Err(PeerError::OlderPeer(_)) => {
+            let rest = action.host.retry_unindexed(&action.caller, parents).await.map_err(partly)?;
+            retried.extend(rest.retried);
+            refused = rest.refused;
+        }
+        Err(PeerError::Refused(status)) if retried.is_empty() => return Err(status),
+        Err(error) => return Err(partly(error.into())),
+    }
+    Ok(BulkReply {
+        finished: true,
+        done: retried.len() as u64,
+        refused: refused.len() as u64,
+        dependents: retried.iter().take(DEPENDENTS_MAX).map(|id| id.0).collect(),
+        refusals: refused.into_iter().take(REFUSALS_MAX).map(|(id, why)| (id.0, why)).collect_map(),
+        ..BulkReply::default()
+    })
+}
+
+struct Walk<'a, H: Host> {
+    action: &'a mut Action<H>,
+    revived: Revived,
+    /// The jobs whose dependents were, or will be, looked for.
+    passed: BTreeSet<JobId>,
+    next_level: BTreeSet<Condition>,
+}
+
+impl<H: Host> Walk<'_, H> {
+    async fn run(&mut self, parents: &[JobId]) -> Result<(), PeerError> {
+        let count = self.action.host.group_count();
+        let groups = Vec::from_iter(GroupSet::all(count).iter());
+        self.next_level.extend(parents.iter().copied().map(Condition::Finished));
+        for &group in &groups {
+            let own =
+                Vec::from_iter(parents.iter().copied().filter(|id| GroupSet::of_job(id.0, count).contains(group)));
+            for ids in own.chunks(PAGE_MAX) {
+                self.next_level.extend(self.action.ask(group, &AwaitedAs(ids.to_vec())).await?);
+            }
+        }
+        while !self.next_level.is_empty() {
+            for conditions in Vec::from_iter(std::mem::take(&mut self.next_level)).chunks(PAGE_MAX) {
+                let first = FindDependents { conditions: conditions.to_vec(), after: JobId(0) };
+                let asks = Vec::from_iter(groups.iter().map(|group| self.action.ask(*group, &first)));
+                let first_pages = join_all(asks).await;
+                for (&group, page) in groups.iter().zip(first_pages) {
+                    let mut page = page?;
+                    while let Some(after) = self.retry_page(group, page).await? {
+                        page = self.action.ask(group, &FindDependents { after, ..first.clone() }).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns where the next page begins.
+    async fn retry_page(&mut self, group: GroupId, page: Dependents) -> Result<Option<JobId>, PeerError> {
+        // A job that was refused gets its next turn when another of its parents is retried.
+        for (id, _) in &page.found {
+            self.revived.refused.remove(id);
+        }
+        let mut selection = page.cancelled;
+        selection.jobs.retain(|id| !self.passed.contains(id));
+        if !selection.jobs.is_empty() {
+            self.action.begin(group).await;
+            let outcome = self.action.ask(group, &RetrySelected { selection, force: false }).await?;
+            self.revived.retried.extend(outcome.retried);
+            self.revived.refused.extend(outcome.refused);
+        }
+        for (id, awaited_as) in page.found {
+            if !self.revived.refused.contains_key(&id) && self.passed.insert(id) {
+                self.next_level.extend(awaited_as);
+            }
+        }
+        Ok(page.next)
+    }
+}

@@ -1,0 +1,114 @@
+//! What a leader reads for a submit or a retry before it proposes it: the parents in any group, and a lock in group 1.
+
+use std::collections::BTreeSet;
+
+use futures_util::future::try_join_all;
+use raftdeck_jobs::{JobId, LockReading, Lookup, Name, Parents, Readings, Resume, Retry, Submit};
+use raftdeck_raft::GroupId;
+use raftdeck_state_machine::LogFormat;
+use raftdeck_types::ordered::Collect as _;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
+
+/// Maximum of the parents that are looked up while the replica waits.
+pub const LOOKUPS_MAX: usize = 256;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadParents(pub Vec<JobId>);
+
+impl PeerRequest for ReadParents {
+    const KIND: Kind = Kind::Parents;
+    const SINCE: LogFormat = LogFormat(4);
+
+    type Reply = Parents;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.read_barrier(0).await?;
+        own_parents(group, &self.0).await
+    }
+}
+
+/// Asks for the oldest holder of a lock, if the token holds it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadLock {
+    lock: Name,
+    token: i64,
+}
+
+impl PeerRequest for ReadLock {
+    const KIND: Kind = Kind::Lock;
+    const SINCE: LogFormat = LogFormat(4);
+
+    type Reply = Option<i64>;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.read_barrier(0).await?;
+        group.read_machine(move |machine| machine.service().keys.oldest_holder(&self.lock, self.token)).await
+    }
+}
+
+pub async fn readings_for<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Readings, Status> {
+    let parents = read_parents(host, group, submit.parents()).await?;
+    Ok(Readings { parents, lock: read_lock(host, group, submit).await? })
+}
+
+/// The operation that retries a job. With `keeps_waiting`, a blocked job stays so unless the retry is forced.
+pub async fn retry_of<H: Host>(
+    host: &H,
+    group: &H::Group,
+    lookup: &Lookup,
+    force: bool,
+    keeps_waiting: bool,
+) -> Result<Retry, Status> {
+    let mut retry = if keeps_waiting && !force { lookup.retry_unless_blocked() } else { lookup.retry() };
+    if let Some(record) = &retry.record {
+        let parents = read_parents(host, group, record.job.options.parents().collect_set()).await?;
+        retry.resume = Some(Resume { parents, force });
+    }
+    Ok(retry)
+}
+
+/// Leaves out the parents of another group that does not answer.
+async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>) -> Result<Parents, Status> {
+    group.must_lead()?;
+    let read = |ids: Vec<JobId>| async move {
+        let home = GroupId(ids[0].group());
+        if host.group_count() == 1 || home == group.id() {
+            return own_parents(group, &ids).await;
+        }
+        Ok(ask(host, home, None, &ReadParents(ids), OTHER_GROUP_MAX).await.unwrap_or_default())
+    };
+    let ids = Vec::from_iter(ids);
+    let reads = Vec::from_iter(ids.chunk_by(|a, b| a.group() == b.group()).map(|same| read(same.to_vec())));
+    let mut parents = Parents::default();
+    parents.extend(try_join_all(reads).await?);
+    Ok(parents)
+}
+
+async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, Status> {
+    let mut parents = Parents::default();
+    for ids in ids.chunks(LOOKUPS_MAX) {
+        let ids = ids.to_vec();
+        let lookups =
+            group.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up_parent(*id, applied)).collect());
+        parents.extend([Parents::from_iter(&group.completed(lookups.await?).await?)]);
+    }
+    Ok(parents)
+}
+
+/// Asks group 1 for the lock of a fence, unless this group has it.
+async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Option<LockReading>, Status> {
+    let Some((lock, token)) = submit.fences().pop_first() else { return Ok(None) };
+    if host.group_count() == 1 {
+        return Ok(None);
+    }
+    let own = lock.clone();
+    let query = group.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
+    let (false, index) = query.await? else { return Ok(None) };
+    match ask(host, GroupId::FIRST, None, &ReadLock { lock: lock.clone(), token }, OTHER_GROUP_MAX).await {
+        Err(PeerError::OlderPeer(_)) => Ok(None),
+        oldest => Ok(oldest?.map(|oldest| LockReading { oldest, index })),
+    }
+}

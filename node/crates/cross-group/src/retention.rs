@@ -1,0 +1,100 @@
+//! Holds all groups together to `keep_finished`. The leader of group 1 collects what they keep, and [`Trim::choose`] says what they
+//! delete. A group that does not answer is not counted, so the others keep more for a while.
+
+use futures_util::future::join_all;
+use raftdeck_jobs::{Expiry, Kept, Op, Trim};
+use raftdeck_raft::GroupId;
+use raftdeck_replica::storage::general_queues;
+use raftdeck_shared::{
+    cluster::{JobSettings, RetentionScope},
+    groups::GroupSet,
+};
+use raftdeck_state_machine::{Feature, LogFormat};
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerRequest, ask};
+
+/// Asks for the finished jobs that a group keeps, with the times of the oldest `surplus`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CountKept {
+    surplus: u64,
+}
+
+impl PeerRequest for CountKept {
+    const KIND: Kind = Kind::Kept;
+    const SINCE: LogFormat = LogFormat(4);
+
+    type Reply = Kept;
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        group.read_barrier(0).await?;
+        if group.read_machine(|machine| machine.service().placement.is_held()).await? {
+            return Ok(Kept::default());
+        }
+        let Some(rules) = rules_of_cluster(group) else { return Ok(Kept::default()) };
+        group.read_state_db(move |conn, store| store.with_retention(rules.clone()).kept(conn, self.surplus)).await
+    }
+}
+
+/// Deletes the jobs of the general rule that finished before a log time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TrimOldest {
+    before_ms: u64,
+}
+
+impl PeerRequest for TrimOldest {
+    const KIND: Kind = Kind::Trim;
+    const SINCE: LogFormat = LogFormat(4);
+
+    type Reply = ();
+
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        let TrimOldest { before_ms } = self;
+        let Some(rules) = rules_of_cluster(group) else { return Ok(()) };
+        let trim = if group.read_machine(|machine| machine.format().has(Feature::LoggedRetention)).await? {
+            Trim { before_ms: 0, expiries: vec![Expiry { queues: general_queues(&rules), through_seq: 0, before_ms }] }
+        } else {
+            Trim::before(before_ms)
+        };
+        group.propose_own(Op::Trim(trim)).await.map(drop)
+    }
+}
+
+/// `None` if each group counts for itself, or if this node keeps all jobs because it is not sure of the settings.
+fn rules_of_cluster(group: &impl LocalGroup) -> Option<JobSettings> {
+    let rules = group.retention();
+    (rules.keep_finished_per == Some(RetentionScope::Cluster) && rules.keep_finished < u64::MAX).then_some(rules)
+}
+
+/// One round, on the leader of group 1. Returns whether it has asked a group to delete jobs.
+pub async fn trim(host: &impl Host) -> Result<bool, Status> {
+    let first = host.group(GroupId::FIRST)?;
+    let Some(rules) = rules_of_cluster(first) else { return Ok(false) };
+    let groups = GroupSet::all(host.group_count());
+    let surplus = Trim::surplus(&kept_in(host, groups, 0).await, rules.keep_finished);
+    if surplus == 0 {
+        return Ok(false);
+    }
+    let kept = kept_in(host, groups, surplus).await;
+    let Some(Trim { before_ms, .. }) = Trim::choose(&kept, rules.keep_finished, surplus) else { return Ok(false) };
+    // A deposed leader may go by settings that no longer hold.
+    first.read_barrier(0).await?;
+    if first.retention() != rules {
+        return Ok(false);
+    }
+    let request = TrimOldest { before_ms };
+    let mut trims = Vec::new();
+    for (group, kept) in groups.iter().zip(&kept) {
+        if kept.oldest_ms.first().is_some_and(|oldest_ms| *oldest_ms < before_ms) {
+            trims.push(ask(host, group, None, &request, OTHER_GROUP_MAX));
+        }
+    }
+    Ok(!join_all(trims).await.is_empty())
+}
+
+async fn kept_in(host: &impl Host, groups: GroupSet, surplus: u64) -> Vec<Kept> {
+    let request = CountKept { surplus };
+    let asks = Vec::from_iter(groups.iter().map(|group| ask(host, group, None, &request, OTHER_GROUP_MAX)));
+    join_all(asks).await.into_iter().map(Result::unwrap_or_default).collect()
+}

@@ -1,0 +1,129 @@
+//! Keeps the names of schedules unique over all groups. A schedule lives with its queue, so its group must ask the others.
+//!
+//! A leader marks the name before it asks, and keeps the mark until its entry is decided. Of two leaders that want the same name,
+//! at least one therefore sees the other. The one of the higher group removes its mark until the other is gone.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use raftdeck_jobs::Name;
+use raftdeck_raft::GroupId;
+use raftdeck_replica::{group::Applied, scheduler::Proposal};
+use raftdeck_shared::groups::GroupSet;
+use raftdeck_state_machine::LogFormat;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tonic::Status;
+
+use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
+
+/// Pause while another group is adding the name.
+const PAUSE: Duration = Duration::from_millis(20);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NameUse {
+    Free,
+    Marked,
+    Taken,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct UseOfName(Name);
+
+impl PeerRequest for UseOfName {
+    const KIND: Kind = Kind::ScheduleName;
+    const SINCE: LogFormat = LogFormat(4);
+
+    type Reply = NameUse;
+
+    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+        // The mark first: it goes only after the schedule has come.
+        let is_marked = host.volatile_state().marked_names().contains(&(group.id(), self.0.clone()));
+        group.read_barrier(0).await?;
+        if group.read_jobs(move |jobs, _| jobs.schedule(&self.0).is_some()).await? {
+            return Ok(NameUse::Taken);
+        }
+        Ok(if is_marked { NameUse::Marked } else { NameUse::Free })
+    }
+}
+
+struct Mark<H: Host> {
+    host: H,
+    name: (GroupId, Name),
+}
+
+impl<H: Host> Mark<H> {
+    fn set(host: &H, group: GroupId, name: &Name) -> Mark<H> {
+        host.volatile_state().marked_names().push((group, name.clone()));
+        Mark { host: host.clone(), name: (group, name.clone()) }
+    }
+}
+
+impl<H: Host> Drop for Mark<H> {
+    fn drop(&mut self) {
+        let mut marks = self.host.volatile_state().marked_names();
+        if let Some(place) = marks.iter().position(|mark| *mark == self.name) {
+            marks.swap_remove(place);
+        }
+    }
+}
+
+/// Proposes a schedule as the leader of its group, unless another group has its name. The caller sets the timeout.
+pub async fn set_unique<H: Host>(
+    host: &H,
+    group: &H::Group,
+    name: &Name,
+    proposal: &Proposal,
+) -> Result<Applied, Status> {
+    let id = group.id();
+    let mut mark = Some(Mark::set(host, id, name));
+    group.read_barrier(0).await?;
+    let term = group.led_term();
+    let session = proposal.session;
+    let has_run = group.read_machine(move |machine| session.is_some_and(|call| machine.has_run(call))).await?;
+    let question = UseOfName(name.clone());
+    while !has_run && question.clone().answer(host, group, None).await? != NameUse::Taken {
+        match first_rival(host, id, &question).await? {
+            None if mark.is_some() => break,
+            Some(rival) if rival < id => mark = None,
+            _ => mark = mark.or_else(|| Some(Mark::set(host, id, name))),
+        }
+        host.sleep(PAUSE).await;
+    }
+    // A leader between two terms of this node did not know the mark.
+    if term.is_none() || group.led_term() != term {
+        return Err(group.redirect());
+    }
+    // A task of its own: the entry may be committed after the caller has gone.
+    let (decide, decided) = oneshot::channel();
+    let own_host = host.clone();
+    let proposal = proposal.clone();
+    host.spawn(async move {
+        let outcome = async { own_host.group(id)?.propose(proposal).await };
+        let _ = decide.send(outcome.await); // Fails if the caller has gone.
+        drop(mark);
+    });
+    decided.await.map_err(|_| Status::unknown("the node is stopping"))?
+}
+
+/// The lowest other group that is adding the name.
+async fn first_rival(host: &impl Host, own: GroupId, question: &UseOfName) -> Result<Option<GroupId>, Status> {
+    let others = Vec::from_iter(GroupSet::all(host.group_count()).iter().filter(|group| *group != own));
+    let asks = Vec::from_iter(others.iter().map(|group| ask(host, *group, None, question, OTHER_GROUP_MAX)));
+    let mut rival = None;
+    for (group, answer) in others.into_iter().zip(join_all(asks).await) {
+        match answer {
+            Ok(NameUse::Taken) => {
+                let UseOfName(name) = question;
+                return Err(Status::already_exists(format!(
+                    "schedule {name} exists for a queue of another group; remove it first"
+                )));
+            }
+            Ok(NameUse::Marked) => rival = rival.or(Some(group)),
+            // In an older release, only the client checks.
+            Ok(NameUse::Free) | Err(PeerError::OlderPeer(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(rival)
+}

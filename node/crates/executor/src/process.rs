@@ -1,0 +1,402 @@
+//! Runs a program for one attempt at a job.
+//!
+//! The program gets the arguments of the cluster file (no shell, and nothing from the job), the payload on stdin, and only the
+//! variables that `docs/guides/handlers.md` lists. Each attempt has an empty directory of its own, which is also its working directory
+//! unless the handler names one.
+//!
+//! Exit code 0 is success, and stdout the result. Codes 100 to 109 fail the job without a retry, all others with one. The
+//! start and the end of stderr become part of the error.
+//!
+//! Lines of stderr are the log of the job, except for `::progress DONE/TOTAL` and `::step NAME [VALUE]`.
+//!
+//! # Invariants
+//!
+//! - The program leads a process group, and no process of that group is left when [`run`] ends or is dropped, or
+//!   when the node dies.
+//! - stdin is written while the output is read, so the program and the node never wait for each other; a program need not
+//!   read its payload.
+//! - Output costs bounded memory, and a pipe that a process outside the group keeps open costs bounded time.
+
+use std::{
+    collections::BTreeMap,
+    env, fs,
+    io::{
+        self,
+        ErrorKind::{ArgumentListTooLong, InvalidInput},
+    },
+    os::unix::{
+        fs::{DirBuilderExt as _, chown},
+        process::ExitStatusExt as _,
+    },
+    path::{Path, PathBuf},
+    pin::{Pin, pin},
+    process::{ExitStatus, Stdio},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures_util::{
+    FutureExt as _,
+    future::{Either, FusedFuture, select},
+};
+use raftdeck_shared::{
+    cluster::{Handler, JOB_VARIABLES},
+    moment::rfc3339,
+    system::{kill_first_for_memory, public_temp_dir},
+    task, wire,
+    worker::{Job, JobError, Outcome, Stop},
+};
+use raftdeck_types::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    process::{Child, ChildStderr, ChildStdin, Command},
+    sync::watch,
+    time::timeout,
+};
+use tracing::warn;
+
+use crate::{
+    directory, launch,
+    output::Tail,
+    sandbox::{self, Account},
+    stderr::Stderr,
+};
+
+/// Longest line of stderr. A step that is cut here is too large for the cluster, so none is recorded in part.
+const LINE_BYTES_MAX: u64 = 2 * STEP_BYTES_MAX as u64;
+
+/// Time to read the rest of the output when the process group has ended.
+const DRAIN_MAX: Duration = Duration::from_millis(500);
+
+/// Exit codes that fail a job without a retry.
+const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
+
+/// The search path if the node was started without one.
+const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
+
+/// A service manager may signal all processes at once. The node has seen its own signal within this time.
+const SIGNAL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What all programs of a node share.
+#[derive(Debug)]
+pub(super) struct Host {
+    /// The parent of the directories of attempts.
+    pub(super) scratch: PathBuf,
+    pub(super) output_bytes_max: usize,
+    /// True when the node stops.
+    pub(super) stopping: watch::Receiver<bool>,
+}
+
+/// Why this machine could not start a job. None of the job's work was done, so another machine may try.
+#[derive(Debug)]
+pub(super) struct NotStarted(pub(super) String);
+
+/// How a process has exited.
+struct Exit {
+    status: ExitStatus,
+    stdout: Tail,
+    stderr: Stderr,
+}
+
+/// Runs a program until it exits, the time limit has passed, or the job has to stop.
+pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Outcome, NotStarted> {
+    let (mut command, scratch) = prepare(handler, host, job).map_err(NotStarted)?;
+    let program = &handler.command[0];
+    let started = match command.spawn() {
+        Ok(child) => match supervise(child, job, handler.timeout_ms, host).await {
+            Ok(exit) if exit.status.success() => Ok(outcome(exit)),
+            Ok(exit) => match launch::failure(handler, exit.status.code(), exit.stderr.headline()).await {
+                Some(why) => Err(NotStarted(why)),
+                None => Ok(outcome(exit)),
+            },
+            Err(error) => Ok(Err(error)),
+        },
+        // The variables for the job's steps are too long or invalid, so it would fail on any machine.
+        Err(error) if !job.steps.is_empty() && matches!(error.kind(), ArgumentListTooLong | InvalidInput) => {
+            Ok(Err(format!("program {program:?}: {error}").into()))
+        }
+        Err(error) => Err(NotStarted(format!("program {program:?}: {error}"))),
+    };
+    scratch.remove().await;
+    started
+}
+
+/// Makes the directory of an attempt, and its command.
+fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratch), String> {
+    if handler.command.is_empty() {
+        return Err("the handler has no program".into());
+    }
+    let argv = sandbox::command_line(handler);
+    let account = handler.user.as_deref().map(Account::find).transpose()?;
+    let scratch =
+        Scratch::create(&host.scratch, job, account).map_err(|error| format!("no working directory: {error}"))?;
+    let mut command = Command::new(&argv[0]);
+    if argv != handler.command {
+        command.arg0(&*launch::PRLIMIT_NAME);
+    }
+    command.args(&argv[1..]).current_dir(handler.working_directory.as_ref().unwrap_or(&scratch.path)).process_group(0);
+    if let Some(Account { uid, gid }) = account {
+        command.uid(uid).gid(gid);
+    }
+    command.env_clear().env("HOME", &scratch.path).env("TMPDIR", &scratch.path);
+    if !job.parents.is_empty() {
+        let directory = scratch
+            .add_results(job, account)
+            .map_err(|error| format!("no room for the results of parents: {error}"))?;
+        let ids = Vec::from_iter(job.parents.iter().map(|parent| parent.id.to_string()));
+        command.env("PARENTS", ids.join(" ")).env("PARENT_RESULTS", directory);
+    }
+    if let Some(at_ms) = job.scheduled_at_ms {
+        command
+            .env("SCHEDULE", &job.schedule)
+            .env("SCHEDULED_AT", rfc3339(at_ms))
+            .env("SCHEDULED_AT_MS", at_ms.to_string());
+    }
+    command.envs(handler_environment(handler)?).envs(job_environment(job));
+    for step in &job.steps {
+        command.env(format!("STEP_{}", step.name), String::from_utf8_lossy(&step.value).replace('\0', ""));
+    }
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    Ok((command, scratch))
+}
+
+/// Feeds a program and reads its output until it has ended, or has to end. Then ends its process group.
+async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Result<Exit, JobError> {
+    let group = Group::led_by(&child);
+    child.id().into_iter().for_each(kill_first_for_memory);
+    let (mut stdout, mut stderr) = (Tail::new(host.output_bytes_max), Stderr::default());
+    let end = {
+        let pipes = "stdin, stdout and stderr are piped";
+        let feeding = feed(child.stdin.take().expect(pipes), &job.payload);
+        let reading_out = stdout.read_from(child.stdout.take().expect(pipes));
+        let reading_err = read_log(child.stderr.take().expect(pipes), job, &mut stderr);
+        let mut pipes_io = pin!(async { tokio::join!(feeding, reading_out, reading_err) }.fuse());
+
+        let end = async {
+            tokio::select! {
+                biased;
+                status = child.wait() => Ok(status),
+                error = job.interrupted(timeout_ms) => Err(error),
+            }
+        };
+        let end = poll_beside(pipes_io.as_mut(), end).await;
+        if end.is_err() {
+            poll_beside(pipes_io.as_mut(), group.end(&mut child, job.grace())).await;
+        }
+        // Kills the processes that the program has left in its group, which closes the pipes.
+        drop(group);
+        if !pipes_io.is_terminated() {
+            let _ = timeout(DRAIN_MAX, pipes_io).await;
+        }
+        end
+    };
+    let status = end?.map_err(|error| format!("cannot wait for the program: {error}"))?;
+    if is_terminated(status) && timeout(SIGNAL_TIMEOUT, host.stopping.clone().wait_for(|stop| *stop)).await.is_ok() {
+        return Err(JobError::Stopped(Stop::Shutdown));
+    }
+    Ok(Exit { status, stdout, stderr })
+}
+
+/// Whether a program has ended by SIGTERM. A shell and the JVM report that as an exit code.
+fn is_terminated(status: ExitStatus) -> bool {
+    let term = Signal::TERM.as_raw();
+    status.signal() == Some(term) || status.code() == Some(128 + term)
+}
+
+/// The outcome that an exit status means.
+fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
+    let why = stderr.headline().map(|line| format!(": {line}")).unwrap_or_default();
+    match (status.code(), status.signal()) {
+        (Some(0), _) => Ok(stdout.into_bytes()),
+        (Some(code), _) if EXIT_NON_RETRYABLE.contains(&code) => {
+            Err(JobError::Discard(stderr.error(&format!("exit {code}{why}"))))
+        }
+        (Some(code), _) => Err(stderr.error(&format!("exit {code}{why}")).into()),
+        // What a program wrote last does not say why it was killed.
+        (None, Some(signal)) => Err(stderr.error(&format!("killed by signal {signal}")).into()),
+        (None, None) => Err(status.into()),
+    }
+}
+
+/// Turns the lines of stderr into the steps, the progress and the log of the job. A very long line counts as several.
+async fn read_log(stderr: ChildStderr, job: &Job, kept: &mut Stderr) {
+    let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
+    let fraction =
+        |text: &str| text.split_once('/').and_then(|(done, total)| done.parse().ok().zip(total.parse().ok()));
+    while let Ok(1..) = (&mut stderr).take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes).await {
+        let line = String::from_utf8_lossy(bytes.trim_ascii_end());
+        if let Some((done, total)) = line.strip_prefix("::progress ").and_then(fraction) {
+            job.progress(done, total);
+        } else if let Some(step) = line.strip_prefix("::step ") {
+            finish_step(job, step);
+        } else {
+            job.log(&line);
+            kept.push(&line);
+        }
+        bytes.clear();
+        // One read may bring thousands of lines, and this thread also sends heartbeats.
+        tokio::task::consume_budget().await;
+    }
+}
+
+/// Records `NAME [VALUE]`. The name must be one that a shell keeps in its environment.
+fn finish_step(job: &Job, step: &str) {
+    let (name, value) = step.split_once(' ').unwrap_or((step, ""));
+    if !(1..=NAME_BYTES_MAX).contains(&name.len())
+        || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    {
+        job.log(&format!("step name is {name:?}, expected up to {NAME_BYTES_MAX} of a-z A-Z 0-9 _"));
+    } else if step.len() > STEP_BYTES_MAX {
+        job.log(&format!("step {name} is {} bytes, the limit is {STEP_BYTES_MAX}", step.len()));
+    } else {
+        job.finish_step(name, value.to_owned().into());
+    }
+}
+
+/// Writes the payload. A program that closes the pipe early may still succeed: its exit code decides.
+async fn feed(mut stdin: ChildStdin, payload: &Bytes) {
+    let _ = stdin.write_all(payload).await;
+}
+
+/// Waits for `until`, and polls `other` until then.
+async fn poll_beside<T>(other: Pin<&mut impl FusedFuture>, until: impl Future<Output = T>) -> T {
+    match select(pin!(until), other).await {
+        Either::Left((done, _)) => done,
+        Either::Right((_, until)) => until.await,
+    }
+}
+
+/// The variables that are the same for all jobs of a handler. There is always a `PATH`.
+pub(super) fn handler_environment(handler: &Handler) -> Result<BTreeMap<&str, String>, String> {
+    let mut variables = BTreeMap::from([("PATH", PATH_DEFAULT.into()), ("LANG", "C.UTF-8".into())]);
+    variables.extend(["PATH", "LANG", "TZ"].into_iter().filter_map(|name| Some((name, env::var(name).ok()?))));
+    for (name, text) in &handler.env {
+        variables.insert(name, text.read().map_err(|why| format!("env {name}: {why}"))?);
+    }
+    Ok(variables)
+}
+
+fn job_environment(job: &wire::ClaimedJob) -> impl Iterator<Item = (&'static str, String)> {
+    let wire::ClaimedJob { id, attempt, queue, token, deadline_ms, .. } = job;
+    JOB_VARIABLES.into_iter().zip([
+        id.to_string(),
+        attempt.to_string(),
+        queue.clone(),
+        token.to_string(),
+        deadline_ms.to_string(),
+    ])
+}
+
+/// The process group of a program. It is killed when this is dropped.
+///
+/// The system does not reuse the number of a group that has a member. Between the end of the last member and the drop are
+/// microseconds, in which it would have to use up all other process numbers for a foreign group to be killed.
+struct Group {
+    id: Pid,
+    /// A member of the group that kills it when a pipe from the node closes, however the node has died. It needs `/bin/sh`. A
+    /// container without that ends all its processes with the node anyway.
+    _watchdog: Option<Child>,
+}
+
+impl Group {
+    fn led_by(child: &Child) -> Group {
+        let id = child.id().expect("a child that was not waited for has a process id").cast_signed();
+        let mut watchdog = Command::new("/bin/sh");
+        watchdog.args(["-c", "trap '' TERM HUP INT; read _; kill -KILL 0"]).env_clear().process_group(id);
+        watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        Group { id: Pid::from_raw(id).expect("a process id is positive"), _watchdog: watchdog.spawn().ok() }
+    }
+
+    /// Sends TERM, and KILL if the program has not ended after `grace`. Returns when it has ended.
+    async fn end(&self, child: &mut Child, grace: Duration) {
+        self.signal(Signal::TERM);
+        if timeout(grace, child.wait()).await.is_err() {
+            self.signal(Signal::KILL);
+            let _ = child.wait().await;
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        // Fails if the group is empty, as it should be, or if its programs run as another user, which cannot be helped.
+        let _ = kill_process_group(self.id, signal);
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+    }
+}
+
+/// Empties the folder for working directories. A node that was killed did not remove them.
+pub(super) fn sweep(directory: &Path) -> io::Result<()> {
+    let temporary = fs::read_dir(public_temp_dir()).into_iter().flatten().flatten();
+    for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(directory)))
+    {
+        let _ = directory::remove(&left.path()); // The node works without.
+    }
+    directory::remove(directory)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
+/// Marks the working directories of this node among the temporary files of the machine.
+fn temporary_prefix(directory: &Path) -> String {
+    format!("raftdeck-{:x}-", raftdeck_state_machine::digest(&directory.as_os_str().as_encoded_bytes()))
+}
+
+/// The working directory of one attempt, removed afterwards.
+struct Scratch {
+    path: PathBuf,
+}
+
+impl Scratch {
+    fn create(directory: &Path, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<Scratch> {
+        let name = format!("job-{}-{}", job.id, uuid::Uuid::new_v4().simple());
+        // Another user cannot enter the data directory.
+        let path = if owner.is_some() {
+            public_temp_dir().join(temporary_prefix(directory) + &name)
+        } else {
+            directory.join(name)
+        };
+        fs::DirBuilder::new().mode(0o700).create(&path)?;
+        let scratch = Scratch { path };
+        if let Some(Account { uid, gid }) = owner {
+            let needs_root =
+                |error| io::Error::other(format!("cannot give it to user {uid}, which needs root: {error}"));
+            chown(&scratch.path, Some(uid), Some(gid)).map_err(needs_root)?;
+        }
+        Ok(scratch)
+    }
+
+    /// Writes a file for each parent that has a result. Returns their folder.
+    fn add_results(&self, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<PathBuf> {
+        // Hidden, because a program may count on an empty directory.
+        let directory = self.path.join(".parents");
+        let give = |path: &Path| owner.map_or(Ok(()), |Account { uid, gid }| chown(path, Some(uid), Some(gid)));
+        fs::create_dir(&directory)?;
+        for (id, result) in job.parents.iter().filter_map(|parent| Some((parent.id, parent.result.as_ref()?))) {
+            let file = directory.join(id.to_string());
+            fs::write(&file, result).and_then(|()| give(&file))?;
+        }
+        give(&directory).map(|()| directory)
+    }
+
+    /// Removes the directory on a blocking thread: there may be many files in it.
+    async fn remove(mut self) {
+        let path = std::mem::take(&mut self.path);
+        let removed = path.clone();
+        if let Ok(Err(error)) = task::spawn_blocking(move || directory::remove(&removed)).await {
+            warn!(path = %path.display(), %error, "cannot remove the working directory of a job");
+        }
+    }
+}
+
+impl Drop for Scratch {
+    /// Removes the directory of an attempt that was dropped before its end.
+    fn drop(&mut self) {
+        if !self.path.as_os_str().is_empty() {
+            let _ = directory::remove(&self.path);
+        }
+    }
+}

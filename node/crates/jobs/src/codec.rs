@@ -1,0 +1,373 @@
+//! The forms of operations in the log. No other file knows them.
+//!
+//! The encoding is positional, so a released form never changes; `codec/released.txt` pins their bytes. An operation is written in
+//! the oldest form that holds it, so that older members can read it. A new field is left out of its form, and follows it as a [`Field`].
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    borrow::Cow::{self, Borrowed},
+    sync::Arc,
+};
+
+use raftdeck_state_machine::{Call, Feature, LogFormat, SessionId, SessionOwner};
+use raftdeck_types::{JobId, JobState};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::{
+    job::{
+        new_job::NewJob,
+        options::JobOption,
+        payload::{CompressedPayload, Payload},
+    },
+    ops::*,
+    schedule::Extras,
+    state::lease::Lease,
+};
+
+type NewJobs<'a> = Cow<'a, [(NewJob, Vec<JobOption>)]>;
+
+/// The place of a form is its number in the log.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Logged<'a> {
+    Submit(PlainJobs<'a>),
+    Claim(Cow<'a, Claim>),
+    Heartbeat(Cow<'a, Heartbeat>),
+    Ack(Cow<'a, Acks>),
+    Fail(Cow<'a, Failures>),
+    Cancel(Cow<'a, Cancel>),
+    Tick,
+    OpenSession,
+    Retry(JobId),
+    PauseQueue(Cow<'a, PauseQueue>),
+    Purge(Cow<'a, Purge>),
+    Release(Cow<'a, [Lease]>),
+    SetSchedule(Cow<'a, SetSchedule>),
+    ChangeSchedule(Cow<'a, ChangeSchedule>),
+    Requeue(Cow<'a, Requeue>),
+    Delete(Cow<'a, Delete>),
+    SubmitWith(NewJobs<'a>),
+    SendEvent(Cow<'a, SendEvent>),
+    SetLimits(Cow<'a, SetLimits>),
+    OpenSessionFor(SessionOwner),
+    ChangeJob(Cow<'a, ChangeJob>),
+    Snooze(Cow<'a, [Lease]>, u64),
+    Report(Cow<'a, Report>),
+    Register(Cow<'a, Register>),
+    Quiet(Cow<'a, Quiet>),
+    Deliver(Cow<'a, Deliver>),
+    Delivered(Cow<'a, Delivered>),
+    SubmitChecked(NewJobs<'a>, Cow<'a, Readings>),
+    JoinSession(SessionId),
+    Relay(Cow<'a, Relay>),
+    Trim(u64),
+    Resume(Cow<'a, Requeue>, Cow<'a, Resume>),
+    DeliverResults(Cow<'a, DeliverResults>),
+    SetScheduleWith(Cow<'a, SetSchedule>, Cow<'a, Extras>),
+    BulkStep(Cow<'a, BulkStep>),
+    ClaimInTurn(Cow<'a, Claim>),
+    Owned(Cow<'a, str>, Box<Logged<'a>>),
+    SetShare(Cow<'a, SetShare>),
+    Free(Cow<'a, Free>),
+    Extended(Box<Logged<'a>>, Vec<Field<'a>>),
+    RunSchedule(Cow<'a, RunSchedule>),
+}
+
+/// A field that an operation has gained after its release. The place of one is its tag in the log.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Field<'a> {
+    TrimExpiries(Cow<'a, [Expiry]>),
+    MaxWait(u64),
+    MaxDiscarded(u32),
+    /// The payload of the job at this place of a submit, which has an empty one there.
+    CompressedPayload(usize, Arc<CompressedPayload>),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("an operation has a field of another one")]
+pub(crate) struct MisplacedField;
+
+impl<'a> Field<'a> {
+    /// The new fields of an operation that do not have their default values.
+    fn all_of(op: &'a Op) -> Vec<Field<'a>> {
+        match op {
+            Op::Trim(trim) if !trim.expiries.is_empty() => vec![Field::TrimExpiries(Borrowed(&trim.expiries))],
+            Op::SetLimits(set) => {
+                let max_wait = set.limits.max_wait_ms.map(Field::MaxWait);
+                max_wait.into_iter().chain(set.limits.max_discarded_ppm.map(Field::MaxDiscarded)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn set_in(self, op: &mut Op) -> Result<(), MisplacedField> {
+        match self {
+            Field::TrimExpiries(expiries) => {
+                let Op::Trim(trim) = op else { return Err(MisplacedField) };
+                trim.expiries = expiries.into_owned();
+            }
+            Field::MaxWait(ms) => {
+                let Op::SetLimits(set) = op else { return Err(MisplacedField) };
+                set.limits.max_wait_ms = Some(ms);
+            }
+            Field::MaxDiscarded(ppm) => {
+                let Op::SetLimits(set) = op else { return Err(MisplacedField) };
+                set.limits.max_discarded_ppm = Some(ppm);
+            }
+            Field::CompressedPayload(place, payload) => {
+                let Op::Submit(submit) = op else { return Err(MisplacedField) };
+                let (job, _) = submit.jobs.get_mut(place).ok_or(MisplacedField)?;
+                job.payload = Payload::Compressed(payload);
+            }
+        }
+        Ok(())
+    }
+
+    fn feature(&self) -> Feature {
+        match self {
+            Field::TrimExpiries(all) if all.iter().any(|expiry| matches!(expiry.queues, Queues::CompletedIn(_))) => {
+                Feature::RetentionBytes
+            }
+            Field::TrimExpiries(_) => Feature::LoggedRetention,
+            Field::MaxWait(_) => Feature::MaxWait,
+            Field::MaxDiscarded(_) => Feature::MaxDiscarded,
+            Field::CompressedPayload(..) => Feature::CompressedPayloads,
+        }
+    }
+}
+
+impl<'a> Logged<'a> {
+    pub fn of(op: &'a Op, user: Option<&'a str>) -> Logged<'a> {
+        let logged = Logged::without_new_fields(op).with_compressed_payloads().with_new_fields(op);
+        match user {
+            Some(user) if op.new_jobs().next().is_some() => Logged::Owned(user.into(), Box::new(logged)),
+            _ => logged,
+        }
+    }
+
+    /// The form by which a session recognizes a call. It is the same whatever the leader has read for it, or has compressed.
+    pub(crate) fn as_requested(op: &'a Op) -> Logged<'a> {
+        let logged = match Logged::without_new_fields(op) {
+            Logged::Requeue(record) | Logged::Resume(record, _) => Logged::Retry(record.job.id),
+            Logged::SubmitChecked(jobs, _) => Logged::SubmitWith(jobs),
+            Logged::ClaimInTurn(claim) => Logged::Claim(claim),
+            logged => logged,
+        };
+        logged.without_retry_links().with_new_fields(op)
+    }
+
+    /// A leader leaves these out while a member is older, and the same call may come again after its upgrade.
+    fn without_retry_links(self) -> Logged<'a> {
+        let is_link = |option: &JobOption| matches!(option, JobOption::RetryOf(_));
+        match self {
+            Logged::SubmitWith(mut jobs) if jobs.iter().flat_map(|(_, options)| options).any(is_link) => {
+                jobs.to_mut().iter_mut().for_each(|(_, options)| options.retain(|option| !is_link(option)));
+                let are_plain = jobs.iter().all(|(_, options)| options.is_empty());
+                if are_plain { Logged::Submit(PlainJobs(jobs)) } else { Logged::SubmitWith(jobs) }
+            }
+            logged => logged,
+        }
+    }
+
+    fn with_compressed_payloads(mut self) -> Logged<'a> {
+        let (Logged::Submit(PlainJobs(jobs)) | Logged::SubmitWith(jobs) | Logged::SubmitChecked(jobs, _)) = &mut self
+        else {
+            return self;
+        };
+        let mut fields = Vec::new();
+        for place in 0..jobs.len() {
+            if let Payload::Compressed(payload) = &jobs[place].0.payload {
+                fields.push(Field::CompressedPayload(place, Arc::clone(payload)));
+                jobs.to_mut()[place].0.payload = Payload::default();
+            }
+        }
+        self.extended(fields)
+    }
+
+    fn with_new_fields(self, op: &'a Op) -> Logged<'a> {
+        self.extended(Field::all_of(op))
+    }
+
+    fn extended(self, fields: Vec<Field<'a>>) -> Logged<'a> {
+        if fields.is_empty() { self } else { Logged::Extended(Box::new(self), fields) }
+    }
+
+    fn without_new_fields(op: &'a Op) -> Logged<'a> {
+        match op {
+            Op::Submit(submit @ Submit { jobs, read }) => match read {
+                Some(read) => Logged::SubmitChecked(Borrowed(jobs), Borrowed(read)),
+                None if submit.options().next().is_some() => Logged::SubmitWith(Borrowed(jobs)),
+                None => Logged::Submit(PlainJobs(Borrowed(jobs))),
+            },
+            Op::Claim(claim) if claim.round_robin => Logged::ClaimInTurn(Borrowed(claim)),
+            Op::Claim(claim) => Logged::Claim(Borrowed(claim)),
+            Op::Tick => Logged::Tick,
+            Op::OpenSession(SessionOwner::NONE) => Logged::OpenSession,
+            Op::OpenSession(owner) => Logged::OpenSessionFor(*owner),
+            Op::JoinSession(session) => Logged::JoinSession(*session),
+            Op::Retry(Retry { job, record, resume }) => match (record, resume) {
+                (None, _) => Logged::Retry(*job),
+                (Some(record), None) => Logged::Requeue(Borrowed(record)),
+                (Some(record), Some(resume)) => Logged::Resume(Borrowed(record), Borrowed(resume)),
+            },
+            Op::Release(Release { leases, delay_ms: 0 }) => Logged::Release(Borrowed(leases)),
+            Op::Release(Release { leases, delay_ms }) => Logged::Snooze(Borrowed(leases), *delay_ms),
+            Op::SetSchedule(set) if set.schedule.extras.is_empty() => Logged::SetSchedule(Borrowed(set)),
+            Op::SetSchedule(set) => Logged::SetScheduleWith(Borrowed(set), Borrowed(&set.schedule.extras)),
+            Op::Trim(Trim { before_ms, expiries: _ }) => Logged::Trim(*before_ms),
+            Op::Heartbeat(request) => Logged::Heartbeat(Borrowed(request)),
+            Op::Ack(request) => Logged::Ack(Borrowed(request)),
+            Op::Fail(request) => Logged::Fail(Borrowed(request)),
+            Op::Cancel(request) => Logged::Cancel(Borrowed(request)),
+            Op::PauseQueue(request) => Logged::PauseQueue(Borrowed(request)),
+            Op::Purge(request) => Logged::Purge(Borrowed(request)),
+            Op::ChangeSchedule(request) => Logged::ChangeSchedule(Borrowed(request)),
+            Op::RunSchedule(request) => Logged::RunSchedule(Borrowed(request)),
+            Op::Delete(request) => Logged::Delete(Borrowed(request)),
+            Op::SendEvent(request) => Logged::SendEvent(Borrowed(request)),
+            Op::SetLimits(request) => Logged::SetLimits(Borrowed(request)),
+            Op::ChangeJob(request) => Logged::ChangeJob(Borrowed(request)),
+            Op::Report(request) => Logged::Report(Borrowed(request)),
+            Op::Register(request) => Logged::Register(Borrowed(request)),
+            Op::Quiet(request) => Logged::Quiet(Borrowed(request)),
+            Op::Deliver(request) => Logged::Deliver(Borrowed(request)),
+            Op::Delivered(request) => Logged::Delivered(Borrowed(request)),
+            Op::Relay(request) => Logged::Relay(Borrowed(request)),
+            Op::DeliverResults(request) => Logged::DeliverResults(Borrowed(request)),
+            Op::BulkStep(request) => Logged::BulkStep(Borrowed(request)),
+            Op::SetShare(request) => Logged::SetShare(Borrowed(request)),
+            Op::Free(request) => Logged::Free(Borrowed(request)),
+        }
+    }
+
+    pub(crate) fn into_call(self) -> Result<Call<Op>, MisplacedField> {
+        let op = match self {
+            Logged::Owned(user, logged) => return Ok(logged.into_call()?.by(&user)),
+            Logged::Extended(logged, fields) => {
+                let mut call = logged.into_call()?;
+                fields.into_iter().try_for_each(|field| field.set_in(&mut call.op))?;
+                return Ok(call);
+            }
+            Logged::Submit(PlainJobs(jobs)) | Logged::SubmitWith(jobs) => Op::Submit(Submit::with_options(jobs.into())),
+            Logged::SubmitChecked(jobs, read) => {
+                Op::Submit(Submit { jobs: jobs.into(), read: Some(read.into_owned()) })
+            }
+            Logged::Claim(claim) => Op::Claim(claim.into_owned()),
+            Logged::ClaimInTurn(claim) => Op::Claim(Claim { round_robin: true, ..claim.into_owned() }),
+            Logged::Tick => Op::Tick,
+            Logged::OpenSession => Op::OPEN_SESSION,
+            Logged::OpenSessionFor(owner) => Op::OpenSession(owner),
+            Logged::JoinSession(session) => Op::JoinSession(session),
+            Logged::Retry(job) => Op::Retry(Retry::of(job)),
+            Logged::Requeue(record) => Op::Retry(record.into_owned().into()),
+            Logged::Resume(record, resume) => {
+                Op::Retry(Retry { resume: Some(resume.into_owned()), ..record.into_owned().into() })
+            }
+            Logged::Release(leases) => Op::Release(Release { leases: leases.into(), delay_ms: 0 }),
+            Logged::Snooze(leases, delay_ms) => Op::Release(Release { leases: leases.into(), delay_ms }),
+            Logged::SetSchedule(set) => Op::SetSchedule(set.into_owned()),
+            Logged::SetScheduleWith(set, extras) => {
+                let mut set = set.into_owned();
+                set.schedule.extras = extras.into_owned();
+                Op::SetSchedule(set)
+            }
+            Logged::Trim(before_ms) => Op::Trim(Trim::before(before_ms)),
+            Logged::Heartbeat(request) => Op::Heartbeat(request.into_owned()),
+            Logged::Ack(request) => Op::Ack(request.into_owned()),
+            Logged::Fail(request) => Op::Fail(request.into_owned()),
+            Logged::Cancel(request) => Op::Cancel(request.into_owned()),
+            Logged::PauseQueue(request) => Op::PauseQueue(request.into_owned()),
+            Logged::Purge(request) => Op::Purge(request.into_owned()),
+            Logged::ChangeSchedule(request) => Op::ChangeSchedule(request.into_owned()),
+            Logged::RunSchedule(request) => Op::RunSchedule(request.into_owned()),
+            Logged::Delete(request) => Op::Delete(request.into_owned()),
+            Logged::SendEvent(request) => Op::SendEvent(request.into_owned()),
+            Logged::SetLimits(request) => Op::SetLimits(request.into_owned()),
+            Logged::ChangeJob(request) => Op::ChangeJob(request.into_owned()),
+            Logged::Report(request) => Op::Report(request.into_owned()),
+            Logged::Register(request) => Op::Register(request.into_owned()),
+            Logged::Quiet(request) => Op::Quiet(request.into_owned()),
+            Logged::Deliver(request) => Op::Deliver(request.into_owned()),
+            Logged::Delivered(request) => Op::Delivered(request.into_owned()),
+            Logged::Relay(request) => Op::Relay(request.into_owned()),
+            Logged::DeliverResults(request) => Op::DeliverResults(request.into_owned()),
+            Logged::BulkStep(request) => Op::BulkStep(request.into_owned()),
+            Logged::SetShare(request) => Op::SetShare(request.into_owned()),
+            Logged::Free(request) => Op::Free(request.into_owned()),
+        };
+        Ok(Call::of(op))
+    }
+
+    /// The first format of the log that has this form, and all that it contains.
+    pub fn format(&self) -> LogFormat {
+        use Logged::*;
+        let with_options = |own: u32, options: &[JobOption]| options.iter().map(JobOption::format).fold(own, u32::max);
+        let with_jobs = |own, jobs: &NewJobs<'_>| jobs.iter().fold(own, |own, (_, options)| with_options(own, options));
+        LogFormat(match self {
+            Claim(claim) if claim.takes_any_handler() => 4,
+            Submit(_) | Claim(_) | Heartbeat(_) | Ack(_) | Fail(_) | Cancel(_) | Tick | OpenSession | Retry(_)
+            | PauseQueue(_) => 0,
+            Purge(_) | Release(_) | SetSchedule(_) | ChangeSchedule(_) | Requeue(_) | Delete(_) | SendEvent(_)
+            | SetLimits(_) | OpenSessionFor(_) => 1,
+            SubmitWith(jobs) => with_jobs(1, jobs),
+            ChangeJob(_) | Snooze(..) | Report(_) | Register(_) | Quiet(_) => 2,
+            Deliver(_) | Delivered(_) => 3,
+            JoinSession(_) | Relay(_) | Trim(_) | Resume(..) | DeliverResults(_) => 4,
+            SubmitChecked(jobs, _) => with_jobs(4, jobs),
+            SetScheduleWith(_, extras) => with_options(4, &extras.options),
+            BulkStep(_) | ClaimInTurn(_) | SetShare(_) | Free(_) => 5,
+            RunSchedule(_) => 7,
+            Owned(_, logged) => logged.format().0.max(5),
+            Extended(logged, fields) => {
+                fields.iter().map(|field| field.feature().since()).fold(logged.format(), Ord::max).0
+            }
+        })
+    }
+}
+
+impl Op {
+    /// Leaves out what an older member cannot read, where the operation then works as it did in that member's release.
+    pub fn downgrade(&mut self, is_usable: impl Fn(Feature) -> bool) {
+        if let Op::Submit(submit) = self {
+            for (job, options) in &mut submit.jobs {
+                if job.payload.is_compressed() && !is_usable(Feature::CompressedPayloads) {
+                    job.payload = job.payload.to_bytes().into();
+                }
+                options.retain(|option| !matches!(option, JobOption::RetryOf(_)) || is_usable(Feature::RetryOf));
+            }
+        }
+        match self {
+            Op::Claim(claim) => claim.round_robin = claim.round_robin && is_usable(Feature::RoundRobin),
+            Op::Submit(Submit { jobs, read: read @ Some(Readings { lock: None, .. }) })
+                if !is_usable(Feature::ParentResults) =>
+            {
+                *read = None;
+                for (_, options) in jobs {
+                    options.retain(|option| !matches!(option, JobOption::WithoutResult(_)));
+                }
+            }
+            Op::Retry(Retry { record: Some(record), resume, .. }) if !is_usable(Feature::ParentResults) => {
+                let would_overtake = record.job.cancelled_by().is_some() || record.job.state == JobState::Blocked;
+                resume.take_if(|resume| resume.force || !would_overtake);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Jobs of which none has an option.
+#[derive(Debug)]
+pub struct PlainJobs<'a>(NewJobs<'a>);
+
+impl Serialize for PlainJobs<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(|(job, _)| job))
+    }
+}
+
+impl<'de> Deserialize<'de> for PlainJobs<'_> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(PlainJobs(Submit::of(Vec::deserialize(deserializer)?).jobs.into()))
+    }
+}

@@ -1,0 +1,52 @@
+use raftdeck_state_machine::{Operation as _, decode_record, encode_record};
+
+use super::*;
+use crate::tests::job;
+
+fn read(bytes: &[u8]) -> Call<Op> {
+    decode_record::<Logged<'_>>(bytes).unwrap().into_call().unwrap()
+}
+
+/// Each line has the name of a form, the digest by which a session knows the call, and the bytes that release 0.4.0 writes.
+#[test]
+fn released_forms_keep_their_bytes_and_digests() {
+    for line in include_str!("released.txt").lines() {
+        let [name, digest, hex] = Vec::from_iter(line.split(' '))[..] else { panic!("{line}") };
+        let bytes =
+            Vec::from_iter((0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()));
+        let call = read(&bytes);
+        assert_eq!(encode_record(&Logged::of(&call.op, call.user.as_deref())), bytes, "{name}");
+        assert_eq!(format!("{:016x}", call.op.request_digest()), digest, "{name}");
+    }
+}
+
+#[test]
+fn a_new_field_needs_the_new_format_only_when_it_is_set() {
+    assert_eq!(encode_record(&Logged::of(&Op::Trim(Trim::before(7)), None)), [30, 7]);
+    let expiries = vec![Expiry { queues: Queues::Only("mail".into()), through_seq: 3, before_ms: 0 }];
+    let op = Op::Trim(Trim { before_ms: 7, expiries });
+    let logged = Logged::of(&op, None);
+    assert_eq!(read(&encode_record(&logged)).op, op);
+    assert_eq!(logged.format(), LogFormat(6));
+    assert!(Logged::Extended(Box::new(Logged::Tick), Field::all_of(&op)).into_call().is_err());
+}
+
+#[test]
+fn a_user_does_not_hide_the_format_of_an_option() {
+    let option = JobOption::CancelledBy(crate::Condition::Finished(JobId(1)));
+    let op = Op::Submit(Submit::with_options(vec![(job(), vec![option])]));
+    assert_eq!(Logged::of(&op, Some("shop")).format(), LogFormat(6));
+}
+
+#[test]
+fn the_link_of_a_retry_is_left_out_for_older_members_and_the_call_stays_the_same() {
+    for others in [vec![], vec![JobOption::Suspended]] {
+        let options = [others, vec![JobOption::RetryOf(JobId(1))]].concat();
+        let op = Op::Submit(Submit::with_options(vec![(job(), options)]));
+        assert_eq!(Logged::of(&op, None).format(), LogFormat(7));
+        let mut older = op.clone();
+        older.downgrade(|feature| LogFormat(6).has(feature));
+        assert!(Logged::of(&older, None).format() < LogFormat(7));
+        assert_eq!(older.request_digest(), op.request_digest());
+    }
+}

@@ -1,0 +1,294 @@
+//! Jobs counted by queue and state. Finished jobs stay counted.
+//!
+//! A queue is known from its first job on. Names may be used once, such as the id of an order, so a queue without live jobs is
+//! forgotten after some time, or when there are too many of them. Its finished jobs stay counted, in one sum.
+
+use std::{collections::BTreeMap, fmt};
+
+use raftdeck_state_machine::{Footprint as _, Set, Table, Tracked, footprint};
+use raftdeck_types::{JobState, Name};
+use serde::{Deserialize, Deserializer, Serialize, de};
+
+use crate::{job::Job, limits::Bounds};
+
+/// The row of the queues that were forgotten. No queue can have this name.
+const FORGOTTEN: &str = "";
+
+/// Most queues that are forgotten when a job finishes. More than one, so that their number falls.
+const FORGOTTEN_AT_ONCE: usize = 2;
+
+/// How many jobs of a queue are in each state; of finished states, how many ever were.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct QueueCounts([u64; JobState::ALL.len()]);
+
+impl QueueCounts {
+    pub fn get(&self, state: JobState) -> u64 {
+        self.0[state as usize]
+    }
+
+    /// How many jobs the queue ever had.
+    pub fn total(&self) -> u64 {
+        self.0.iter().sum()
+    }
+
+    /// How many jobs of the queue have not ended.
+    pub fn live(&self) -> u64 {
+        self.total() - self.finished()
+    }
+
+    /// How many count against its limit of waiting jobs.
+    pub fn waiting(&self) -> u64 {
+        self.live() - self.get(JobState::Running)
+    }
+
+    /// How many jobs of the queue have ended.
+    pub fn finished(&self) -> u64 {
+        JobState::ALL.into_iter().filter(|state| state.is_final()).map(|state| self.get(state)).sum()
+    }
+
+    pub(crate) fn get_mut(&mut self, state: JobState) -> &mut u64 {
+        &mut self.0[state as usize]
+    }
+}
+
+/// Counts that an earlier release wrote may lack the newest states, which are at the end: these counts are 0.
+impl<'de> Deserialize<'de> for QueueCounts {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Counts;
+
+        impl<'de> de::Visitor<'de> for Counts {
+            type Value = QueueCounts;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a count for each job state")
+            }
+
+            fn visit_seq<A: de::SeqAccess<'de>>(self, mut seq: A) -> Result<QueueCounts, A::Error> {
+                let mut counts = QueueCounts::default();
+                for count in &mut counts.0 {
+                    *count = seq.next_element().unwrap_or_default().unwrap_or_default();
+                }
+                Ok(counts)
+            }
+        }
+
+        deserializer.deserialize_tuple(JobState::ALL.len(), Counts)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct QueueTable;
+
+impl Table for QueueTable {
+    const NAME: &'static str = "queues";
+    type Key = Name;
+    type Value = QueueCounts;
+
+    /// 0, because the counts follow from the jobs, which are in the state hash.
+    fn digest(_: &Name, _: &QueueCounts) -> u64 {
+        0
+    }
+}
+
+/// Since when a queue has no live job, in log time.
+#[derive(Clone, Debug)]
+pub(crate) struct IdleTable;
+
+impl Table for IdleTable {
+    const NAME: &'static str = "idle_queues";
+    type Key = Name;
+    type Value = u64;
+
+    /// 0, as for the counts.
+    fn digest(_: &Name, _: &u64) -> u64 {
+        0
+    }
+}
+
+/// The counts of all queues.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) queues: Tracked<QueueTable>,
+    pub(crate) idle: Tracked<IdleTable>,
+    /// The idle queues by the time since when they are.
+    idle_by_age: Set<(u64, Name)>,
+    /// The sum of all queues, also of those that were forgotten.
+    pub(crate) total: QueueCounts,
+}
+
+footprint!(Counts { queues, idle, idle_by_age }, fixed { total });
+
+impl Counts {
+    /// The part of the memory that idle queues take.
+    pub(crate) fn idle_bytes(&self) -> u64 {
+        let rows = self.queues.heap_bytes() * self.idle.len() as u64 / self.known().max(self.idle.len()).max(1) as u64;
+        rows + self.idle.heap_bytes() + self.idle_by_age.heap_bytes()
+    }
+
+    pub(crate) fn add(&mut self, job: &Job) {
+        *self.of(&job.queue).get_mut(job.state) += 1;
+        *self.total.get_mut(job.state) += 1;
+    }
+
+    pub(crate) fn remove(&mut self, job: &Job) {
+        *self.of(&job.queue).get_mut(job.state) -= 1;
+        *self.total.get_mut(job.state) -= 1;
+    }
+
+    /// A finished job goes back to its queue. If the queue was forgotten since the job finished, so was its count.
+    pub(crate) fn requeued(&mut self, job: &Job) {
+        let is_counted = self.queues.get(&job.queue).is_some_and(|counts| counts.get(job.state) > 0);
+        let count = self.of(if is_counted { &job.queue } else { FORGOTTEN }).get_mut(job.state);
+        *count = count.saturating_sub(1);
+        let total = self.total.get_mut(job.state);
+        *total = total.saturating_sub(1);
+    }
+
+    fn of(&mut self, queue: &str) -> &mut QueueCounts {
+        if self.queues.get(queue).is_none() {
+            self.queues.insert(queue.into(), QueueCounts::default());
+        }
+        self.queues.get_mut(queue).expect("inserted above")
+    }
+
+    /// A queue gets a new job.
+    pub(crate) fn wake(&mut self, queue: &Name) {
+        if let Some(since_ms) = self.idle.remove(queue) {
+            self.idle_by_age.remove(&(since_ms, queue.clone()));
+        }
+    }
+
+    /// A job of a queue has finished. If it was the last one, the queue is idle from now on.
+    pub(crate) fn job_finished(&mut self, queue: &Name, now_ms: u64, bounds: &Bounds) {
+        if self.queues.get(queue).is_some_and(|counts| counts.live() == 0) {
+            self.set_idle(queue, now_ms);
+        }
+        for _ in 0..FORGOTTEN_AT_ONCE {
+            let Some((since_ms, _)) = self.idle_by_age.first() else { return };
+            let is_kept = since_ms.saturating_add(bounds.idle_queue_ttl_ms) > now_ms;
+            if is_kept && self.idle.len() <= bounds.idle_queues_max {
+                return;
+            }
+            self.forget_longest_idle();
+        }
+    }
+
+    fn set_idle(&mut self, queue: &Name, now_ms: u64) {
+        self.idle.insert(queue.clone(), now_ms);
+        self.idle_by_age.insert((now_ms, queue.clone()));
+    }
+
+    fn forget_longest_idle(&mut self) {
+        let Some((_, queue)) = self.idle_by_age.pop_first() else { return };
+        self.idle.remove(&queue);
+        let Some(counts) = self.queues.remove(&queue) else { return };
+        let sum = self.of(FORGOTTEN);
+        for state in JobState::ALL {
+            *sum.get_mut(state) += counts.get(state);
+        }
+    }
+
+    /// The queues with a name after this one, by name.
+    pub(crate) fn after(&self, name: &str) -> impl Iterator<Item = (&str, &QueueCounts)> {
+        self.queues.after(name).map(|(queue, counts)| (queue.as_str(), counts))
+    }
+
+    /// How many queues are known.
+    pub(crate) fn known(&self) -> usize {
+        self.queues.len() - usize::from(self.queues.get(FORGOTTEN).is_some())
+    }
+
+    /// Takes the counts of the live jobs that were found, before [`Counts::restore`]. Returns how many more the table had.
+    pub(crate) fn set_live(&mut self, found: &BTreeMap<Name, QueueCounts>) -> u64 {
+        let counted: u64 = self.queues.iter().map(|(_, counts)| counts.live()).sum();
+        let queues = Vec::from_iter(self.queues.iter().map(|(queue, _)| queue).chain(found.keys()).cloned());
+        for queue in queues {
+            let live = found.get(&queue).copied().unwrap_or_default();
+            let counts = self.of(&queue);
+            for state in JobState::ALL.into_iter().filter(|state| !state.is_final()) {
+                *counts.get_mut(state) = live.get(state);
+            }
+            if live.live() > 0 {
+                self.idle.remove(&queue);
+            }
+        }
+        counted.saturating_sub(found.values().map(QueueCounts::live).sum())
+    }
+
+    /// Lets the finished jobs add up to this number, before [`Counts::restore`]. Those of unknown queues count as completed.
+    pub(crate) fn set_finished(&mut self, finished: u64) {
+        let mut left = finished;
+        for queue in Vec::from_iter(self.queues.iter().map(|(queue, _)| queue.clone())) {
+            let counts = self.of(&queue);
+            for state in JobState::ALL.into_iter().filter(|state| state.is_final()) {
+                *counts.get_mut(state) = counts.get(state).min(left);
+                left -= counts.get(state);
+            }
+        }
+        if left > 0 {
+            *self.of(FORGOTTEN).get_mut(JobState::Completed) += left;
+        }
+    }
+
+    /// Completes tables that have been loaded. A release without idle queues wrote no time for them: they are idle from now on.
+    pub(crate) fn restore(&mut self, now_ms: u64) {
+        for (_, counts) in self.queues.iter() {
+            for state in JobState::ALL {
+                *self.total.get_mut(state) += counts.get(state);
+            }
+        }
+        self.idle_by_age = self.idle.iter().map(|(queue, since_ms)| (*since_ms, queue.clone())).collect();
+        let is_new = |(queue, counts): &(&Name, &QueueCounts)| counts.live() == 0 && self.idle.get(*queue).is_none();
+        let idle: Vec<Name> = self.queues.after(FORGOTTEN).filter(is_new).map(|(queue, _)| queue.clone()).collect();
+        idle.iter().for_each(|queue| self.set_idle(queue, now_ms));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::*;
+
+    /// Submits a job to a queue and completes it.
+    fn complete(log: &mut TestLog, queue: &str) {
+        let lease = log.running(in_queue(queue));
+        log.ack(lease, "").unwrap();
+    }
+
+    fn names(log: &TestLog) -> Vec<&str> {
+        log.jobs().queues().map(|(queue, _)| queue).collect()
+    }
+
+    #[test]
+    fn an_idle_queue_is_forgotten_but_its_jobs_stay_in_the_total() {
+        let mut log = TestLog::new();
+        log.submit(NewJob { handler: "other".into(), ..in_queue("busy") });
+        complete(&mut log, "old");
+        complete(log.wait(5), "used-again");
+        log.wait(IDLE_QUEUE_TTL_MS - 6);
+        complete(&mut log, "used-again");
+        assert_eq!(names(&log), ["busy", "old", "used-again"]);
+        complete(log.wait(1), "new");
+        assert_eq!(names(&log), ["busy", "new", "used-again"]);
+        assert_eq!(log.jobs().queue_count(), 3);
+        let total = log.jobs().total_counts();
+        assert_eq!((total.get(JobState::Available), total.get(JobState::Completed)), (1, 4));
+        complete(&mut log, "old");
+        assert_eq!(log.jobs().queue_counts("old").total(), 1, "its counts start again");
+    }
+
+    #[test]
+    fn the_number_of_idle_queues_is_limited() {
+        let mut log = TestLog::with_bounds(|bounds| bounds.idle_queues_max = 2);
+        for order in 0..9 {
+            complete(&mut log, &format!("order-{order}"));
+        }
+        assert_eq!(names(&log), ["order-7", "order-8"]);
+        let mut tables = tables::Tables::default();
+        tables.write(&log.machine.take_changes());
+        let restored = tables.restore().unwrap();
+        assert!(restored.service().queues().eq(log.jobs().queues()));
+        assert_eq!(restored.service().total_counts(), log.jobs().total_counts());
+        assert!(restored.service().counts.idle_by_age.iter().eq(log.jobs().counts.idle_by_age.iter()));
+    }
+}

@@ -1,0 +1,81 @@
+//! The time index: which job is due next.
+//!
+//! A job is in it at most once, under its [`Job::due_ms`]: the time at which it becomes available, or at which its
+//! lease or its attempt ends.
+
+use raftdeck_state_machine::{Map, Set, Skipped, footprint};
+use raftdeck_types::{JobId, JobState, Name};
+
+use super::sorted::Sorted;
+use crate::job::Job;
+
+/// The jobs that wait for a time.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Due {
+    /// By queue, then by log time. No set is empty.
+    waiting: Map<Name, Sorted<(u64, JobId)>>,
+    /// The first of each queue.
+    heads: Set<(u64, JobId)>,
+    /// By steady time.
+    running: Sorted<(u64, JobId)>,
+}
+
+footprint!(Due { waiting, heads, running });
+
+impl Due {
+    pub(crate) fn insert(&mut self, job: &Job) {
+        let Some(due_ms) = job.due_ms() else { return };
+        if job.state == JobState::Running {
+            self.running.insert((due_ms, job.id));
+        } else {
+            self.edit(&job.queue, |waiting| waiting.insert((due_ms, job.id)));
+        }
+    }
+
+    /// Adds jobs without options that wait for their time.
+    pub(crate) fn insert_all(&mut self, queue: &Name, jobs: impl Iterator<Item = (u64, JobId)>) {
+        self.edit(queue, |waiting| jobs.for_each(|job| waiting.insert(job)));
+    }
+
+    pub(crate) fn remove(&mut self, job: &Job) {
+        let Some(due_ms) = job.due_ms() else { return };
+        if job.state == JobState::Running {
+            self.running.remove((due_ms, job.id));
+        } else {
+            self.edit(&job.queue, |waiting| waiting.remove((due_ms, job.id)));
+        }
+    }
+
+    fn edit(&mut self, queue: &Name, edit: impl FnOnce(&mut Sorted<(u64, JobId)>)) {
+        let mut waiting = self.waiting.or_default(queue.clone());
+        let old_head = waiting.first();
+        edit(&mut waiting);
+        let new_head = waiting.first();
+        drop(waiting);
+        if old_head != new_head {
+            if let Some(old_head) = old_head {
+                self.heads.remove(&old_head);
+            }
+            self.heads.extend(new_head);
+        }
+        if new_head.is_none() {
+            self.waiting.remove(queue);
+        }
+    }
+
+    fn first_running(&self, skipped: Skipped) -> Option<(u64, JobId)> {
+        self.running.first().map(|(due_ms, id)| (skipped.to_log(due_ms), id))
+    }
+
+    /// The job that is due first, and when in log time.
+    pub(crate) fn first(&self, skipped: Skipped) -> Option<(u64, JobId)> {
+        self.heads.first().copied().into_iter().chain(self.first_running(skipped)).min()
+    }
+
+    /// One round of the jobs that are due: a running one, and the first of each queue.
+    pub(crate) fn round(&self, skipped: Skipped, now_ms: u64) -> impl Iterator<Item = JobId> {
+        let is_due = move |(due_ms, _): &(u64, JobId)| *due_ms <= now_ms;
+        let running = self.first_running(skipped).filter(is_due);
+        running.into_iter().chain(self.heads.iter().copied().take_while(is_due)).map(|(_, id)| id)
+    }
+}

@@ -1,0 +1,198 @@
+//! Jobs with a key: those of one queue and key run in the order of their submits, usually one at a time.
+//!
+//! Only the jobs at the head of a line are in the claim order, so a claim never passes over jobs that it may not take. A job
+//! that failed or was snoozed keeps its place while it waits for its next attempt, if its line runs one job at a time: otherwise, the jobs
+//! behind would overtake it.
+
+use std::{collections::BTreeSet, ops::Bound};
+
+use raftdeck_state_machine::{Footprint, Map, footprint};
+use raftdeck_types::{JobId, JobState, Name, scoped};
+
+use crate::job::{HistoryKind, Job};
+
+const SPARE_MAX: usize = 1024;
+
+/// The jobs of one queue and key.
+#[derive(Clone, Debug, Default)]
+pub struct Line {
+    /// Available jobs that are in the claim order.
+    pub open: BTreeSet<JobId>,
+    /// Available jobs that may not start yet.
+    pub waiting: BTreeSet<JobId>,
+    pub running: BTreeSet<JobId>,
+    /// Jobs that wait for their next attempt.
+    pub failed: BTreeSet<JobId>,
+}
+
+footprint!(Line { open, waiting, running, failed });
+
+/// The lines by queue and key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lines {
+    lines: Map<Name, Box<Line>>,
+    /// Empty lines, to be used again. With many keys, most lines last for one job, and a new one costs four allocations.
+    pub(crate) spare: SpareLines,
+    /// Available jobs that are not in the claim order, by queue.
+    hidden: Map<Name, u64>,
+    pub(crate) hidden_total: u64,
+}
+
+footprint!(Lines { lines, spare, hidden }, fixed { hidden_total });
+
+#[derive(Clone, Debug, Default)]
+#[allow(clippy::vec_box, reason = "the boxes are used again, too")]
+pub(crate) struct SpareLines(Vec<Box<Line>>);
+
+impl Footprint for SpareLines {
+    fn heap_bytes(&self) -> u64 {
+        // A line has kept the root of each set that it has used, which are usually two.
+        self.0.len() as u64 * (size_of::<Line>() as u64 + 2 * raftdeck_state_machine::tree_bytes::<JobId>(1))
+    }
+}
+
+impl Job {
+    /// The line that it stands in, if it has a key.
+    pub(crate) fn line(&self) -> Option<Name> {
+        self.options.key().map(|key| scoped(&self.queue, key))
+    }
+}
+
+impl Line {
+    /// Whether nothing but the rate limit of the key keeps its next job from starting.
+    pub fn waits_for_rate(&self) -> bool {
+        !self.waiting.is_empty() && [&self.open, &self.running, &self.failed].iter().all(|jobs| jobs.is_empty())
+    }
+
+    fn is_empty(&self) -> bool {
+        [&self.open, &self.waiting, &self.running, &self.failed].iter().all(|jobs| jobs.is_empty())
+    }
+
+    fn set_of(&mut self, job: &Job) -> Option<&mut BTreeSet<JobId>> {
+        let was_snoozed = || job.history.iter().any(|event| event.what == HistoryKind::Snoozed);
+        match job.state {
+            JobState::Available => Some(&mut self.waiting),
+            JobState::Running => Some(&mut self.running),
+            JobState::Retryable => Some(&mut self.failed),
+            JobState::Scheduled if was_snoozed() => Some(&mut self.failed),
+            _ => None,
+        }
+    }
+}
+
+impl Lines {
+    /// Adds a job, and returns whether it enters the claim order at once. It does if it is available and alone in its line.
+    /// [`Lines::refresh`] must follow: it opens other jobs, or closes this one again if a rate requires that.
+    pub(crate) fn insert(&mut self, scope: Name, job: &Job) -> bool {
+        let mut line = self.lines.or_insert_with(scope, || self.spare.0.pop().unwrap_or_default());
+        if job.state == JobState::Available && line.is_empty() {
+            return line.open.insert(job.id);
+        }
+        if let Some(jobs) = line.set_of(job) {
+            jobs.insert(job.id);
+        }
+        drop(line);
+        if job.state == JobState::Available {
+            self.hide(&job.queue, 0, 1);
+        }
+        false
+    }
+
+    /// Removes a job. Returns whether it was in the claim order.
+    pub(crate) fn remove(&mut self, scope: &Name, job: &Job) -> bool {
+        let Some(mut line) = self.lines.get_mut(scope) else { return false };
+        if let Some(jobs) = line.set_of(job) {
+            jobs.remove(&job.id);
+        }
+        let was_open = line.open.remove(&job.id);
+        drop(line);
+        if job.state == JobState::Available && !was_open {
+            self.hide(&job.queue, 1, 0);
+        }
+        was_open
+    }
+
+    /// Opens the first jobs of a line, as many as may run now: `at_a_time` less those that run, and not more than `starts`.
+    /// Calls `set_open` for each job that enters or leaves the claim order.
+    pub(crate) fn refresh(
+        &mut self,
+        queue: &Name,
+        scope: &Name,
+        at_a_time: u32,
+        starts: u32,
+        mut set_open: impl FnMut(JobId, bool),
+    ) {
+        let Some(mut line) = self.lines.get_mut(scope) else { return };
+        let Line { open, waiting, running, failed } = &mut **line;
+        let busy = running.len() + if at_a_time == 1 { failed.len() } else { 0 };
+        let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
+        let hidden_before = waiting.len() as u64;
+        while let Some(&first) = waiting.first().filter(|first| open.len() < room || Some(*first) < open.last()) {
+            waiting.remove(&first);
+            open.insert(first);
+            set_open(first, true);
+        }
+        while open.len() > room
+            && let Some(last) = open.pop_last()
+        {
+            waiting.insert(last);
+            set_open(last, false);
+        }
+        let hidden = waiting.len() as u64;
+        let is_empty = line.is_empty();
+        drop(line);
+        if is_empty {
+            self.spare.0.extend(self.lines.remove(scope));
+            self.spare.0.truncate(SPARE_MAX);
+        }
+        self.hide(queue, hidden_before, hidden);
+    }
+
+    pub(crate) fn get(&self, scope: &Name) -> Option<&Line> {
+        self.lines.get(scope).map(|line| &**line)
+    }
+
+    /// The available job that comes before this one in its line.
+    pub(crate) fn before(&self, job: &Job) -> Option<JobId> {
+        let line = self.lines.get(&job.line()?)?;
+        line.open.range(..job.id).next_back().max(line.waiting.range(..job.id).next_back()).copied()
+    }
+
+    /// Every line with its queue and its key, by name.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
+        self.lines.iter().filter_map(|(scope, line)| scope.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
+    }
+
+    pub(crate) fn of_queue(&self, queue: &str) -> impl Iterator<Item = &Line> {
+        let prefix = scoped(queue, "");
+        let lines = self.lines.range::<Name, _>((Bound::Included(&prefix), Bound::Unbounded));
+        lines.take_while(move |(scope, _)| scope.starts_with(prefix.as_str())).map(|(_, line)| &**line)
+    }
+
+    /// The names of the lines after this one.
+    pub(crate) fn after(&self, scope: &Name) -> impl Iterator<Item = &Name> {
+        self.lines.range::<Name, _>((Bound::Excluded(scope), Bound::Unbounded)).map(|(scope, _)| scope)
+    }
+
+    /// Available jobs of a queue that are not in the claim order.
+    pub(crate) fn hidden(&self, queue: &str) -> u64 {
+        self.hidden.get(queue).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn hidden_by_queue(&self) -> impl Iterator<Item = (&Name, u64)> {
+        self.hidden.iter().map(|(queue, jobs)| (queue, *jobs))
+    }
+
+    fn hide(&mut self, queue: &Name, fewer: u64, more: u64) {
+        if fewer == more {
+            return;
+        }
+        let hidden = self.hidden(queue) + more - fewer;
+        self.hidden_total = self.hidden_total + more - fewer;
+        if hidden == 0 {
+            self.hidden.remove(queue);
+        } else {
+            self.hidden.insert(queue.clone(), hidden);
+        }
+    }
+}

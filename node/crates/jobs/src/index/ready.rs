@@ -1,0 +1,224 @@
+//! The claim order: which available job is next.
+//!
+//! Within a queue, the order is priority (0 first), then turn (`fairness.rs`), then the time since which a job may run, then
+//! its id. The first jobs of different queues are compared in the same way, without their turns.
+//!
+//! Jobs wait in lanes, one for each handler, set of labels and queue. Each route keeps the heads of its lanes in order, so the
+//! cost of a claim depends on the names in it and on the jobs that it gets. The lanes of a queue that is paused or has reached a
+//! limit are kept up to date, but are in no such order. The exception is a few queues with many routes, which claims skip: at its
+//! limit, a queue closes and opens with every job.
+
+use std::iter::successors;
+
+use raftdeck_state_machine::{Map, Set, footprint};
+use raftdeck_types::{JobId, Name};
+
+use super::sorted::Sorted;
+use crate::job::Job;
+
+/// A queue with more routes stays in their orders when it closes.
+const FEW_ROUTES: usize = 8;
+/// The maximum number of closed queues that a claim has to skip.
+const LINGERING_MAX: usize = 32;
+
+/// The maximum of released jobs that are passed over in the search for the one that has waited longest.
+const RELEASED_VISITED_MAX: usize = 100;
+
+/// A job's place in the order. Packed, because it is a good part of the memory of a waiting job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed)]
+pub(crate) struct Place {
+    pub(crate) priority: u8,
+    pub(crate) turn: u64,
+    pub(crate) run_at_ms: u64,
+    pub(crate) id: JobId,
+}
+
+pub(crate) type Lane = Sorted<Place>;
+
+footprint!(flat: Place);
+
+impl Place {
+    /// The place among the first jobs of other queues.
+    pub(crate) fn across_queues(self) -> Place {
+        Place { turn: 0, ..self }
+    }
+}
+
+/// The lanes of one [`route`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Route {
+    /// By queue. No lane is empty.
+    pub(crate) lanes: Map<Name, Lane>,
+    /// The open and the lingering queues, by name and by their first jobs.
+    pub(crate) open: Set<Name>,
+    pub(crate) heads: Map<Place, Name>,
+}
+
+footprint!(Route { lanes, open, heads });
+
+impl Route {
+    /// Records that the job which a queue offers first has changed.
+    fn move_head(&mut self, queue: &Name, old: Option<Place>, new: Option<Place>) {
+        if old == new {
+            return;
+        }
+        match old {
+            Some(old) => _ = self.heads.remove(&old.across_queues()),
+            None => _ = self.open.insert(queue.clone()),
+        }
+        match new {
+            Some(new) => _ = self.heads.insert(new.across_queues(), queue.clone()),
+            None => _ = self.open.remove(queue),
+        }
+    }
+}
+
+/// The available jobs, in claim order.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ready {
+    /// By [`route`] first, because a claim always names handlers, but need not name queues. No route is empty.
+    pub(crate) routes: Map<Name, Route>,
+    /// The queue and the route of each lane.
+    by_queue: Set<(Name, Name)>,
+    /// The queues that give no job now, and are in no order.
+    closed: Set<Name>,
+    /// Those that give none, but are still in the orders. Replicas may differ in this.
+    lingering: Set<Name>,
+    /// When workers gave these jobs back. Only [`Ready::oldest_ms`] reads this.
+    released: Map<JobId, u64>,
+}
+
+footprint!(Ready { routes, by_queue, closed, lingering, released });
+
+impl Ready {
+    pub(crate) fn insert(&mut self, job: &Job) {
+        self.edit(&route(job), &job.queue, |lane| lane.insert(place(job)));
+        if let Some(at_ms) = job.released_at_ms() {
+            self.released.insert(job.id, at_ms);
+        }
+    }
+
+    /// Adds one or more jobs without options.
+    pub(crate) fn insert_all(
+        &mut self,
+        [handler, queue]: [&Name; 2],
+        priority: u8,
+        jobs: impl Iterator<Item = (u64, JobId)>,
+    ) {
+        self.edit(handler, queue, |lane| {
+            jobs.for_each(|(run_at_ms, id)| lane.insert(Place { priority, turn: 0, run_at_ms, id }));
+        });
+    }
+
+    pub(crate) fn remove(&mut self, job: &Job) {
+        self.edit(&route(job), &job.queue, |lane| lane.remove(place(job)));
+        self.released.remove(&job.id);
+    }
+
+    fn edit(&mut self, name: &Name, queue: &Name, edit: impl FnOnce(&mut Lane)) {
+        let mut route = self.routes.or_default(name.clone());
+        let mut lane = route.lanes.or_default(queue.clone());
+        let old_head = lane.first();
+        edit(&mut lane);
+        let new_head = lane.first();
+        drop(lane);
+
+        if !self.closed.contains(queue) {
+            route.move_head(queue, old_head, new_head);
+        }
+        if new_head.is_none() {
+            route.lanes.remove(queue);
+            self.by_queue.remove(&(queue.clone(), name.clone()));
+        } else if old_head.is_none() {
+            self.by_queue.insert((queue.clone(), name.clone()));
+        }
+        if route.lanes.is_empty() {
+            drop(route);
+            self.routes.remove(name);
+        }
+    }
+
+    /// Records whether a queue gives jobs.
+    pub(crate) fn set_open(&mut self, queue: &Name, is_open: bool) {
+        if is_open {
+            self.lingering.remove(queue);
+            self.move_heads(queue, true);
+        } else if !self.closed.contains(queue) && !self.lingering.contains(queue) {
+            self.close(queue);
+        }
+    }
+
+    fn close(&mut self, queue: &Name) {
+        if self.routes_of_queue(queue).nth(FEW_ROUTES).is_none() {
+            self.move_heads(queue, false);
+            return;
+        }
+        if self.lingering.len() >= LINGERING_MAX
+            && let Some(other) = self.lingering.pop_first()
+        {
+            self.move_heads(&other, false);
+        }
+        self.lingering.insert(queue.clone());
+    }
+
+    /// Puts the lanes of a queue into the orders of their routes, or takes them out.
+    fn move_heads(&mut self, queue: &Name, is_open: bool) {
+        let has_changed = if is_open { self.closed.remove(queue) } else { self.closed.insert(queue.clone()) };
+        if !has_changed {
+            return;
+        }
+        for name in Vec::from_iter(self.routes_of_queue(queue).cloned()) {
+            let mut route = self.routes.get_mut(&name).expect("each lane is in its route");
+            let head = route.lanes.get(queue).and_then(Lane::first);
+            if is_open {
+                route.move_head(queue, None, head);
+            } else {
+                route.move_head(queue, head, None);
+            }
+        }
+    }
+
+    pub(crate) fn lane(&self, route: &str, queue: &str) -> Option<&Lane> {
+        self.routes.get(route)?.lanes.get(queue)
+    }
+
+    pub(crate) fn routes_of_queue(&self, queue: &str) -> impl Iterator<Item = &Name> {
+        self.routes_of_queue_from(queue, "")
+    }
+
+    pub(crate) fn routes_of_queue_from(&self, queue: &str, first: &str) -> impl Iterator<Item = &Name> {
+        let lanes = self.by_queue.range((Name::from(queue), Name::from(first))..);
+        lanes.take_while(move |(own, _)| own == queue).map(|(_, route)| route)
+    }
+
+    /// A route, and those that need further labels. They follow each other, because a space sorts before every character of a name.
+    pub(crate) fn routes_from(&self, start: &Name) -> impl Iterator<Item = &Name> {
+        let continues = |rest: &str| rest.is_empty() || rest.starts_with(' ');
+        let names = self.routes.range::<Name, _>(start..).map(|(name, _)| name);
+        names.take_while(move |name| name.strip_prefix(start.as_str()).is_some_and(continues))
+    }
+
+    /// The handler of each lane of a queue, with the time since which its oldest job could run.
+    pub(crate) fn oldest(&self, queue: &str) -> impl Iterator<Item = (&str, u64)> {
+        self.routes_of_queue(queue)
+            .filter_map(move |route| Some((route.split(' ').next()?, self.oldest_ms(self.lane(route, queue)?)?)))
+    }
+
+    /// Since when the jobs of a lane have waited. Looks at the first job of each priority, and past those that were released.
+    pub(crate) fn oldest_ms(&self, lane: &Lane) -> Option<u64> {
+        let firsts = successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
+        let next = |place: &Place| self.released.get(&{ place.id }).and_then(|_| lane.after(*place));
+        let places = firsts.flat_map(|first| successors(Some(first), next).take(RELEASED_VISITED_MAX));
+        places.map(|place| self.released.get(&{ place.id }).copied().unwrap_or(place.run_at_ms)).min()
+    }
+}
+
+/// What a worker must have to run a job: its handler and its labels, separated by spaces.
+pub(crate) fn route(job: &Job) -> Name {
+    job.options.needs().fold(job.handler.clone(), |route, label| route + " " + label)
+}
+
+pub(crate) fn place(job: &Job) -> Place {
+    Place { priority: job.priority, turn: job.turn(), run_at_ms: job.run_at_ms, id: job.id }
+}

@@ -1,0 +1,124 @@
+//! The last finished jobs, as far as an answer may depend on them.
+//!
+//! A finished job leaves memory when the state database has it, and when that happens differs from replica to replica. The
+//! answer to a repeated ack, a stale lease or a late cancel must not differ, so it is decided by this table alone: its
+//! content follows from the log. Beyond its bound a job is "finished long ago".
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raftdeck_state_machine::{
+    DecodeError, Footprint, Key, KeyKind, Persisted, Schema, TableChanges, decode_record, encode_record,
+};
+use raftdeck_types::{JobId, JobState};
+use serde::{Deserialize, Serialize};
+
+use crate::job::{Job, end::Settlement};
+
+/// What is kept of a finished job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recent {
+    /// Its place among the finished jobs.
+    pub finish_seq: u64,
+    pub job: JobId,
+    /// How it ended.
+    pub state: JobState,
+    /// The last ack or fail that was accepted.
+    pub settled: Option<Settlement>,
+}
+
+impl Recent {
+    /// What is kept of this job, if it is finished.
+    pub fn of(job: &Job) -> Option<Self> {
+        Some(Self { finish_seq: job.end.finish_seq?, job: job.id, state: job.state, settled: job.end.settled })
+    }
+}
+
+/// Some of the last finished jobs are not in the state database.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the state database has {found} of the last {needed} finished jobs")]
+pub struct MissingRecent {
+    pub needed: usize,
+    pub found: usize,
+}
+
+/// The last finished jobs. A table whose rows only come at its end and go at its start, so it needs no set of changed keys.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Recents {
+    /// The earliest finished first, without gaps. A job that was retried may have finished more than once.
+    rows: VecDeque<Recent>,
+    /// When each job finished last, as `finish_seq`.
+    by_job: BTreeMap<JobId, u64>,
+    /// How many of the latest have not been handed out to be written.
+    unwritten: usize,
+}
+
+impl Footprint for Recents {
+    fn heap_bytes(&self) -> u64 {
+        let Self { rows, by_job, unwritten: _ } = self;
+        (rows.len().next_power_of_two() * size_of::<Recent>()) as u64 + by_job.heap_bytes()
+    }
+}
+
+impl Recents {
+    /// Completes a table that has been loaded: every one of the last finished jobs must be there.
+    pub(crate) fn restore(&mut self, finish_seq: u64, recent_max: usize) -> Result<(), MissingRecent> {
+        let needed = usize::try_from(finish_seq).map_or(recent_max, |finished| finished.min(recent_max));
+        let kept = finish_seq - needed as u64 + 1..=finish_seq;
+        let rows = std::mem::take(&mut self.rows).into_iter().filter(|recent| kept.contains(&recent.finish_seq));
+        let by_seq: BTreeMap<u64, Recent> = rows.map(|recent| (recent.finish_seq, recent)).collect();
+        if by_seq.len() != needed {
+            return Err(MissingRecent { needed, found: by_seq.len() });
+        }
+        self.by_job = by_seq.values().map(|recent| (recent.job, recent.finish_seq)).collect();
+        self.rows = by_seq.into_values().collect();
+        Ok(())
+    }
+
+    /// Stands in for lost rows, before [`Recents::restore`]. Their jobs count as finished long ago.
+    pub(crate) fn fill_gaps(&mut self, finish_seq: u64, recent_max: usize) {
+        let found: BTreeMap<u64, Recent> = self.rows.iter().map(|recent| (recent.finish_seq, *recent)).collect();
+        let kept = finish_seq.saturating_sub(recent_max as u64) + 1..=finish_seq;
+        let unknown = |finish_seq| Recent { finish_seq, job: JobId(0), state: JobState::Cancelled, settled: None };
+        self.rows = kept.map(|seq| found.get(&seq).copied().unwrap_or(unknown(seq))).collect();
+        self.unwritten = self.rows.len();
+    }
+
+    /// How a job finished last.
+    pub(crate) fn get(&self, job: JobId) -> Option<&Recent> {
+        let place = self.by_job.get(&job)? - self.rows.front()?.finish_seq;
+        self.rows.get(usize::try_from(place).ok()?)
+    }
+
+    pub(crate) fn push(&mut self, recent: Recent, recent_max: usize) {
+        self.by_job.insert(recent.job, recent.finish_seq);
+        self.rows.push_back(recent);
+        self.unwritten += 1;
+        while self.rows.len() > recent_max {
+            if let Some(oldest) = self.rows.pop_front()
+                && self.by_job.get(&oldest.job) == Some(&oldest.finish_seq)
+            {
+                self.by_job.remove(&oldest.job);
+            }
+        }
+        self.unwritten = self.unwritten.min(self.rows.len());
+    }
+}
+
+impl Persisted for Recents {
+    fn schema(&self) -> Schema {
+        Schema { table: "recent", key: "finish_seq", key_kind: KeyKind::Number, has_record: true }
+    }
+
+    fn take_changes(&mut self) -> TableChanges {
+        let first = self.rows.len() - std::mem::take(&mut self.unwritten);
+        let unwritten = self.rows.range(first..);
+        let put = unwritten.map(|recent| (Key::Number(recent.finish_seq), encode_record(recent))).collect();
+        let delete_below = self.rows.front().map_or(0, |recent| recent.finish_seq);
+        TableChanges { schema: self.schema(), put, delete: Vec::new(), delete_below }
+    }
+
+    fn load(&mut self, _: Key, record: &[u8]) -> Result<(), DecodeError> {
+        self.rows.push_back(decode_record(record)?);
+        Ok(())
+    }
+}

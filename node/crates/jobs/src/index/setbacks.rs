@@ -1,0 +1,201 @@
+//! The jobs that have had a setback: an attempt has failed or was snoozed, and they are still unfinished.
+//!
+//! Such a job gets a new start time, so this index remembers when its setbacks began. Only the diagnosis reads it. It is no part of
+//! the state: a restart estimates the times from the histories.
+
+use std::ops::Bound::{Excluded, Unbounded};
+
+use raftdeck_state_machine::{Map, footprint};
+use raftdeck_types::{JobId, JobState, Name};
+
+use super::sorted::Sorted;
+use crate::{
+    job::{HistoryKind, Job},
+    state::queue_limits::Limited,
+};
+
+/// A *flow* is the jobs of one queue and handler. The default comes before all flows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FlowId {
+    pub queue: Name,
+    pub handler: Name,
+}
+
+footprint!(FlowId { queue, handler });
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setback {
+    Failed,
+    LostWorker,
+    Snoozed,
+}
+
+impl Setback {
+    fn of(what: HistoryKind) -> Option<Setback> {
+        match what {
+            HistoryKind::Failed | HistoryKind::TimedOut => Some(Setback::Failed),
+            HistoryKind::LeaseExpired => Some(Setback::LostWorker),
+            HistoryKind::Snoozed => Some(Setback::Snoozed),
+            _ => None,
+        }
+    }
+}
+
+fn is_new_start(what: HistoryKind) -> bool {
+    matches!(what, HistoryKind::Retried | HistoryKind::Unsuspended | HistoryKind::Replaced | HistoryKind::Released)
+}
+
+impl Job {
+    pub fn flow(&self) -> FlowId {
+        FlowId { queue: self.queue.clone(), handler: self.handler.clone() }
+    }
+
+    /// How its last attempt has ended, unless an operator or a release has given it a new start since.
+    pub fn setback(&self) -> Option<Setback> {
+        if self.state.is_final() || matches!(self.state, JobState::Blocked | JobState::Suspended) {
+            return None;
+        }
+        for event in self.history.iter().rev() {
+            if is_new_start(event.what) {
+                return None;
+            }
+            if let Some(setback) = Setback::of(event.what) {
+                return Some(setback);
+            }
+        }
+        self.options.retry_of().map(|_| Setback::Failed)
+    }
+
+    /// When a worker last released the job. A released job keeps its start time, and so its place in the claim order.
+    pub(crate) fn released_at_ms(&self) -> Option<u64> {
+        let release = self.history.iter().rfind(|event| event.what == HistoryKind::Released)?;
+        Some(release.at_ms).filter(|at_ms| *at_ms > self.run_at_ms)
+    }
+
+    /// When the job began to wait for a worker. For a running job, this is the wait before its claim.
+    pub fn available_since_ms(&self) -> u64 {
+        self.released_at_ms().unwrap_or(self.run_at_ms)
+    }
+
+    /// The time of the first setback in the job's history, plus the time that the job has waited since then.
+    fn set_back_since_ms(&self) -> u64 {
+        let start = self.history.iter().rposition(|event| is_new_start(event.what)).unwrap_or(0);
+        let events = &self.history[start..];
+        let Some(first) = events.iter().position(|event| Setback::of(event.what).is_some()) else {
+            return self.submitted_at_ms;
+        };
+        let waits = events[first..].windows(2).filter(|pair| pair[0].what == HistoryKind::Available);
+        events[first].at_ms + waits.map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms)).sum::<u64>()
+    }
+}
+
+/// Those of one flow.
+#[derive(Clone, Debug, Default)]
+pub struct FlowSetbacks {
+    by_age: Sorted<(u64, JobId)>,
+    available: u64,
+}
+
+footprint!(FlowSetbacks { by_age }, fixed { available });
+
+impl FlowSetbacks {
+    pub fn jobs(&self) -> u64 {
+        self.by_age.len() as u64
+    }
+
+    /// How many of them are in a backlog again.
+    pub fn available(&self) -> u64 {
+        self.available
+    }
+
+    /// Each job with the time since which it counts as set back.
+    pub fn oldest_first(&self) -> impl Iterator<Item = (u64, JobId)> {
+        self.by_age.iter().copied()
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Setbacks {
+    /// None is empty.
+    flows: Map<FlowId, FlowSetbacks>,
+    by_job: Sorted<(JobId, u64)>,
+}
+
+footprint!(Setbacks { flows, by_job });
+
+impl Setbacks {
+    /// Adds a job if it has had a setback.
+    pub(crate) fn insert(&mut self, job: &Job, due_since_ms: Option<u64>) {
+        if job.setback().is_none() {
+            return;
+        }
+        let since_ms = due_since_ms.unwrap_or_else(|| job.set_back_since_ms());
+        self.by_job.insert((job.id, since_ms));
+        let mut flow = self.flows.or_default(job.flow());
+        flow.by_age.insert((since_ms, job.id));
+        flow.available += u64::from(job.state == JobState::Available);
+    }
+
+    pub(crate) fn remove(&mut self, job: &Job) {
+        let Some(since_ms) = self.find(job.id) else { return };
+        self.by_job.remove((job.id, since_ms));
+        let id = job.flow();
+        let Some(mut flow) = self.flows.get_mut(&id) else { return };
+        flow.by_age.remove((since_ms, job.id));
+        flow.available -= u64::from(job.state == JobState::Available);
+        let is_empty = flow.jobs() == 0;
+        drop(flow);
+        if is_empty {
+            self.flows.remove(&id);
+        }
+    }
+
+    /// Since when a job counts as set back if its attempt fails now. Its later waits count, unless a rate limit accounts for them.
+    pub(crate) fn due_since_ms(&self, job: &Job, limits: &Limited, now_ms: u64) -> u64 {
+        let Some(since_ms) = self.find(job.id) else { return now_ms };
+        let has_rate = limits.of(&job.queue).is_some_and(|limits| limits.has_rate());
+        match &job.lease {
+            Some(lease) if has_rate => since_ms + lease.claimed_at_ms.saturating_sub(job.available_since_ms()),
+            _ => since_ms,
+        }
+    }
+
+    pub(crate) fn find(&self, job: JobId) -> Option<u64> {
+        let (next, since_ms) = self.by_job.after((JobId(job.0 - 1), u64::MAX))?;
+        (next == job).then_some(since_ms)
+    }
+
+    pub(crate) fn of(&self, flow: &FlowId) -> Option<&FlowSetbacks> {
+        self.flows.get(flow)
+    }
+
+    pub(crate) fn flows_after(&self, after: &FlowId) -> impl Iterator<Item = &FlowId> {
+        self.flows.range::<FlowId, _>((Excluded(after), Unbounded)).map(|(id, _)| id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::*;
+
+    #[test]
+    fn a_failed_job_keeps_its_time_through_attempts_and_a_restart_until_it_completes() {
+        let mut log = TestLog::new();
+        let lease = log.running(NewJob { max_attempts: 9, ..job() });
+        let flow = log.job(lease.job).flow();
+        let indexed = |jobs: &crate::Jobs| jobs.setbacks_of(&flow).map(|own| Vec::from_iter(own.oldest_first()));
+        log.wait(5_000).fail(lease).unwrap();
+        let expected = Some(vec![(log.job(lease.job).submitted_at_ms + 5_000, lease.job)]);
+        log.wait(60_000).tick();
+        assert_eq!(log.jobs().setbacks_of(&flow).map(FlowSetbacks::available), Some(1));
+        let second = log.claim();
+        assert_eq!(indexed(log.jobs()), expected);
+
+        let mut tables = tables::Tables::default();
+        tables.write(&log.machine.take_changes());
+        assert_eq!(indexed(tables.restore().unwrap().service()), expected);
+        log.ack(second, "").unwrap();
+        assert_eq!(indexed(log.jobs()), None);
+    }
+}

@@ -1,0 +1,152 @@
+//! A sorted set for millions of small values that mostly come in order and leave in order.
+//!
+//! A `BTreeSet` that is filled in order keeps its nodes half empty. Here the values are in runs without gaps.
+
+use std::collections::VecDeque;
+
+use raftdeck_state_machine::Footprint;
+
+/// Most values in a run: an insertion in its middle moves half of them.
+const RUN_MAX: usize = 256;
+
+/// A run with less room than this is not made smaller.
+const ROOM_MIN: usize = 8;
+
+pub(crate) type Iter<'a, T> = std::iter::Flatten<std::collections::vec_deque::Iter<'a, VecDeque<T>>>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Sorted<T> {
+    /// None is empty.
+    runs: VecDeque<VecDeque<T>>,
+    len: usize,
+}
+
+impl<T> Default for Sorted<T> {
+    fn default() -> Self {
+        Sorted { runs: VecDeque::new(), len: 0 }
+    }
+}
+
+impl<T> Footprint for Sorted<T> {
+    fn heap_bytes(&self) -> u64 {
+        let places = if (1..RUN_MAX).contains(&self.len) { self.len.next_power_of_two() } else { self.len };
+        (self.runs.len() * size_of::<VecDeque<T>>() + places * size_of::<T>()) as u64
+    }
+}
+
+impl<T: Ord + Copy> Sorted<T> {
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn iter(&self) -> Iter<'_, T> {
+        self.runs.iter().flatten()
+    }
+
+    pub(crate) fn first(&self) -> Option<T> {
+        self.runs.front()?.front().copied()
+    }
+
+    /// The smallest value that is greater than this one.
+    pub(crate) fn after(&self, value: T) -> Option<T> {
+        let run = self.runs.get(self.runs.partition_point(|run| run.back() <= Some(&value)))?;
+        run.get(run.partition_point(|own| *own <= value)).copied()
+    }
+
+    /// The run and the place in it where a value is, or would be.
+    fn find(&self, value: T) -> (usize, Result<usize, usize>) {
+        match self.runs.back() {
+            None => (0, Err(0)),
+            Some(last) if last.back() < Some(&value) => (self.runs.len() - 1, Err(last.len())),
+            Some(_) if self.first() == Some(value) => (0, Ok(0)),
+            Some(_) => {
+                let number = self.runs.partition_point(|run| run.back() < Some(&value));
+                (number, self.runs[number].binary_search(&value))
+            }
+        }
+    }
+
+    pub(crate) fn insert(&mut self, value: T) {
+        let (mut number, Err(mut place)) = self.find(value) else { return };
+        if self.runs.is_empty() {
+            // With a queue for each customer, most sets have one value.
+            self.runs.reserve_exact(1);
+            self.runs.push_back(VecDeque::new());
+        } else if self.runs[number].len() == RUN_MAX {
+            let kept = if place == RUN_MAX { RUN_MAX } else { RUN_MAX / 2 };
+            let rest = self.runs[number].split_off(kept);
+            self.runs[number].shrink_to_fit();
+            self.runs.insert(number + 1, rest);
+            if place >= kept {
+                (number, place) = (number + 1, place - kept);
+            }
+        }
+        let run = &mut self.runs[number];
+        if run.len() == run.capacity() {
+            // Only a run that is being appended to will be full soon.
+            let more = if place == run.len() { run.len() } else { run.len() / 8 };
+            run.reserve_exact(more.max(1).min(RUN_MAX - run.len()));
+        }
+        run.insert(place, value);
+        self.len += 1;
+    }
+
+    pub(crate) fn remove(&mut self, value: T) {
+        let (number, Ok(place)) = self.find(value) else { return };
+        let run = &mut self.runs[number];
+        run.remove(place);
+        self.len -= 1;
+        if run.is_empty() {
+            self.runs.remove(number);
+        } else if run.capacity() > ROOM_MIN && run.len() < run.capacity() / 4 {
+            run.shrink_to_fit();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use raftdeck_state_machine::digest;
+
+    use super::*;
+
+    fn room(set: &Sorted<u64>) -> usize {
+        set.runs.iter().map(VecDeque::capacity).sum()
+    }
+
+    #[test]
+    fn it_behaves_as_a_tree_does() {
+        for range in [10, 700, 5_000] {
+            let (mut set, mut tree) = (Sorted::default(), BTreeSet::new());
+            for step in 0..20_000_u64 {
+                let [value, kind] = [0, 1].map(|stream| digest(&(step, stream)));
+                let value = if kind % 7 == 0 { tree.last().map_or(0, |last| last + 1) } else { value % range };
+                // It grows, and then shrinks.
+                if kind % 20_000 > step {
+                    set.insert(value);
+                    tree.insert(value);
+                } else {
+                    let value = if kind % 3 == 0 { set.first().unwrap_or(0) } else { value };
+                    set.remove(value);
+                    tree.remove(&value);
+                }
+                assert_eq!((set.len(), set.after(value)), (tree.len(), tree.range(value + 1..).next().copied()));
+                assert!(step % 500 != 0 || set.iter().eq(&tree), "step {step}");
+            }
+        }
+    }
+
+    #[test]
+    fn it_has_little_unused_room_in_any_order() {
+        let orders: [fn(u64) -> u64; 3] = [|n| n, |n| u64::MAX - n, |n| digest(&n)];
+        for order in orders {
+            let mut set = Sorted::default();
+            (0..20_000).for_each(|n| set.insert(order(n)));
+            assert!(room(&set) < 23_000, "{}", room(&set));
+            (1_000..20_000).for_each(|n| set.remove(order(n)));
+            assert!(room(&set) < 4_500, "{}", room(&set));
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! How the last attempt at a job ended, and the job itself.
+
+use std::ops::{Deref, DerefMut};
+
+use bytes::Bytes;
+use raftdeck_state_machine::digest;
+use raftdeck_types::{JobId, JobState, LeaseToken};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct End {
+    pub result: Bytes,
+    /// The error of the last attempt; `None` once the job is completed.
+    pub error: Option<String>,
+    /// The last ack or fail that was accepted, to answer its repeats.
+    pub settled: Option<Settlement>,
+    pub finished_at_ms: Option<u64>,
+    /// Its place among the finished jobs, from 1.
+    pub finish_seq: Option<u64>,
+}
+
+/// An ack or fail that was accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settlement {
+    pub token: LeaseToken,
+    pub outcome: Outcome,
+    /// Digest of the result or error: with another one, it is not a repeat.
+    pub digest: u64,
+    /// The state that followed.
+    pub state: JobState,
+}
+
+/// How a worker ended an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Ack,
+    Fail,
+}
+
+/// An [`End`] that is allocated when it is first changed. It would be a third of a job, and millions of waiting jobs have none.
+#[derive(Clone, Debug, Default, Eq)]
+pub struct LazyEnd(Option<Box<End>>);
+
+static EMPTY: End = End { result: Bytes::new(), error: None, settled: None, finished_at_ms: None, finish_seq: None };
+
+impl Deref for LazyEnd {
+    type Target = End;
+
+    fn deref(&self) -> &End {
+        self.0.as_deref().unwrap_or(&EMPTY)
+    }
+}
+
+impl DerefMut for LazyEnd {
+    fn deref_mut(&mut self) -> &mut End {
+        self.0.get_or_insert_default()
+    }
+}
+
+impl PartialEq for LazyEnd {
+    fn eq(&self, other: &LazyEnd) -> bool {
+        **self == **other
+    }
+}
+
+impl Serialize for LazyEnd {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        End::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for LazyEnd {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<LazyEnd, D::Error> {
+        End::deserialize(deserializer).map(|end| LazyEnd((end != EMPTY).then(|| Box::new(end))))
+    }
+}
+
+/// An attempt has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    pub job: JobId,
+    /// The token of the claim that leased the job.
+    pub token: LeaseToken,
+    pub error: String,
+    /// When to try again, in place of the job's backoff.
+    pub retry_after_ms: Option<u64>,
+    /// Another attempt is of no use.
+    pub non_retryable: bool,
+}
+
+impl Failure {
+    /// Hashes the failure, to recognize a repeated report for a lease.
+    pub(crate) fn digest(&self) -> u64 {
+        digest(&(&self.error, self.retry_after_ms, self.non_retryable))
+    }
+}
+
+/// Hashes the result, to recognize a repeated ack of a lease.
+pub(crate) fn ack_digest(result: &Bytes) -> u64 {
+    digest(result)
+}

@@ -1,0 +1,415 @@
+//! The record of a job: everything that is known about it, in one value. `transition` has what each event does to it.
+
+pub(crate) mod backoff;
+pub(crate) mod end;
+pub(crate) mod event;
+mod footprint;
+mod matching;
+pub(crate) mod new_job;
+pub(crate) mod notes;
+pub(crate) mod options;
+pub(crate) mod payload;
+mod transition;
+pub(crate) mod unique;
+
+use std::fmt;
+
+use raftdeck_state_machine::{DecodeError, decode, digest, encode};
+use raftdeck_types::{JobId, JobState, LeaseToken, Name};
+use serde::{Deserialize, Serialize};
+
+use self::{
+    backoff::Backoff,
+    end::LazyEnd,
+    options::{Condition, JobOption, JobOptions},
+    payload::Payload,
+};
+use crate::limits::NOTE_BYTES_MAX;
+
+/// The record of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    pub id: JobId,
+    pub queue: Name,
+    pub handler: Name,
+    /// 0 runs first, 9 last.
+    pub priority: u8,
+    /// The input of the handler, unless it is absent.
+    pub payload: Payload,
+    /// The size of a payload that only the state database has; else 0. See `state/live.rs`.
+    #[serde(skip)]
+    pub absent_bytes: u32,
+    /// Computed once, so that a change of state need not read the payload again.
+    pub payload_digest: u64,
+    pub state: JobState,
+    /// Attempts that have begun.
+    pub attempt: u32,
+    pub max_attempts: u32,
+    /// Not before this time. Also its place among the jobs of one priority.
+    pub run_at_ms: u64,
+    pub submitted_at_ms: u64,
+    /// The log entry that submitted it.
+    pub submit_index: u64,
+    /// How long an attempt may take.
+    pub timeout_ms: Option<u64>,
+    pub backoff: Backoff,
+    /// Present while the job is running. Boxed, because most jobs in memory wait.
+    pub lease: Option<Box<ActiveLease>>,
+    /// The worker is asked to stop.
+    pub cancel_requested: bool,
+    /// Takes no memory before the first attempt has ended.
+    pub end: LazyEnd,
+    /// The oldest event first; heartbeats are left out. A job that [lacks notes](Job::lacks_notes) has only some events here.
+    pub history: Vec<HistoryEvent>,
+    /// Older events that were dropped from the history.
+    pub history_dropped: u32,
+    /// The last field: it takes no room in the record of a job without options, which is that of older releases.
+    #[serde(skip_serializing_if = "JobOptions::is_empty", deserialize_with = "JobOptions::read_last")]
+    pub options: JobOptions,
+}
+
+/// A record inside of another value: as bytes, because a record ends where its bytes end (see [`Job::options`]).
+pub(crate) mod as_bytes {
+    use bytes::Bytes;
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de::Error as _};
+
+    use super::Job;
+
+    pub(crate) fn serialize<S: Serializer>(job: &Job, serializer: S) -> Result<S::Ok, S::Error> {
+        Bytes::from(job.encode()).serialize(serializer)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Job>, D::Error> {
+        let record = Bytes::deserialize(deserializer)?;
+        Job::decode(&record).map(Box::new).map_err(D::Error::custom)
+    }
+}
+
+/// The lease of a running job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ActiveLease {
+    pub token: LeaseToken,
+    /// The lease expires here unless a heartbeat extends it. In steady time, see [`Jobs::shown`](crate::state::Jobs::shown).
+    pub deadline_ms: u64,
+    /// The attempt ends here, with or without heartbeats. In steady time.
+    pub timeout_at_ms: Option<u64>,
+    pub claimed_at_ms: u64,
+    pub worker: Name,
+}
+
+impl ActiveLease {
+    /// When the job is taken from its worker.
+    pub fn ends_at_ms(&self) -> u64 {
+        self.timeout_at_ms.map_or(self.deadline_ms, |timeout_at_ms| timeout_at_ms.min(self.deadline_ms))
+    }
+}
+
+/// An event in the history of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryEvent {
+    /// In log time.
+    pub at_ms: u64,
+    pub index: u64,
+    /// 0 before the first attempt.
+    pub attempt: u32,
+    pub what: HistoryKind,
+    /// The worker, the error or the reason.
+    pub note: Name,
+}
+
+/// What can happen to a job. New kinds are added at the end: the place of a kind is its number in records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryKind {
+    Submitted,
+    /// Its run-at time came.
+    Available,
+    Claimed,
+    /// The worker reported a failure.
+    Failed,
+    /// The worker sent no heartbeat in time.
+    LeaseExpired,
+    TimedOut,
+    CancelRequested,
+    Completed,
+    Cancelled,
+    Discarded,
+    /// Made available before its time, on request.
+    Retried,
+    /// The worker gave it back.
+    Released,
+    /// What it waited for has happened.
+    Unblocked,
+    /// Another submit under its unique key gave it new work.
+    Replaced,
+    /// The worker gave it back for some time.
+    Snoozed,
+    Suspended,
+    Unsuspended,
+}
+
+impl HistoryKind {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Submitted => "submitted",
+            Self::Available => "available",
+            Self::Claimed => "claimed",
+            Self::Failed => "failed",
+            Self::LeaseExpired => "lease_expired",
+            Self::TimedOut => "timed_out",
+            Self::CancelRequested => "cancel_requested",
+            Self::Completed => "completed",
+            Self::Cancelled => "cancelled",
+            Self::Discarded => "discarded",
+            Self::Retried => "retried",
+            Self::Released => "released",
+            Self::Unblocked => "unblocked",
+            Self::Replaced => "replaced",
+            Self::Snoozed => "snoozed",
+            Self::Suspended => "suspended",
+            Self::Unsuspended => "unsuspended",
+        }
+    }
+}
+
+/// Why a job was discarded; the note of its last event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiscardReason {
+    /// No attempts are left.
+    Exhausted,
+    /// The worker said that another attempt is of no use.
+    NonRetryable,
+    /// The job did not start in time.
+    Expired,
+}
+
+impl DiscardReason {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Exhausted => "exhausted",
+            Self::NonRetryable => "non_retryable",
+            Self::Expired => "expired",
+        }
+    }
+}
+
+impl Job {
+    /// The token of the ack or fail that finished the job. `None` if it is live, or was finished by time or a cancel.
+    pub fn completed_token(&self) -> Option<LeaseToken> {
+        let settled = self.end.settled.filter(|settled| self.state.is_final() && settled.state.is_final())?;
+        Some(settled.token)
+    }
+
+    /// Why a job that was just discarded was. The record has that as the note of its last event.
+    pub(crate) fn discard_reason(&self) -> DiscardReason {
+        let is_noted = |reason: &DiscardReason| self.history.last().is_some_and(|last| last.note == reason.as_str());
+        [DiscardReason::NonRetryable, DiscardReason::Expired]
+            .into_iter()
+            .find(is_noted)
+            .unwrap_or(DiscardReason::Exhausted)
+    }
+
+    /// When the last attempt began, and when it ended.
+    pub fn last_attempt(&self) -> Option<(u64, Option<u64>)> {
+        let claim = self.history.iter().rposition(|event| event.what == HistoryKind::Claimed)?;
+        let mut later = self.history[claim + 1..].iter();
+        let end = later.find(|event| event.what != HistoryKind::CancelRequested);
+        Some((self.history[claim].at_ms, end.map(|event| event.at_ms)))
+    }
+
+    /// How many attempts in a row, up to the one before the running one, ended because their lease expired.
+    pub fn lost_attempts(&self) -> u32 {
+        let mut lost = 0;
+        for event in self.history.iter().rev() {
+            match event.what {
+                HistoryKind::LeaseExpired => lost += 1,
+                HistoryKind::Failed | HistoryKind::TimedOut => return lost,
+                _ => {}
+            }
+        }
+        // Snoozes may have pushed the ends out of the history. If no worker has reported one, they count as lost.
+        if self.end.settled.is_none() { self.attempt.saturating_sub(1) } else { lost }
+    }
+
+    /// What the job waits for.
+    pub fn conditions(&self) -> impl Iterator<Item = Condition> {
+        self.options.iter().filter_map(|option| Some(option.condition(&self.queue)?.0))
+    }
+
+    /// The job or the batch whose end has cancelled this job.
+    pub fn cancelled_by(&self) -> Option<Condition> {
+        let recorded = self.options.iter().find_map(|option| match option {
+            JobOption::CancelledBy(cause) => Some(cause.clone()),
+            _ => None,
+        });
+        recorded.or_else(|| self.cause_in_history())
+    }
+
+    /// The conditions under which other jobs wait for this one: its own, and that of its batch.
+    pub fn awaited_as(&self) -> Vec<Condition> {
+        [Condition::Finished(self.id)].into_iter().chain(self.scoped_batch().map(Condition::Batch)).collect()
+    }
+
+    /// Records of release 0.4.0 and earlier have the cause only in the note of their last event.
+    fn cause_in_history(&self) -> Option<Condition> {
+        let last = self.history.last().filter(|last| last.what == HistoryKind::Cancelled)?;
+        let (cause, _) = last.note.split_once(" is ").unwrap_or((&last.note, ""));
+        // A long note is cut, perhaps within the name.
+        let is_cut = last.note.len() == NOTE_BYTES_MAX;
+        self.conditions().find(|condition| {
+            let name = condition.key();
+            name == cause || is_cut && (name + " is ").starts_with(&*last.note)
+        })
+    }
+
+    /// When the job is discarded unless it has started.
+    pub fn expires_at_ms(&self) -> Option<u64> {
+        self.options.iter().find_map(|option| match option {
+            JobOption::Expires { after_ms } => Some(self.submitted_at_ms.saturating_add(*after_ms)),
+            _ => None,
+        })
+    }
+
+    /// When a tick would change it: in steady time if it runs, otherwise in log time.
+    pub fn due_ms(&self) -> Option<u64> {
+        match self.state {
+            JobState::Scheduled | JobState::Retryable => {
+                Some(self.run_at_ms.min(self.expires_at_ms().unwrap_or(u64::MAX)))
+            }
+            JobState::Running => self.lease.as_deref().map(ActiveLease::ends_at_ms),
+            JobState::Available | JobState::Blocked | JobState::Suspended => self.expires_at_ms(),
+            JobState::Completed | JobState::Cancelled | JobState::Discarded => None,
+        }
+    }
+
+    /// The size of the payload, also of an absent one.
+    pub fn payload_bytes(&self) -> usize {
+        self.payload.len() + self.absent_bytes as usize
+    }
+
+    pub(crate) fn leave_payload(&mut self) {
+        self.absent_bytes = u32::try_from(self.payload_bytes()).expect("a payload fits into a log entry");
+        self.payload = Payload::default();
+    }
+
+    /// The job with its absent payload, from a record of it in the state database. `None` if that has another payload.
+    #[must_use]
+    pub fn with_payload_of(&self, stored: &Job) -> Option<Job> {
+        let is_same = stored.payload_digest == self.payload_digest;
+        is_same.then(|| Job { payload: stored.payload.clone(), absent_bytes: 0, ..self.clone() })
+    }
+
+    /// The record without the payload, for a job that has a row for that.
+    pub fn encode_head(&self) -> Vec<u8> {
+        let mut head = self.clone();
+        head.leave_payload();
+        head.pack()
+    }
+
+    /// Reads what [`Job::encode_head`] wrote.
+    pub fn decode_head(record: &[u8]) -> Result<Job, DecodeError> {
+        decode(record).map(|(absent_bytes, job)| Job { absent_bytes, ..job })
+    }
+
+    /// The job with its absent payload. `None` if this is another one.
+    #[must_use]
+    pub fn with_payload(&self, payload: Payload) -> Option<Job> {
+        (payload.digest() == self.payload_digest).then(|| Job { payload, absent_bytes: 0, ..self.clone() })
+    }
+
+    /// The record of a job whose payload is absent.
+    pub(crate) fn pack(&self) -> Vec<u8> {
+        encode(&(self.absent_bytes, self), 128)
+    }
+
+    pub(crate) fn unpack(record: &[u8]) -> Job {
+        Job::decode_head(record).expect("this process has packed it")
+    }
+
+    /// # Panics
+    /// The payload is absent.
+    pub fn encode(&self) -> Vec<u8> {
+        assert_eq!(self.absent_bytes, 0, "job {} would lose its payload", self.id);
+        encode(self, 512 + self.payload.len() + self.end.result.len())
+    }
+
+    /// Reads what [`Job::encode`] wrote. A payload that is not the submitted one is refused.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let job: Self = decode(bytes)?;
+        if job.payload.digest() != job.payload_digest {
+            let id = job.id;
+            return Err(DecodeError::Altered(format!("the payload of job {id} does not match its digest")));
+        }
+        Ok(job)
+    }
+
+    /// A hash of the whole record; the payload enters by its own digest. For long texts, see `notes`.
+    pub fn digest(&self) -> u64 {
+        if self.notes().is_none() {
+            return self.digest_of_fields();
+        }
+        let mut bare = self.clone();
+        bare.leave_notes();
+        bare.digest_of_fields()
+    }
+
+    fn digest_of_fields(&self) -> u64 {
+        // Taken apart without `..`: a new field that is forgotten here does not compile.
+        let Self {
+            id,
+            queue,
+            handler,
+            priority,
+            payload: _,
+            absent_bytes: _,
+            payload_digest,
+            state,
+            attempt,
+            max_attempts,
+            run_at_ms,
+            submitted_at_ms,
+            submit_index,
+            timeout_ms,
+            backoff,
+            lease,
+            cancel_requested,
+            end,
+            history,
+            history_dropped,
+            options,
+        } = self;
+        let options_digest = if options.is_empty() { 0 } else { digest(options) };
+        let record_digest = digest(&(
+            (id, queue, handler, priority, payload_digest, submitted_at_ms, submit_index, timeout_ms, backoff),
+            (state, attempt, max_attempts, run_at_ms, lease, cancel_requested),
+            (end, history, history_dropped),
+        ));
+        record_digest.wrapping_add(options_digest)
+    }
+}
+
+/// A set of finished jobs, given by conditions instead of ids.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishedJobs {
+    /// `None` for every queue.
+    pub queue: Option<Name>,
+    /// `None` for every state.
+    pub state: Option<JobState>,
+    /// They finished before this log time.
+    pub before_ms: u64,
+}
+
+impl FinishedJobs {
+    #[must_use]
+    pub fn contains(&self, job: &Job) -> bool {
+        self.queue.as_ref().is_none_or(|queue| *queue == job.queue)
+            && self.state.is_none_or(|state| state == job.state)
+            && job.end.finished_at_ms.is_some_and(|finished_at_ms| finished_at_ms < self.before_ms)
+    }
+}
+
+impl fmt::Display for FinishedJobs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} jobs", self.state.map_or("finished", JobState::as_str))?;
+        self.queue.as_ref().map_or(Ok(()), |queue| write!(f, " of queue {queue}"))
+    }
+}

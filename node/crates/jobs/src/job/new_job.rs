@@ -1,0 +1,132 @@
+//! A job as a client submits it, with its limits, and what the client learns of it.
+
+use raftdeck_state_machine::digest;
+use raftdeck_types::{
+    JobId, JobState, Name, Subject, queue_name,
+    validation::{Invalid, at_most, between, name},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{backoff::Backoff, options::JobOption, payload::Payload};
+use crate::limits::{
+    ATTEMPTS_MAX, DELAY_MS_MAX, KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, PRIORITY_MAX, RETRY_MS_MAX, RUN_AT_MS_MAX,
+    TIMEOUT_MS_MAX,
+};
+
+/// A job as it is submitted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewJob {
+    pub queue: Name,
+    /// The handler that runs the job.
+    pub handler: Name,
+    /// 0 runs first, 9 last.
+    pub priority: u8,
+    /// The input of the handler.
+    pub payload: Payload,
+    /// Not before this time, unix milliseconds.
+    pub run_at_ms: Option<u64>,
+    /// Not before this long after the submit.
+    pub delay_ms: u64,
+    /// Expired leases and timeouts count as attempts.
+    pub max_attempts: u32,
+    /// An attempt may take this long, with or without heartbeats.
+    pub timeout_ms: Option<u64>,
+    pub backoff: Backoff,
+    /// A second submit under the same key is answered with the first.
+    pub idempotency_key: Option<String>,
+}
+
+/// A job that was submitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Submitted {
+    pub id: JobId,
+    /// Its first state.
+    pub state: JobState,
+    /// The log entry that made the job.
+    pub index: u64,
+    /// The job was made by an earlier submit under the same idempotency key, whose answer this is, or has the unique key.
+    pub duplicate: bool,
+}
+
+impl Default for NewJob {
+    fn default() -> Self {
+        Self {
+            queue: "default".into(),
+            handler: Name::default(),
+            priority: 5,
+            payload: Payload::default(),
+            run_at_ms: None,
+            delay_ms: 0,
+            max_attempts: 25,
+            timeout_ms: None,
+            backoff: Backoff::default(),
+            idempotency_key: None,
+        }
+    }
+}
+
+impl NewJob {
+    /// Checks the job against the limits.
+    pub fn validate(&self) -> Result<(), Invalid> {
+        queue_name(Subject::QueueName, &self.queue)?;
+        name(Subject::HandlerName, &self.handler)?;
+        at_most(Subject::Priority, self.priority, PRIORITY_MAX, "")?;
+        at_most(Subject::Payload, self.payload.len(), PAYLOAD_BYTES_MAX, " bytes")?;
+        at_most(Subject::Delay, self.delay_ms, DELAY_MS_MAX, " ms")?;
+        at_most(Subject::RunAtTime, self.run_at_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
+        if self.run_at_ms.is_some() && self.delay_ms > 0 {
+            let value = format!("{} ms beside a run-at time", self.delay_ms);
+            return Err(Invalid { what: Subject::Delay, value, limit: "only one of the two may be given".into() });
+        }
+        between(Subject::NumberOfAttempts, self.max_attempts, 1, ATTEMPTS_MAX, "")?;
+        if let Some(timeout_ms) = self.timeout_ms {
+            between(Subject::ExecutionTimeout, timeout_ms, 1, TIMEOUT_MS_MAX, " ms")?;
+        }
+        match self.backoff {
+            Backoff::Polynomial => {}
+            Backoff::Fixed { delay_ms } => at_most(Subject::Backoff, delay_ms, RETRY_MS_MAX, " ms")?,
+        }
+        self.idempotency_key.as_deref().map_or(Ok(()), validate_key)
+    }
+
+    /// The digest of the request, without its key.
+    pub(crate) fn digest(&self, options: &[JobOption]) -> u64 {
+        let NewJob {
+            queue,
+            handler,
+            priority,
+            payload,
+            run_at_ms,
+            delay_ms,
+            max_attempts,
+            timeout_ms,
+            backoff,
+            idempotency_key: _,
+        } = self;
+        let job = digest(&(queue, handler, priority, payload, run_at_ms, delay_ms, max_attempts, timeout_ms, backoff));
+        if options.is_empty() { job } else { digest(&(job, options)) }
+    }
+
+    /// Whether a worker can have it at once.
+    pub(crate) fn is_due(&self) -> bool {
+        self.delay_ms == 0 && self.run_at_ms.is_none()
+    }
+
+    pub(crate) fn weight_bytes(&self) -> usize {
+        let names = self.queue.len() + self.handler.len() + self.idempotency_key.as_ref().map_or(0, String::len);
+        48 + names + self.payload.len()
+    }
+}
+
+fn validate_key(value: &str) -> Result<(), Invalid> {
+    let what = Subject::IdempotencyKey;
+    if value.is_empty() {
+        return Err(Invalid { what, value: "empty".into(), limit: "at least one character is needed".into() });
+    }
+    at_most(what, value.len(), KEY_BYTES_MAX, " bytes")?;
+    if value.chars().any(char::is_control) {
+        let limit = "control characters are not allowed".into();
+        return Err(Invalid { what, value: format!("{value:?}"), limit });
+    }
+    Ok(())
+}

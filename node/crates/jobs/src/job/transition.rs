@@ -1,0 +1,329 @@
+//! The transition table, row by row: what each event does to the record of one job.
+//!
+//! These functions know nothing of other jobs, indexes or replies. The operations have checked the state and the token
+//! before they call them.
+
+use bytes::Bytes;
+use raftdeck_state_machine::{At, Feature, LogFormat};
+use raftdeck_types::{JobId, JobState, LeaseToken};
+
+use super::{
+    ActiveLease, DiscardReason, HistoryEvent, HistoryKind, Job, backoff,
+    end::{Failure, Outcome, Settlement, ack_digest},
+    new_job::NewJob,
+    options::{Condition, JobOption, JobOptions},
+};
+use crate::limits::{HISTORY_MAX, NOTE_BYTES_MAX};
+
+impl Job {
+    /// submit -> scheduled | available | blocked | suspended
+    pub(crate) fn submit(id: JobId, new: &NewJob, mut options: JobOptions, at: At) -> Self {
+        // A time that has passed counts as now: a run-at time long ago does not overtake earlier jobs.
+        let run_at_ms = new.run_at_ms.unwrap_or(at.now_ms).max(at.now_ms).saturating_add(new.delay_ms);
+        let state = match run_at_ms > at.now_ms {
+            _ if options.iter().any(JobOption::is_condition) => JobState::Blocked,
+            _ if options.iter().any(|option| *option == JobOption::Suspended) => JobState::Suspended,
+            true => JobState::Scheduled,
+            false => JobState::Available,
+        };
+        options.remove(|option| {
+            matches!(option, JobOption::Suspended | JobOption::Fence { .. } | JobOption::UnknownHandler)
+        });
+        let mut job = Self {
+            id,
+            queue: new.queue.clone(),
+            handler: new.handler.clone(),
+            priority: new.priority,
+            payload: new.payload.clone(),
+            absent_bytes: 0,
+            payload_digest: new.payload.digest(),
+            state,
+            attempt: 0,
+            max_attempts: new.max_attempts,
+            run_at_ms,
+            submitted_at_ms: at.now_ms,
+            submit_index: at.index,
+            timeout_ms: new.timeout_ms,
+            backoff: new.backoff,
+            lease: None,
+            cancel_requested: false,
+            end: Default::default(),
+            history: Vec::with_capacity(1), // Most jobs of a long queue have one event.
+            history_dropped: 0,
+            options,
+        };
+        job.note(at, HistoryKind::Submitted, "");
+        job
+    }
+
+    /// blocked -> blocked | scheduled | available | cancelled
+    ///
+    /// `state` is that of the job for which it waited; `None` for an event. With `remembers`, the record keeps what it has waited for.
+    pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, format: LogFormat, at: At) {
+        let if_failed = |option: &JobOption| Some(option.condition(&self.queue).filter(|(own, _)| own == condition)?.1);
+        let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
+        if let Some(state) = state.filter(forbids) {
+            self.state = JobState::Cancelled;
+            self.note(at, HistoryKind::Cancelled, &format!("{} is {state}", condition.key()));
+            if format.has(Feature::CancelCauses) {
+                self.options.set(JobOption::CancelledBy(condition.clone()));
+            }
+            return;
+        }
+        let is_unknown = state.is_none() && matches!(condition, Condition::Finished(_));
+        if is_unknown && self.options.iter().filter_map(if_failed).any(|policy| policy != super::options::IfFailed::Run)
+        {
+            self.state = JobState::Cancelled;
+            self.note(at, HistoryKind::Cancelled, &format!("there is no {}", condition.key()));
+            return;
+        }
+        let left = self.options.iter().filter_map(|option| match if_failed(option) {
+            Some(_) if format.has(Feature::ParentResults) => option.met(state),
+            Some(_) => None,
+            None => Some(option.clone()),
+        });
+        self.options = JobOptions::new(left.collect());
+        if self.conditions().next().is_none() {
+            self.enqueue(self.run_at_ms, at);
+            self.note(at, HistoryKind::Unblocked, &condition.key());
+        }
+    }
+
+    /// Lets the job run from a time on. A time that has passed counts as now.
+    fn enqueue(&mut self, run_at_ms: u64, at: At) {
+        self.run_at_ms = run_at_ms.max(at.now_ms);
+        self.state = if self.run_at_ms > at.now_ms { JobState::Scheduled } else { JobState::Available };
+    }
+
+    /// scheduled | available | retryable -> suspended
+    pub(crate) fn suspend(&mut self, at: At) {
+        self.state = JobState::Suspended;
+        self.note(at, HistoryKind::Suspended, "");
+    }
+
+    /// suspended -> scheduled | available
+    pub(crate) fn unsuspend(&mut self, at: At) {
+        self.enqueue(self.run_at_ms, at);
+        self.note(at, HistoryKind::Unsuspended, "");
+    }
+
+    /// any live state -> cancelled
+    pub(crate) fn terminate(&mut self, at: At) {
+        (self.state, self.lease, self.cancel_requested) = (JobState::Cancelled, None, false);
+        self.note(at, HistoryKind::Cancelled, "terminated");
+    }
+
+    /// Gives a job that has not started the work of another submit, and with `restart` also its time.
+    pub(crate) fn replace(&mut self, new: &NewJob, options: &[JobOption], restart: bool, at: At) {
+        let other = Self::submit(self.id, new, JobOptions::default(), at);
+        let Self { handler, priority, payload, payload_digest, max_attempts, timeout_ms, backoff, .. } = other;
+        (self.handler, self.priority, self.payload, self.payload_digest) = (handler, priority, payload, payload_digest);
+        (self.absent_bytes, self.max_attempts, self.timeout_ms, self.backoff) = (0, max_attempts, timeout_ms, backoff);
+        if restart {
+            self.run_at_ms = other.run_at_ms;
+            if !matches!(self.state, JobState::Blocked | JobState::Suspended) {
+                self.state = other.state;
+            }
+        }
+        self.count_dropped_lines(self.log().len());
+        // Labels, expiry and progress belong to the work. The job keeps its key, its batch and what it waits for.
+        self.options.remove(|option| {
+            matches!(option, JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_))
+        });
+        let age_ms = at.now_ms.saturating_sub(self.submitted_at_ms);
+        let taken = options.iter().filter_map(|option| match option {
+            JobOption::Needs(_) => Some(option.clone()),
+            JobOption::Expires { after_ms } => Some(JobOption::Expires { after_ms: after_ms.saturating_add(age_ms) }),
+            _ => None,
+        });
+        self.options = JobOptions::new(self.options.iter().cloned().chain(taken).collect());
+        self.note(at, HistoryKind::Replaced, "");
+    }
+
+    /// Says in the history what submitted it, if that was no client.
+    pub(crate) fn note_origin(&mut self, origin: &str) {
+        if let Some(submitted) = self.history.first_mut() {
+            submitted.note = origin[..origin.floor_char_boundary(NOTE_BYTES_MAX)].into();
+        }
+    }
+
+    /// available -> running
+    pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: u64, steady_ms: u64, at: At) {
+        self.state = JobState::Running;
+        self.attempt = self.attempt.saturating_add(1);
+        self.options.remove(|option| matches!(option, JobOption::Expires { .. }));
+        self.lease = Some(Box::new(ActiveLease {
+            token,
+            deadline_ms: steady_ms.saturating_add(lease_ms),
+            timeout_at_ms: self.timeout_ms.map(|timeout_ms| steady_ms.saturating_add(timeout_ms)),
+            claimed_at_ms: at.now_ms,
+            worker: worker.into(),
+        }));
+        self.note(at, HistoryKind::Claimed, worker);
+    }
+
+    /// running -> running
+    pub(crate) fn renew(&mut self, lease_ms: u64, steady_ms: u64) {
+        if let Some(lease) = &mut self.lease {
+            lease.deadline_ms = steady_ms.saturating_add(lease_ms);
+        }
+    }
+
+    /// running -> completed
+    pub(crate) fn ack(&mut self, token: LeaseToken, result: &Bytes, at: At) {
+        self.state = JobState::Completed;
+        self.lease = None;
+        self.cancel_requested = false;
+        self.end.result = result.clone();
+        self.set_error(None);
+        self.end.settled =
+            Some(Settlement { token, outcome: Outcome::Ack, digest: ack_digest(result), state: self.state });
+        self.note(at, HistoryKind::Completed, "");
+    }
+
+    /// running -> retryable | discarded | cancelled
+    pub(crate) fn fail(&mut self, failure: &Failure, at: At) {
+        self.note(at, HistoryKind::Failed, &failure.error);
+        self.set_error(Some(failure.error.clone()));
+        self.end_attempt(failure.retry_after_ms, failure.non_retryable, at);
+        let (token, digest) = (failure.token, failure.digest());
+        self.end.settled = Some(Settlement { token, outcome: Outcome::Fail, digest, state: self.state });
+    }
+
+    /// running -> available | scheduled | cancelled
+    ///
+    /// The attempt does not count. Without a delay, the job keeps its place in the order.
+    pub(crate) fn release(&mut self, delay_ms: u64, at: At) {
+        self.note(at, if delay_ms == 0 { HistoryKind::Released } else { HistoryKind::Snoozed }, "");
+        self.lease = None;
+        if std::mem::take(&mut self.cancel_requested) {
+            self.state = JobState::Cancelled;
+            self.note(at, HistoryKind::Cancelled, "");
+        } else {
+            self.state = JobState::Available;
+            self.attempt = self.attempt.saturating_sub(1);
+            if delay_ms > 0 {
+                self.enqueue(at.now_ms.saturating_add(delay_ms), at);
+            }
+        }
+    }
+
+    /// running -> running with a flag; any other live state -> cancelled
+    pub(crate) fn cancel(&mut self, at: At) {
+        match self.state {
+            JobState::Running => {
+                self.cancel_requested = true;
+                self.note(at, HistoryKind::CancelRequested, "");
+            }
+            JobState::Scheduled
+            | JobState::Available
+            | JobState::Retryable
+            | JobState::Blocked
+            | JobState::Suspended => {
+                self.state = JobState::Cancelled;
+                self.note(at, HistoryKind::Cancelled, "");
+            }
+            JobState::Completed | JobState::Cancelled | JobState::Discarded => {}
+        }
+    }
+
+    /// scheduled | retryable | blocked | suspended -> available
+    ///
+    /// A job that was due already, and was only not moved by a tick yet, keeps its place in the order.
+    pub(crate) fn retry(&mut self, at: At) {
+        match self.state {
+            JobState::Scheduled | JobState::Retryable | JobState::Blocked | JobState::Suspended => {
+                self.options.remove(JobOption::is_condition);
+                let waited_for_time = matches!(self.state, JobState::Scheduled | JobState::Retryable);
+                self.state = JobState::Available;
+                self.run_at_ms = if waited_for_time { self.run_at_ms.min(at.now_ms) } else { at.now_ms };
+                self.note(at, HistoryKind::Retried, "");
+            }
+            JobState::Available
+            | JobState::Running
+            | JobState::Completed
+            | JobState::Cancelled
+            | JobState::Discarded => {}
+        }
+    }
+
+    /// cancelled | discarded -> available | blocked
+    ///
+    /// `options` replace those of the record, and say what it waits for.
+    pub(crate) fn requeue(&mut self, options: Vec<JobOption>, at: At) {
+        self.options = JobOptions::new(options);
+        self.options.remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::CancelledBy(_)));
+        if self.conditions().next().is_some() {
+            self.state = JobState::Blocked;
+        } else {
+            (self.state, self.run_at_ms) = (JobState::Available, at.now_ms);
+        }
+        (self.end.finished_at_ms, self.end.finish_seq) = (None, None);
+        self.max_attempts = self.max_attempts.max(self.attempt.saturating_add(1));
+        self.note(at, HistoryKind::Retried, "");
+    }
+
+    /// scheduled | retryable -> available;  running -> retryable | discarded | cancelled
+    ///
+    /// A job that has expired before its start is discarded.
+    pub(crate) fn come_due(&mut self, at: At) {
+        if self.has_expired(at.now_ms) {
+            self.state = JobState::Discarded;
+            self.set_error(Some("expired before it started".into()));
+            self.note(at, HistoryKind::Discarded, DiscardReason::Expired.as_str());
+        } else if self.state == JobState::Running {
+            self.lose_lease(at);
+        } else {
+            self.state = JobState::Available;
+            self.note(at, HistoryKind::Available, "");
+        }
+    }
+
+    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
+        self.expires_at_ms().is_some_and(|expires_at_ms| expires_at_ms <= now_ms)
+    }
+
+    /// Ends an attempt whose worker was silent for too long, or which took too long. The limit that was reached first
+    /// is the reason.
+    fn lose_lease(&mut self, at: At) {
+        let Some(lease) = &self.lease else { return };
+        let (what, error) = match lease.timeout_at_ms {
+            Some(timeout_at_ms) if timeout_at_ms <= lease.deadline_ms => {
+                let limit_ms = self.timeout_ms.unwrap_or(0);
+                (HistoryKind::TimedOut, format!("timed out: attempt {} took over {limit_ms} ms", self.attempt))
+            }
+            Some(_) | None => {
+                (HistoryKind::LeaseExpired, format!("lease expired: worker {} fell silent", lease.worker))
+            }
+        };
+        self.note(at, what, &error);
+        self.set_error(Some(error));
+        self.end_attempt(None, false, at);
+    }
+
+    /// Ends an attempt without a result: the job is cancelled if that was requested, else retried if it may be, else
+    /// discarded.
+    fn end_attempt(&mut self, retry_after_ms: Option<u64>, non_retryable: bool, at: At) {
+        self.lease = None;
+        if std::mem::take(&mut self.cancel_requested) {
+            self.state = JobState::Cancelled;
+            self.note(at, HistoryKind::Cancelled, "");
+        } else if non_retryable || self.attempt >= self.max_attempts {
+            let reason = if non_retryable { DiscardReason::NonRetryable } else { DiscardReason::Exhausted };
+            self.state = JobState::Discarded;
+            self.note(at, HistoryKind::Discarded, reason.as_str());
+        } else {
+            let wait_ms = retry_after_ms.unwrap_or_else(|| backoff::delay_ms(self.backoff, self.id, self.attempt));
+            self.state = JobState::Retryable;
+            self.run_at_ms = at.now_ms.saturating_add(wait_ms);
+        }
+    }
+
+    pub(crate) fn note(&mut self, at: At, what: HistoryKind, note: &str) {
+        if self.history_len() == HISTORY_MAX {
+            self.drop_oldest_event();
+        }
+        let note = note[..note.floor_char_boundary(NOTE_BYTES_MAX)].into();
+        self.history.push(HistoryEvent { at_ms: at.now_ms, index: at.index, attempt: self.attempt, what, note });
+    }
+}

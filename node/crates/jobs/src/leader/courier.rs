@@ -1,0 +1,187 @@
+//! Decides what a leader sends to other groups, and what the receiving leader proposes. `outbox.rs` has the rules.
+//!
+//! The sender takes [`Parcel`]s from its [`Courier`]. The receiver makes an [`Arrival`] of each and proposes its operation. When
+//! that is committed, the sender proposes the [receipt](Parcel::receipt).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raftdeck_state_machine::{Feature, LogFormat};
+use raftdeck_types::JobId;
+use serde::{Deserialize, Serialize};
+
+use super::lookup::Lookup;
+use crate::{
+    job::options::Parent,
+    limits::PARENT_RESULTS_BYTES_MAX,
+    ops::{Deliver, DeliverResults, Delivered, MESSAGES_MAX, Op, Relay},
+    state::{
+        Jobs,
+        outbox::{LateEvent, Message, MessageKind},
+        results::Parents,
+    },
+};
+
+/// Interval at which a group asks again for the parents of its blocked jobs.
+pub const REMIND_EVERY_MS: u64 = 5_000;
+
+/// What is sent to one group at a time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Parcel {
+    /// From the outbox.
+    Commands(Vec<Message>),
+    /// Watches that were delivered before. A group that was recovered from a loss may no longer have them.
+    Reminders(Vec<Message>),
+    Events(Vec<LateEvent>),
+    /// From the outbox, with the results of completed parents.
+    Results(Vec<Message>, BTreeMap<JobId, Bytes>),
+}
+
+impl Parcel {
+    /// The group that receives it; `None` if no group of a cluster with so many groups can have sent it.
+    pub fn to(&self, groups: u64) -> Option<u64> {
+        let has_queues = |group: u64| (2..=groups).contains(&group);
+        let receivers: Vec<Option<u64>> = match self {
+            Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _) => {
+                let is_valid =
+                    |message: &Message| has_queues(message.parent.group()) && has_queues(message.child.group());
+                messages.iter().map(|message| is_valid(message).then(|| message.to())).collect()
+            }
+            Parcel::Events(events) => events.iter().map(|event| has_queues(event.to).then_some(event.to)).collect(),
+        };
+        let to = *receivers.first()?;
+        to.filter(|_| receivers.len() <= MESSAGES_MAX && receivers.iter().all(|other| *other == to))
+    }
+
+    /// The operation that removes it from the outbox.
+    pub fn receipt(self) -> Option<Op> {
+        match self {
+            Parcel::Commands(messages) | Parcel::Results(messages, _) => Some(Op::Delivered(Delivered(messages))),
+            Parcel::Reminders(_) => None,
+            Parcel::Events(events) => Some(Op::Relay(Relay::Confirm(events))),
+        }
+    }
+}
+
+/// What a leader has in flight. Each receiver gets one parcel at a time, and none delays another.
+#[derive(Clone, Debug, Default)]
+pub struct Courier {
+    busy: BTreeSet<u64>,
+    /// For each receiver, when it gets the next reminders, and the parent after which they begin.
+    reminders: BTreeMap<u64, (u64, JobId)>,
+}
+
+impl Courier {
+    /// Returns the parcels to send now, each with its receiver. `now_ms` is any time that does not go back.
+    pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, Parcel)> {
+        let receivers =
+            Vec::from_iter((2..=groups).filter(|to| *to != jobs.next_id.group() && !self.busy.contains(to)));
+        let parcels = Vec::from_iter(receivers.into_iter().filter_map(|to| Some((to, self.next(jobs, to, now_ms)?))));
+        self.busy.extend(parcels.iter().map(|(to, _)| *to));
+        parcels
+    }
+
+    /// Records that the delivery to a group has ended, with or without success.
+    pub fn ended(&mut self, to: u64) {
+        self.busy.remove(&to);
+    }
+
+    fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<Parcel> {
+        let (due_ms, after) = self.reminders.entry(to).or_insert((now_ms + REMIND_EVERY_MS, JobId(0)));
+        if now_ms >= *due_ms {
+            let watches = Vec::from_iter(jobs.watches(to, *after).take(MESSAGES_MAX));
+            *due_ms = now_ms + REMIND_EVERY_MS;
+            *after = watches.get(MESSAGES_MAX - 1).map_or(JobId(0), |last| last.parent);
+            if !watches.is_empty() {
+                return Some(Parcel::Reminders(watches));
+            }
+        }
+        if jobs.is_outbox_empty() {
+            return None;
+        }
+        let events = Vec::from_iter(jobs.late_events(to).take(MESSAGES_MAX));
+        if !events.is_empty() {
+            return Some(Parcel::Events(events));
+        }
+        let (mut messages, mut results, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
+        for message in jobs.outbox(to).take(MESSAGES_MAX) {
+            if let Some(result) = jobs.results.get(message.parent).filter(|_| message.kind == MessageKind::Finished) {
+                bytes += result.len();
+                if bytes > PARENT_RESULTS_BYTES_MAX {
+                    break;
+                }
+                results.insert(message.parent, result.clone());
+            }
+            messages.push(message);
+        }
+        match (messages.is_empty(), results.is_empty()) {
+            (true, _) => None,
+            (false, true) => Some(Parcel::Commands(messages)),
+            (false, false) => Some(Parcel::Results(messages, results)),
+        }
+    }
+}
+
+/// A parcel at its receiver.
+#[derive(Clone, Debug)]
+pub struct Arrival {
+    parcel: Parcel,
+    /// The parents that it asks for. The leader completes these.
+    pub lookups: Vec<Lookup>,
+    format: LogFormat,
+}
+
+impl Jobs {
+    /// Begins to receive a parcel. The leader must have applied all that was committed before the parcel came.
+    pub fn arrival(&self, mut parcel: Parcel, applied: u64) -> Arrival {
+        let mut lookups = Vec::new();
+        if let Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _) = &mut parcel {
+            messages.retain(|message| !self.outbox.has_watch(message));
+            for watch in messages.iter_mut().filter(|message| message.kind == MessageKind::Watch) {
+                // The answer may replace one that was not sent yet, and must not know less.
+                watch.state = self.outbox.unsent_answer(watch);
+                lookups.push(self.look_up_parent(watch.parent, applied));
+            }
+        }
+        Arrival { parcel, lookups, format: self.format }
+    }
+}
+
+impl Arrival {
+    /// Returns the operation to propose, unless the parcel has nothing new, and the watches to receive once more after that. Those are
+    /// the ones whose parent may complete before the operation is applied, and those whose result does not fit into it.
+    pub fn op(self) -> (Option<Op>, Option<Parcel>) {
+        let (sent, mut results) = match self.parcel {
+            Parcel::Events(events) => return (Some(Op::Relay(Relay::Receive(events))), None),
+            Parcel::Commands(messages) | Parcel::Reminders(messages) => (messages, BTreeMap::new()),
+            Parcel::Results(messages, results) => (messages, results),
+        };
+        if self.format.has(Feature::ParentResults) {
+            results.extend(Parents::from_iter(&self.lookups).results);
+        }
+        let (mut lookups, mut messages, mut again) = (self.lookups.iter(), Vec::new(), Vec::new());
+        for mut message in sent {
+            if let Some(lookup) = (message.kind == MessageKind::Watch).then(|| lookups.next()).flatten() {
+                match lookup.parent() {
+                    _ if self.format.has(Feature::ParentResults)
+                        && lookup.result().is_some()
+                        && !results.contains_key(&message.parent) =>
+                    {
+                        again.push(message);
+                        continue;
+                    }
+                    Parent::Finished(state) => message.state = Some(state),
+                    Parent::Live if self.format.has(Feature::ParentResults) => again.push(message),
+                    _ => {}
+                }
+            }
+            messages.push(message);
+        }
+        let op = match (messages.is_empty(), results.is_empty()) {
+            (true, _) => None,
+            (false, true) => Some(Op::Deliver(Deliver(messages))),
+            (false, false) => Some(Op::DeliverResults(DeliverResults(Deliver(messages), results))),
+        };
+        (op, (!again.is_empty()).then_some(Parcel::Reminders(again)))
+    }
+}

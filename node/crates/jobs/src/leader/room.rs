@@ -1,0 +1,42 @@
+//! Whether there is room for what an operation would add.
+
+use std::collections::BTreeMap;
+
+use raftdeck_state_machine::Feature;
+
+use crate::{
+    limits::{LIVE_JOBS_MAX, MANY_JOBS},
+    ops::{LATE_EVENTS_MAX, Op, Relay, Retry, Submit, SubmitRefusal},
+    state::{Jobs, limit_reached::Limit},
+};
+
+impl Jobs {
+    /// The first limit that an operation of this user would exceed, in a group with so much memory.
+    pub fn limit_reached(&self, op: &Op, user: Option<&str>, memory_bytes: u64) -> Option<Limit> {
+        let of_default_share = user.and_then(|user| self.default_share_refusal(user, op, memory_bytes));
+        of_default_share.or_else(|| self.share_refusal(op, user)).or_else(|| match op {
+            Op::Submit(submit) => self.limit_of_live_jobs().or_else(|| self.limit_of_submit(submit)),
+            Op::Retry(Retry { record: Some(_), .. }) => self.limit_of_live_jobs(),
+            Op::Relay(Relay::Keep { .. }) => {
+                let kept = self.outbox.events.len();
+                (kept >= LATE_EVENTS_MAX).then_some(Limit::LateEvents { kept, limit: LATE_EVENTS_MAX })
+            }
+            _ => None,
+        })
+    }
+
+    fn limit_of_live_jobs(&self) -> Option<Limit> {
+        let live = self.live_count();
+        let limit = if self.format.has(Feature::LargeBacklog) { LIVE_JOBS_MAX } else { MANY_JOBS };
+        (live >= limit).then_some(Limit::LiveJobs { live, limit })
+    }
+
+    fn limit_of_submit(&self, submit: &Submit) -> Option<Limit> {
+        submit.each().find_map(|(job, _)| match self.refuse_beyond_limit(&job.queue, &mut BTreeMap::new()) {
+            Err(SubmitRefusal::QueueFull { queue, waiting, limit }) => {
+                Some(Limit::WaitingJobs { queue, waiting, limit })
+            }
+            _ => self.keys.refusal(job.idempotency_key.as_deref()?, &self.bounds, &self.ledger),
+        })
+    }
+}

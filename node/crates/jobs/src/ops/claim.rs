@@ -1,0 +1,314 @@
+//! Claim: a worker gets the most urgent jobs that it can run.
+//!
+//! A claim is the one operation that may wait: a worker that finds no job waits at the leader, up to the time it named
+//! (`waiting.rs`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raftdeck_state_machine::{At, digest};
+use raftdeck_types::{
+    JobId, LeaseToken, Name, Progress, Subject, queue_name,
+    validation::{Invalid, at_least_one, at_most, between, lease, name},
+};
+use serde::{Deserialize, Serialize};
+
+use super::job_op::JobOp;
+use crate::{
+    job::{
+        Job,
+        event::{JobEvent, JobSpan},
+        payload::Payload,
+    },
+    limits::{CLAIM_JOBS_MAX, NAMES_MAX},
+    state::{Jobs, results::FinishedParent},
+};
+
+/// Claims the jobs of every handler. No handler has this name.
+pub const ANY_HANDLER: &str = "*";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    pub worker: Name,
+    /// Queues to take jobs from; empty for every queue.
+    pub queues: Vec<Name>,
+    /// Handlers that the worker has. It never gets a job that it has no handler for, so an empty list gets nothing.
+    /// [`ANY_HANDLER`] alone stands for all.
+    pub handlers: Vec<Name>,
+    pub max_jobs: u32,
+    /// The lease of each job lasts this long, and longer with heartbeats.
+    pub lease_ms: u64,
+    /// Take from the queues in turn. The codec writes it.
+    #[serde(skip)]
+    pub round_robin: bool,
+}
+
+/// A job as its worker gets it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClaimedJob {
+    pub id: JobId,
+    /// To be shown with every heartbeat, ack and fail.
+    pub token: LeaseToken,
+    /// From 1.
+    pub attempt: u32,
+    pub max_attempts: u32,
+    /// See [`Job::lost_attempts`]. It is not encoded, so that a reply has the bytes that it has in every release.
+    #[serde(skip)]
+    pub lost_attempts: u32,
+    /// The lease expires here unless a heartbeat extends it. Log time, unix milliseconds.
+    pub deadline_ms: u64,
+    /// The attempt may take this long.
+    pub timeout_ms: Option<u64>,
+    pub queue: Name,
+    pub handler: Name,
+    pub payload: Payload,
+    /// The digest of a payload that only the state database has. The node [takes it from there](ClaimedJob::take_payload).
+    pub absent: Option<u64>,
+    /// The steps that earlier attempts have finished.
+    pub steps: BTreeMap<Name, Bytes>,
+    /// The labels that it needs.
+    pub needs: Vec<Name>,
+    /// The wait after this attempt, if it fails and names no other.
+    pub backoff_ms: u64,
+    /// The schedule that submitted it, and for which of its times.
+    pub scheduled: Option<(Name, u64)>,
+    pub parents: Vec<FinishedParent>,
+}
+
+impl ClaimedJob {
+    /// Takes the absent payload from a stored record. If that has another one, the lease has ended meanwhile.
+    pub fn take_payload(&mut self, stored: &Job) {
+        if self.absent.take_if(|digest| *digest == stored.payload_digest).is_some() {
+            self.payload = stored.payload.clone();
+        }
+    }
+}
+
+impl JobOp for Claim {
+    type Reply = Vec<ClaimedJob>;
+
+    fn describe(&self) -> String {
+        format!("claim up to {} jobs for {}", self.max_jobs, self.worker)
+    }
+
+    fn validate(&self) -> Result<(), Invalid> {
+        name(Subject::WorkerName, &self.worker)?;
+        at_least_one(Subject::ListOfHandlers, self.handlers.len())?;
+        at_most(Subject::ListOfHandlers, self.handlers.len(), NAMES_MAX, " names")?;
+        at_most(Subject::ListOfQueues, self.queues.len(), NAMES_MAX, " names")?;
+        if self.takes_any_handler() {
+            at_least_one(Subject::ListOfQueuesOfClaimForEveryHandler, self.queues.len())?;
+        } else {
+            self.handlers.iter().try_for_each(|handler| name(Subject::HandlerName, handler))?;
+        }
+        self.queues.iter().try_for_each(|queue| queue_name(Subject::QueueName, queue))?;
+        between(Subject::NumberOfJobsToClaim, self.max_jobs, 1, CLAIM_JOBS_MAX, "")?;
+        lease(self.lease_ms)
+    }
+
+    fn weight_bytes(&self) -> usize {
+        self.worker.len() + self.queues.iter().chain(&self.handlers).map(|name| 2 + name.len()).sum::<usize>()
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        let claimed = jobs.claim(self, at);
+        let span = JobSpan::of(claimed.iter().map(|job| job.id));
+        events.extend(span.map(|jobs| JobEvent::Claimed { jobs, worker: self.worker.clone() }));
+        claimed
+    }
+}
+
+impl Claim {
+    pub(crate) fn takes_any_handler(&self) -> bool {
+        self.handlers == [ANY_HANDLER]
+    }
+
+    /// A claim that would get nothing needs no log entry. That also holds if claims of the same kind that are in flight
+    /// may take every available job: every idle worker of the cluster asks when a single job arrives.
+    pub fn would_get_nothing<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> bool {
+        let same = in_flight.filter(|claim| claim.queues == self.queues && claim.handlers == self.handlers);
+        let taken: u64 = same.map(|claim| u64::from(claim.max_jobs)).sum();
+        let all_taken = taken > 0 && taken >= jobs.claimable_count();
+        all_taken || !jobs.claimable(self)
+    }
+}
+
+impl Jobs {
+    /// Leases jobs in order, until there are enough or they are large enough for one reply.
+    fn claim(&mut self, claim: &Claim, at: At) -> Vec<ClaimedJob> {
+        let (mut claimed, mut bytes) = (Vec::new(), 0);
+        let rotation = claim.round_robin.then(|| self.rotation_of(claim));
+        loop {
+            let room = claim.max_jobs as usize - claimed.len();
+            let (ids, fills_label) = match rotation {
+                Some(rotation) => {
+                    self.choose(claim, self.offer(claim).in_turn(&self.rotations.last(rotation)).take(room))
+                }
+                None => self.choose(claim, self.offer(claim).by_urgency().take(room)),
+            };
+            for id in ids {
+                let job = self.live.of(id);
+                if job.has_expired(at.now_ms) {
+                    // A tick is due, for example because the cluster was down. It discards the others that have expired.
+                    self.change(id, at, |job| job.come_due(at));
+                    return claimed;
+                }
+                bytes += job.payload_bytes() + job.options.progress().map_or(0, Progress::step_bytes);
+                bytes += self
+                    .results
+                    .parents_of(&job)
+                    .iter()
+                    .flat_map(|parent| &parent.result)
+                    .map(Bytes::len)
+                    .sum::<usize>();
+                drop(job); // Or its change would copy it.
+                if bytes > self.bounds.claim_bytes_max && !claimed.is_empty() {
+                    return claimed;
+                }
+                let leased = self.lease(id, claim, at);
+                if let Some(rotation) = rotation {
+                    self.rotations.served(rotation, &leased.queue);
+                }
+                claimed.push(leased);
+            }
+            if !fills_label {
+                return claimed;
+            }
+        }
+    }
+
+    fn rotation_of(&self, claim: &Claim) -> u64 {
+        let labels =
+            self.workers.table.get(&claim.worker).map(|worker| &worker.labels).filter(|labels| !labels.is_empty());
+        digest(&(BTreeSet::from_iter(&claim.queues), BTreeSet::from_iter(&claim.handlers), labels))
+    }
+
+    /// The next jobs of a claim. The list ends early, and the flag is true, with a job that fills the capacity of a label: from
+    /// then on, the claim has other lanes.
+    fn choose(&self, claim: &Claim, order: impl Iterator<Item = JobId>) -> (Vec<JobId>, bool) {
+        let (mut chosen, mut free) = (Vec::new(), BTreeMap::new());
+        for id in order {
+            chosen.push(id);
+            for label in self.live.of(id).options.needs() {
+                let free = free.entry(label.clone()).or_insert_with(|| self.workers.free(&claim.worker, label));
+                *free -= 1;
+                if *free == 0 {
+                    return (chosen, true);
+                }
+            }
+        }
+        (chosen, false)
+    }
+
+    fn lease(&mut self, id: JobId, claim: &Claim, at: At) -> ClaimedJob {
+        self.count_start(id, at.now_ms);
+        let steady_ms = self.skipped.to_steady(at.now_ms);
+        let token = self.token_at(at.index);
+        let job = self.change(id, at, |job| job.claim(&claim.worker, token, claim.lease_ms, steady_ms, at));
+        claimed(self, &job, token).expect("leased above")
+    }
+
+    /// The jobs of an earlier claim that are still leased under its token.
+    pub(crate) fn claimed_before(&self, ids: &[JobId], token: LeaseToken) -> Vec<ClaimedJob> {
+        ids.iter().filter_map(|id| claimed(self, self.live.unpacked(*id)?, token)).collect()
+    }
+
+    /// The next jobs like this one whose payloads are absent, with the sizes of those. Looks at `maximum` jobs.
+    pub fn next_absent(&self, like: &ClaimedJob, maximum: usize) -> impl Iterator<Item = (JobId, usize)> {
+        let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
+        let lane = self.ready.lane(&route, &like.queue);
+        let jobs = lane.into_iter().flat_map(|lane| lane.iter()).take(maximum).map(|place| self.live.of(place.id));
+        jobs.filter(|job| job.absent_bytes > 0).map(|job| (job.id, job.payload_bytes()))
+    }
+}
+
+/// The job as its worker gets it, if it is leased under this token.
+fn claimed(jobs: &Jobs, job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
+    let lease = job.lease.as_ref().filter(|lease| lease.token == token)?;
+    Some(ClaimedJob {
+        id: job.id,
+        token,
+        attempt: job.attempt,
+        max_attempts: job.max_attempts,
+        lost_attempts: job.lost_attempts(),
+        deadline_ms: jobs.skipped.to_log(lease.deadline_ms),
+        timeout_ms: job.timeout_ms,
+        queue: job.queue.clone(),
+        handler: job.handler.clone(),
+        payload: job.payload.clone(),
+        absent: (job.absent_bytes > 0).then_some(job.payload_digest),
+        steps: job.options.progress().map(|progress| progress.steps.clone()).unwrap_or_default(),
+        needs: job.options.needs().cloned().collect(),
+        backoff_ms: crate::job::backoff::delay_ms(job.backoff, job.id, job.attempt),
+        scheduled: job.options.scheduled().map(|(schedule, at_ms)| (schedule.clone(), at_ms)),
+        parents: jobs.results.parents_of(job),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::*;
+
+    #[test]
+    fn the_claim_order_is_priority_then_time_then_id() {
+        let mut log = TestLog::new();
+        let late = log.submit(NewJob { delay_ms: 200, queue: "b".into(), ..job() });
+        let early = log.submit(NewJob { delay_ms: 100, ..job() });
+        let first = log.submit(NewJob { priority: 0, delay_ms: 300, ..job() });
+        let last = log.submit(NewJob { priority: 9, ..job() });
+        let again = log.submit(NewJob { delay_ms: 200, ..job() });
+        log.wait(1000).tick();
+        let order: Vec<_> = log.claim_from(&[], &["h", "h"], 10).into_iter().map(|job| job.id).collect();
+        assert_eq!(order, [first, early, late, again, last].map(|made| made.id));
+    }
+
+    #[test]
+    fn a_claim_takes_only_from_its_queues_and_for_its_handlers() {
+        let mut log = TestLog::new();
+        for (queue, handler) in [("a", "h"), ("a", "g"), ("b", "h"), ("c", "f")] {
+            log.submit(NewJob { queue: queue.into(), handler: handler.into(), ..job() });
+        }
+        let ids = |jobs: Vec<ClaimedJob>| jobs.into_iter().map(|job| job.id.0).collect::<Vec<_>>();
+        assert_eq!(ids(log.claim_from(&[], &[], 10)), []);
+        assert_eq!(ids(log.claim_from(&["b", "c", "b"], &["h"], 10)), [3]);
+        assert_eq!(ids(log.claim_from(&["a"], &["g", "f"], 10)), [2]);
+        assert_eq!(ids(log.claim_from(&[], &["h", "f"], 10)), [1, 4]);
+    }
+
+    #[test]
+    fn a_claim_gives_attempt_token_deadline_and_payload() {
+        let mut log = TestLog::new();
+        log.submit(NewJob { payload: "in".into(), timeout_ms: Some(9), max_attempts: 3, ..job() });
+        let claimed = log.claim_from(&[], &["h"], 1).remove(0);
+        let expected = ClaimedJob {
+            scheduled: None,
+            parents: Vec::new(),
+            id: JobId(1),
+            token: LeaseToken(2),
+            steps: [].into(),
+            needs: Vec::new(),
+            backoff_ms: 5000,
+            attempt: 1,
+            max_attempts: 3,
+            lost_attempts: 0,
+            deadline_ms: 31_000,
+            timeout_ms: Some(9),
+            queue: "default".into(),
+            handler: "h".into(),
+            payload: "in".into(),
+            absent: None,
+        };
+        assert_eq!(claimed, expected);
+        assert_eq!(log.claim_from(&[], &["h"], 1), []);
+    }
+
+    #[test]
+    fn a_claim_stops_before_its_reply_is_too_large_but_gives_one_job() {
+        let mut log = TestLog::with_bounds(|bounds| bounds.claim_bytes_max = 10);
+        for size in [11, 6, 4, 1] {
+            log.submit(NewJob { payload: vec![0; size].into(), ..job() });
+        }
+        let mut sizes = || log.claim_from(&[], &["h"], 9).iter().map(|job| job.payload.len()).collect::<Vec<_>>();
+        assert_eq!([sizes(), sizes(), sizes(), sizes()], [vec![11], vec![6, 4], vec![1], vec![]]);
+    }
+}

@@ -1,0 +1,122 @@
+//! One step of freeing what a user holds: its idle handlers and idempotency keys, then its unique periods, then perhaps its unfinished jobs.
+
+use raftdeck_state_machine::At;
+use raftdeck_types::{JobId, Name};
+use serde::{Deserialize, Serialize};
+
+use super::{JobChange, job_op::JobOp};
+use crate::{
+    job::event::{JobEvent, JobSpan},
+    limits::WORKER_TTL_MS,
+    state::{Jobs, ledger::Holding},
+};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Free {
+    pub user: Name,
+    pub terminates_jobs: bool,
+    pub from: FreeCursor,
+}
+
+/// Where a step begins.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FreeCursor {
+    #[default]
+    IdempotencyKeys,
+    UniqueKeysAfter(Name),
+    JobsBefore(JobId),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Freed {
+    pub keys: u64,
+    pub jobs: u64,
+    /// `None` after the last step.
+    pub next: Option<FreeCursor>,
+}
+
+impl JobOp for Free {
+    type Reply = Freed;
+
+    fn describe(&self) -> String {
+        format!("free what user {} holds", self.user)
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Freed {
+        let maximum = jobs.moves_left(0) as usize;
+        match &self.from {
+            FreeCursor::IdempotencyKeys => {
+                self.forget_idle_handlers(jobs, at);
+                let keys = jobs.keys.drop_of(&self.user, maximum, &mut jobs.ledger);
+                let next =
+                    if keys == maximum { self.from.clone() } else { FreeCursor::UniqueKeysAfter(Name::default()) };
+                Freed { keys: keys as u64, jobs: 0, next: Some(next) }
+            }
+            FreeCursor::UniqueKeysAfter(after) => self.free_periods(jobs, after, maximum),
+            FreeCursor::JobsBefore(before) if self.terminates_jobs => {
+                self.terminate(jobs, *before, maximum, at, events)
+            }
+            FreeCursor::JobsBefore(_) => Freed::default(),
+        }
+    }
+}
+
+impl Free {
+    /// Their table is small enough for one step.
+    fn forget_idle_handlers(&self, jobs: &mut Jobs, at: At) {
+        if !self.holds(jobs, Holding::RegisteredHandlers) {
+            return;
+        }
+        let now_ms = jobs.skipped.to_steady(at.now_ms);
+        let idle =
+            jobs.workers.handlers.iter().filter(|(_, seen_ms)| now_ms.saturating_sub(**seen_ms) >= WORKER_TTL_MS);
+        for name in Vec::from_iter(idle.map(|(name, _)| name.clone())) {
+            if jobs.ledger.payer(Holding::RegisteredHandlers, &name) == Some(&self.user) {
+                jobs.workers.handlers.remove(&name);
+                jobs.ledger.refund(Holding::RegisteredHandlers, &name);
+            }
+        }
+    }
+
+    fn free_periods(&self, jobs: &mut Jobs, after: &Name, maximum: usize) -> Freed {
+        let mut seen = Vec::from_iter(jobs.uniques.periods.after(after).take(maximum).map(|(key, _)| key.clone()));
+        let mut keys = 0;
+        for key in &seen {
+            if jobs.ledger.payer(Holding::UniqueKeys, key) == Some(&self.user) {
+                jobs.uniques.forget(key, &mut jobs.ledger);
+                keys += 1;
+            }
+        }
+        let next = match seen.pop().filter(|_| self.holds(jobs, Holding::UniqueKeys)) {
+            Some(last) => Some(FreeCursor::UniqueKeysAfter(last)),
+            None => self.terminates_jobs.then_some(FreeCursor::JobsBefore(jobs.next_id)),
+        };
+        Freed { keys, jobs: 0, next }
+    }
+
+    fn terminate(&self, jobs: &mut Jobs, before: JobId, maximum: usize, at: At, events: &mut Vec<JobEvent>) -> Freed {
+        let mut own = Vec::new();
+        let mut last = None;
+        for job in jobs.live.before(before).take(maximum) {
+            last = Some(job.id);
+            if job.options.owner() == Some(&self.user) {
+                own.push(job.id);
+            }
+        }
+        own.reverse();
+        for id in &own {
+            jobs.change(*id, at, |job| job.terminate(at));
+        }
+        let count = own.len() as u64;
+        events.extend(JobSpan::of(own).map(|jobs| JobEvent::ChangedTogether { jobs, change: JobChange::Terminate }));
+        Freed {
+            keys: 0,
+            jobs: count,
+            next: last.filter(|_| self.holds(jobs, Holding::Jobs)).map(FreeCursor::JobsBefore),
+        }
+    }
+
+    fn holds(&self, jobs: &Jobs, holding: Holding) -> bool {
+        jobs.usage(&self.user).of(holding).count > 0
+    }
+}

@@ -1,0 +1,407 @@
+//! The operations, one file for each: its request, limits, reply, refusals, what it changes, and its tests.
+//!
+//! This file is their list. `docs/design/extending.md` says what else a new operation touches ("Add an operation").
+
+mod ack;
+mod bulk_step;
+mod cancel;
+mod change_job;
+mod change_schedule;
+mod claim;
+mod claim_order;
+mod delete;
+mod deliver;
+mod event;
+mod fail;
+mod free;
+mod heartbeat;
+mod job_op;
+mod owner;
+mod pause;
+mod purge;
+mod quiet;
+mod register;
+mod relay;
+mod release;
+mod report;
+mod requeue;
+mod resume;
+mod retry;
+mod run_schedule;
+mod set_limits;
+mod set_schedule;
+mod set_share;
+mod submit;
+pub(crate) mod submit_checked;
+mod submit_with;
+mod tick;
+mod trim;
+
+pub use self::{
+    ack::*, bulk_step::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*,
+    fail::*, free::*, heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*,
+    requeue::*, resume::*, retry::*, run_schedule::*, set_limits::*, set_schedule::*, set_share::*, submit::*,
+    submit_checked::*, trim::*,
+};
+
+use std::fmt;
+
+use raftdeck_state_machine::{At, Call, Operation, SessionId, SessionOwner, SessionRefusal, digest};
+use raftdeck_types::{JobId, JobState, validation::Invalid};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use self::{job_op::JobOp as _, tick::Tick};
+use crate::{
+    codec::Logged,
+    job::{
+        event::JobEvent,
+        new_job::{NewJob, Submitted},
+        options::JobOption,
+    },
+    state::{
+        Jobs,
+        lease::{LeaseRefusal, Settled},
+    },
+};
+
+/// Everything that can be done to jobs. `codec` has their forms in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Op {
+    Submit(Submit),
+    Claim(Claim),
+    Heartbeat(Heartbeat),
+    Ack(Acks),
+    Fail(Failures),
+    Cancel(Cancel),
+    Tick,
+    /// Opens a client session that only its owner may use. The machine does that: jobs know nothing of it.
+    OpenSession(SessionOwner),
+    /// Opens a session that has the same id in all groups. The machine does that.
+    JoinSession(SessionId),
+    Retry(Retry),
+    PauseQueue(PauseQueue),
+    Purge(Purge),
+    Release(Release),
+    SetSchedule(SetSchedule),
+    ChangeSchedule(ChangeSchedule),
+    Delete(Delete),
+    SendEvent(SendEvent),
+    SetLimits(SetLimits),
+    ChangeJob(ChangeJob),
+    Report(Report),
+    Register(Register),
+    Quiet(Quiet),
+    Deliver(Deliver),
+    Delivered(Delivered),
+    DeliverResults(DeliverResults),
+    Relay(Relay),
+    Trim(Trim),
+    BulkStep(BulkStep),
+    SetShare(SetShare),
+    Free(Free),
+    RunSchedule(RunSchedule),
+}
+
+/// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// One for each job, in their order.
+    Submitted(Result<Vec<Submitted>, SubmitRefusal>),
+    /// The jobs leased, the most urgent first. May be none.
+    Claimed(Vec<ClaimedJob>),
+    /// One for each lease.
+    Heartbeats(Vec<Result<Renewed, LeaseRefusal>>),
+    /// One for each ack.
+    Acked(Vec<Result<Settled, LeaseRefusal>>),
+    /// One for each failure.
+    Failed(Vec<Result<Settled, LeaseRefusal>>),
+    Cancelled(Result<CancelOutcome, CancelRefusal>),
+    Ticked {
+        /// How many changes were due.
+        moved: u32,
+    },
+    SessionOpened {
+        session: SessionId,
+    },
+    /// Never given: it keeps the numbers of the replies below.
+    #[doc(hidden)]
+    Reserved,
+    /// The call did not run.
+    SessionRefused(SessionRefusal),
+    Retried(Result<RetryOutcome, RetryRefusal>),
+    QueuePaused(Result<PauseOutcome, PauseRefusal>),
+    Purged {
+        /// Jobs that finished before this log time are deleted.
+        before_ms: u64,
+    },
+    /// One for each lease.
+    Released(Vec<Result<Settled, LeaseRefusal>>),
+    /// The reply to setting or changing a schedule.
+    Scheduled(Result<ScheduleOutcome, ScheduleRefusal>),
+    Deleted {
+        /// These have not finished, and stay.
+        unfinished: Vec<JobId>,
+    },
+    EventSent {
+        /// How many jobs waited for the event.
+        waiting: u64,
+    },
+    LimitsSet(Result<LimitsOutcome, LimitsRefusal>),
+    JobChanged(Result<JobState, ChangeRefusal>),
+    Reported(Result<(), ReportRefusal>),
+    /// Whether the worker is quiet.
+    Worker(Result<bool, WorkerRefusal>),
+    /// As `Heartbeats`, for a worker that is quiet.
+    QuietHeartbeats(Vec<Result<Renewed, LeaseRefusal>>),
+    Delivered,
+    BulkStepped(Result<u64, OutdatedSelection>),
+    ShareSet(Result<(), TooManyShares>),
+    Freed(Freed),
+    ScheduleRan(Result<RunOutcome, RunRefusal>),
+    /// A manual run has retried the job that blocked it, and has submitted none.
+    ScheduleRetried(RunOutcome),
+}
+
+impl Reply {
+    /// Whether the leader must read again what it has proposed with the request, see [`Lookup`](crate::leader::lookup::Lookup).
+    pub fn is_outdated(&self) -> bool {
+        matches!(
+            self,
+            Self::Retried(Err(RetryRefusal::Outdated { .. })) | Self::Submitted(Err(SubmitRefusal::Outdated { .. }))
+        )
+    }
+
+    /// Why the operation was refused, or a part of it.
+    pub fn refusal(&self) -> Option<String> {
+        fn refusal<T, E: fmt::Display>(outcome: &Result<T, E>) -> Option<String> {
+            outcome.as_ref().err().map(E::to_string)
+        }
+        match self {
+            Self::Submitted(submitted) => refusal(submitted),
+            Self::Heartbeats(renewed) | Self::QuietHeartbeats(renewed) => renewed.iter().find_map(refusal),
+            Self::Acked(settled) | Self::Failed(settled) | Self::Released(settled) => settled.iter().find_map(refusal),
+            Self::Cancelled(outcome) => refusal(outcome),
+            Self::Retried(outcome) => refusal(outcome),
+            Self::QueuePaused(outcome) => refusal(outcome),
+            Self::Scheduled(outcome) => refusal(outcome),
+            Self::ScheduleRan(outcome) => refusal(outcome),
+            Self::LimitsSet(outcome) => refusal(outcome),
+            Self::JobChanged(outcome) => refusal(outcome),
+            Self::Reported(outcome) => refusal(outcome),
+            Self::BulkStepped(outcome) => refusal(outcome),
+            Self::ShareSet(outcome) => refusal(outcome),
+            Self::Worker(outcome) => refusal(outcome),
+            Self::SessionRefused(refusal) => Some(refusal.to_string()),
+            Self::Claimed(_)
+            | Self::Ticked { .. }
+            | Self::SessionOpened { .. }
+            | Self::Freed(_)
+            | Self::ScheduleRetried(_)
+            | Self::Reserved
+            | Self::Delivered
+            | Self::Purged { .. }
+            | Self::Deleted { .. }
+            | Self::EventSent { .. } => None,
+        }
+    }
+}
+
+/// Evaluates `$do` for the request of whichever operation this is.
+macro_rules! for_request {
+    ($op:expr, $request:ident => $do:expr) => {
+        match $op {
+            Op::Submit($request) => $do,
+            Op::Claim($request) => $do,
+            Op::SetShare($request) => $do,
+            Op::Free($request) => $do,
+            Op::Heartbeat($request) => $do,
+            Op::Ack($request) => $do,
+            Op::Fail($request) => $do,
+            Op::Cancel($request) => $do,
+            Op::Tick | Op::OpenSession(_) | Op::JoinSession(_) => {
+                let $request = &Tick;
+                $do
+            }
+            Op::Retry($request) => $do,
+            Op::PauseQueue($request) => $do,
+            Op::Purge($request) => $do,
+            Op::Release($request) => $do,
+            Op::SetSchedule($request) => $do,
+            Op::ChangeSchedule($request) => $do,
+            Op::RunSchedule($request) => $do,
+            Op::Delete($request) => $do,
+            Op::SendEvent($request) => $do,
+            Op::SetLimits($request) => $do,
+            Op::ChangeJob($request) => $do,
+            Op::Report($request) => $do,
+            Op::Register($request) => $do,
+            Op::Quiet($request) => $do,
+            Op::Deliver($request) => $do,
+            Op::Delivered($request) => $do,
+            Op::Relay($request) => $do,
+            Op::Trim($request) => $do,
+            Op::BulkStep($request) => $do,
+            Op::DeliverResults($request) => $do,
+        }
+    };
+}
+
+impl Op {
+    /// Opens a session without an owner.
+    pub const OPEN_SESSION: Op = Op::OpenSession(SessionOwner::NONE);
+
+    /// Checks the request against the limits.
+    pub fn validate(&self) -> Result<(), Invalid> {
+        for_request!(self, request => request.validate())
+    }
+
+    /// Compresses the payloads of a submit. Older members get them plain: see [`Op::downgrade`].
+    pub fn compress_payloads(&mut self) {
+        if let Op::Submit(submit) = self {
+            for (job, _) in &mut submit.jobs {
+                job.payload = job.payload.compressed();
+            }
+        }
+    }
+
+    /// The jobs that this submits, now or on a schedule.
+    pub fn new_jobs(&self) -> impl Iterator<Item = &NewJob> {
+        self.jobs_with_options().map(|(job, _)| job)
+    }
+
+    /// The handlers of its new jobs that the leader must know.
+    pub fn required_handlers(&self) -> impl Iterator<Item = &str> {
+        let strict = self.jobs_with_options().filter(|(_, options)| !options.contains(&JobOption::UnknownHandler));
+        strict.map(|(job, _)| job.handler.as_str())
+    }
+
+    pub(crate) fn jobs_with_options(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> {
+        let (submit, schedule) = match self {
+            Op::Submit(submit) => (Some(submit), None),
+            Op::SetSchedule(set) => (None, Some(&set.schedule)),
+            _ => (None, None),
+        };
+        let scheduled = schedule.map(|schedule| (&schedule.job, &schedule.extras.options[..]));
+        submit.into_iter().flat_map(Submit::each).chain(scheduled)
+    }
+
+    pub fn as_claim(&self) -> Option<&Claim> {
+        if let Op::Claim(claim) = self { Some(claim) } else { None }
+    }
+
+    pub(crate) fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        match self {
+            Op::Submit(request) => Reply::Submitted(request.apply(jobs, at, events)),
+            Op::Claim(request) => Reply::Claimed(request.apply(jobs, at, events)),
+            Op::SetShare(request) => Reply::ShareSet(request.apply(jobs, at, events)),
+            Op::Free(request) => Reply::Freed(request.apply(jobs, at, events)),
+            Op::Heartbeat(request) if request.is_quiet(jobs) => Reply::QuietHeartbeats(request.apply(jobs, at, events)),
+            Op::Heartbeat(request) => Reply::Heartbeats(request.apply(jobs, at, events)),
+            Op::Ack(request) => Reply::Acked(request.apply(jobs, at, events)),
+            Op::Fail(request) => Reply::Failed(request.apply(jobs, at, events)),
+            Op::Cancel(request) => Reply::Cancelled(request.apply(jobs, at, events)),
+            Op::Tick | Op::OpenSession(_) | Op::JoinSession(_) => Reply::Ticked { moved: Tick.apply(jobs, at, events) },
+            Op::Retry(request) => Reply::Retried(request.apply(jobs, at, events)),
+            Op::PauseQueue(request) => Reply::QueuePaused(request.apply(jobs, at, events)),
+            Op::Purge(request) => Reply::Purged { before_ms: request.apply(jobs, at, events) },
+            Op::Release(request) => Reply::Released(request.apply(jobs, at, events)),
+            Op::SetSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
+            Op::ChangeSchedule(request) => Reply::Scheduled(request.apply(jobs, at, events)),
+            Op::RunSchedule(request) => request.apply(jobs, at, events),
+            Op::DeliverResults(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
+            Op::BulkStep(request) => Reply::BulkStepped(request.apply(jobs, at, events)),
+            Op::Delete(request) => Reply::Deleted { unfinished: request.apply(jobs, at, events) },
+            Op::SendEvent(request) => Reply::EventSent { waiting: request.apply(jobs, at, events) },
+            Op::SetLimits(request) => Reply::LimitsSet(request.apply(jobs, at, events)),
+            Op::ChangeJob(request) => Reply::JobChanged(request.apply(jobs, at, events)),
+            Op::Report(request) => Reply::Reported(request.apply(jobs, at, events)),
+            Op::Register(request) => Reply::Worker(request.apply(jobs, at, events)),
+            Op::Deliver(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
+            Op::Delivered(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
+            Op::Quiet(request) => Reply::Worker(request.apply(jobs, at, events)),
+            Op::Relay(request) => {
+                request.apply(jobs, at, events);
+                Reply::Delivered
+            }
+            Op::Trim(request) => {
+                request.apply(jobs, at, events);
+                Reply::Purged { before_ms: request.before_ms }
+            }
+        }
+    }
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OpenSession(_) | Self::JoinSession(_) => f.write_str("open a session"),
+            op => f.write_str(&for_request!(op, request => request.describe())),
+        }
+    }
+}
+
+impl Operation for Op {
+    type Note = ();
+
+    const TICK: Self = Self::Tick;
+
+    fn write<S: Serializer>(call: &Call<Self>, serializer: S) -> Result<S::Ok, S::Error> {
+        Logged::of(&call.op, call.user.as_deref()).serialize(serializer)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Self>, D::Error> {
+        Logged::deserialize(deserializer)?.into_call().map_err(serde::de::Error::custom)
+    }
+
+    fn opens_session(&self) -> Option<SessionOwner> {
+        if let Self::OpenSession(owner) = self { Some(*owner) } else { None }
+    }
+
+    fn joins_session(&self) -> Option<SessionId> {
+        if let Self::JoinSession(session) = self { Some(*session) } else { None }
+    }
+
+    fn request_digest(&self) -> u64 {
+        digest(&Logged::as_requested(self))
+    }
+
+    fn weight_bytes(&self) -> usize {
+        for_request!(self, request => request.weight_bytes())
+    }
+
+    fn free_space_percent(&self) -> u64 {
+        match self {
+            Self::Submit(_)
+            | Self::SetSchedule(_)
+            | Self::RunSchedule(_)
+            | Self::ChangeSchedule(ChangeSchedule { change: ScheduleChange::Backfill { .. }, .. })
+            | Self::Retry(Retry { record: Some(_), .. }) => 100,
+            // The rest is for the results of the jobs that run already.
+            Self::Claim(_) => 50,
+            _ => 0,
+        }
+    }
+
+    fn may_follow(&self, earlier: &Self) -> bool {
+        // A lease token is the index of the claim. After a failure or a release in the same entry, the same job might be
+        // leased twice under one token.
+        !matches!(
+            (earlier, self),
+            (Self::Fail(_) | Self::Release(_) | Self::ChangeJob(_) | Self::BulkStep(_) | Self::Free(_), Self::Claim(_))
+        )
+    }
+}
+
+/// A number with its noun: `1 job`, `2 jobs`.
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,52 @@
+//! Leases, sessions and idempotency keys that belong to a user.
+//!
+//! A lease token is a log index: it must grow to serve as a fencing token, so any client can guess it. Instead of hiding it,
+//! the leader puts the user's name before that of the worker (`alice/worker-1`), and accepts the token from that user alone.
+//! Clients cannot forge such a name, because names in requests have no slash.
+
+use raftdeck_state_machine::SessionOwner;
+
+use super::{Op, claim::Claim, register::Register};
+use crate::{
+    job::new_job::NewJob,
+    state::{Jobs, idempotency, lease::Lease},
+};
+
+impl Op {
+    /// Makes `user` the owner of the leases, session or idempotency keys that this operation creates. Call it after
+    /// [`Op::validate`].
+    pub fn assign_to(&mut self, user: &str) {
+        let assign_key = |job: &mut NewJob| {
+            job.idempotency_key = job.idempotency_key.take().map(|key| idempotency::of_user(user, &key));
+        };
+        match self {
+            Op::Submit(submit) => submit.jobs.iter_mut().for_each(|(job, _)| assign_key(job)),
+            Op::Claim(Claim { worker, .. }) | Op::Register(Register { worker, .. }) => {
+                *worker = format!("{user}/{worker}").into();
+            }
+            Op::OpenSession(owner) => *owner = SessionOwner::named(user),
+            _ => {}
+        }
+    }
+
+    /// The leases that this operation extends or ends.
+    pub fn leases(&self) -> Vec<Lease> {
+        match self {
+            Op::Heartbeat(heartbeat) => heartbeat.leases.clone(),
+            Op::Release(release) => release.leases.clone(),
+            Op::Report(report) => vec![report.lease],
+            Op::Ack(batch) => batch.acks.iter().map(|ack| Lease { job: ack.job, token: ack.token }).collect(),
+            Op::Fail(batch) => batch.failures.iter().map(|fail| Lease { job: fail.job, token: fail.token }).collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl Jobs {
+    /// Returns whether a lease is live and does not belong to this user.
+    pub fn is_foreign(&self, lease: Lease, user: &str) -> bool {
+        let live =
+            self.live.unpacked(lease.job).and_then(|job| job.lease.as_ref()).filter(|live| live.token == lease.token);
+        live.is_some_and(|live| live.worker.split_once('/').is_none_or(|(owner, _)| owner != user))
+    }
+}

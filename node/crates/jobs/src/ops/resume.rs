@@ -1,0 +1,96 @@
+//! Resume: a [`Requeue`] that respects what the job depends on, and its unique key.
+//!
+//! The job waits again for parents and batches that are live, and for events that had not happened. A parent that has ended in a way
+//! that would cancel the job refuses the retry: the job would wait for something that may never be retried.
+
+use raftdeck_state_machine::At;
+use raftdeck_types::JobState;
+use serde::{Deserialize, Serialize};
+
+use super::{Requeue, RetryOutcome, RetryRefusal};
+use crate::{
+    job::{
+        Job,
+        options::{Condition, IfFailed, JobOption, Parent},
+    },
+    state::{Jobs, results::Parents},
+};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resume {
+    pub parents: Parents,
+    /// The job waits for nothing, and runs beside another one with its unique key.
+    pub force: bool,
+}
+
+impl Jobs {
+    pub(super) fn resume(
+        &mut self,
+        requeue: &Requeue,
+        Resume { parents, force }: &Resume,
+        at: At,
+    ) -> Result<RetryOutcome, RetryRefusal> {
+        let (record, id) = (&*requeue.job, requeue.job.id);
+        match self.live.get(&id).map(|job| job.state) {
+            // Another retry was first. This one must not override what the job waits for.
+            Some(JobState::Blocked) if !force => return Ok(RetryOutcome::Blocked),
+            Some(_) => return self.retry(id, at),
+            None if !self.was_made(id) => return self.retry(id, at),
+            None => self.check_failed(record, requeue.read)?,
+        }
+        if self.outdated_parent(parents).is_some() {
+            return Err(RetryRefusal::Outdated { job: id });
+        }
+        let holder = record.options.unique().and_then(|unique| self.holder(&record.queue, unique, at.now_ms));
+        if let Some(holder) = holder.filter(|holder| holder.id != id && !force) {
+            return Err(RetryRefusal::NotUnique { job: id, holder: holder.id });
+        }
+        let (mut options, mut overrode) = (Vec::new(), false);
+        for option in record.options.iter() {
+            match self.renewed(record, option, parents) {
+                Ok(option) if !force || !option.is_condition() => options.push(option),
+                Err(refusal) if !force || matches!(refusal, RetryRefusal::Outdated { .. }) => return Err(refusal),
+                _ => overrode = true,
+            }
+        }
+        let state = self.put_back(record, options, at);
+        self.outbox.take_back(id);
+        self.begin_to_wait(id);
+        parents.results.iter().for_each(|(parent, result)| self.keep_result(*parent, result));
+        Ok(match state {
+            JobState::Blocked => RetryOutcome::Blocked,
+            _ if overrode => RetryOutcome::Overrode,
+            _ => RetryOutcome::Available,
+        })
+    }
+
+    /// An option of a finished job, as it stands now.
+    fn renewed(&self, record: &Job, option: &JobOption, read: &Parents) -> Result<JobOption, RetryRefusal> {
+        let (job, unmet) = (record.id, option.unmet());
+        let Some((condition, if_failed)) = unmet.condition(&record.queue) else { return Ok(unmet) };
+        let (parent, refusal) = match &condition {
+            Condition::Event(_) => return Ok(unmet),
+            // The signal of an earlier end would reach this job, too.
+            _ if self.blocked.is_signalled(&condition) => return Err(RetryRefusal::Outdated { job }),
+            // A completed job stays so. If its group has not answered, it is asked again for the result.
+            Condition::Finished(id) if matches!(option, JobOption::Parent { state: Some(JobState::Completed), .. }) => {
+                let is_known = !self.is_remote(*id) || read.states.contains_key(id) || self.results.get(*id).is_some();
+                return Ok(if is_known { option.clone() } else { unmet });
+            }
+            &Condition::Finished(id) => {
+                let parent = self.parent(id, Some(&read.states)).ok_or(RetryRefusal::Outdated { job })?;
+                (parent, RetryRefusal::ParentFailed { job, parent: id, state: parent.state() })
+            }
+            Condition::Batch(name) => (
+                self.batches.table.get(name).map_or(Parent::Deleted, |batch| batch.as_parent()),
+                RetryRefusal::BatchFailed { job },
+            ),
+        };
+        match parent {
+            Parent::Live => Ok(unmet),
+            Parent::Finished(state) => unmet.met(Some(state)).filter(|_| if_failed.allows(state)).ok_or(refusal),
+            Parent::Deleted | Parent::Unknown if *option != unmet => Ok(option.clone()),
+            Parent::Deleted | Parent::Unknown => unmet.met(None).filter(|_| if_failed == IfFailed::Run).ok_or(refusal),
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Retry: a job that waits for its time becomes available now. For a finished job, the leader adds what it has read.
+
+use raftdeck_state_machine::{At, Feature};
+use raftdeck_types::{JobId, JobState, LeaseToken};
+use serde::{Deserialize, Serialize};
+
+use super::{Requeue, Resume, job_op::JobOp};
+use crate::{job::event::JobEvent, state::Jobs};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Retry {
+    pub job: JobId,
+    /// The record of a job that has finished.
+    pub record: Option<Requeue>,
+    /// The parents of that job. Without them, it waits for nothing, as in release 0.2.0.
+    pub resume: Option<Resume>,
+}
+
+impl Retry {
+    pub fn of(job: JobId) -> Retry {
+        Retry { job, record: None, resume: None }
+    }
+}
+
+impl From<Requeue> for Retry {
+    fn from(record: Requeue) -> Retry {
+        Retry { job: record.job.id, record: Some(record), resume: None }
+    }
+}
+
+/// What a retry did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RetryOutcome {
+    /// The job waited for its time, and is available now.
+    Available,
+    /// It was available before; nothing changed.
+    AlreadyAvailable,
+    /// It had finished, and waits again for something that has not happened.
+    Blocked,
+    /// It is available now, although something that it waited for has not happened.
+    Overrode,
+}
+
+impl RetryOutcome {
+    pub fn has_changed(self) -> bool {
+        self != Self::AlreadyAvailable
+    }
+}
+
+/// Why a job was not made available.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum RetryRefusal {
+    #[error("there is no job {job}")]
+    UnknownJob { job: JobId },
+    #[error("job {job} is already running (token {token})")]
+    Running { job: JobId, token: LeaseToken },
+    /// The state is `None` if the job finished so long ago that only the state database has it.
+    #[error("job {job} {}", finished(*.state))]
+    Finished { job: JobId, state: Option<JobState> },
+    /// The leader has to read the finished job again.
+    #[error("job {job} has changed meanwhile")]
+    Outdated { job: JobId },
+    /// The state is `None` if the parent was deleted.
+    #[error("job {job} depends on job {parent}, which {}", failed(*.state))]
+    ParentFailed { job: JobId, parent: JobId, state: Option<JobState> },
+    #[error(
+        "job {job} depends on a batch that did not end as it requires; retry the jobs of the batch first, or force this one"
+    )]
+    BatchFailed { job: JobId },
+    #[error("job {holder} has the unique key of job {job}; wait for it, or force the retry")]
+    NotUnique { job: JobId, holder: JobId },
+}
+
+impl RetryRefusal {
+    /// Whether another job keeps this one from its retry.
+    pub fn holds_back(self) -> bool {
+        matches!(self, Self::ParentFailed { .. } | Self::BatchFailed { .. } | Self::NotUnique { .. })
+    }
+}
+
+fn failed(state: Option<JobState>) -> String {
+    match state {
+        None => "was deleted; force the retry to run without it".into(),
+        Some(JobState::Completed) => "did not fail; force the retry to run all the same".into(),
+        Some(state) => format!("is {state}; retry that job first, or force this one"),
+    }
+}
+
+fn finished(state: Option<JobState>) -> String {
+    state.map_or_else(|| "finished long ago".into(), |state| format!("is {state}"))
+}
+
+impl JobOp for Retry {
+    type Reply = Result<RetryOutcome, RetryRefusal>;
+
+    fn describe(&self) -> String {
+        format!("retry {}job {}", if self.record.is_some() { "finished " } else { "" }, self.job)
+    }
+
+    fn weight_bytes(&self) -> usize {
+        let of_record = |Requeue { job, .. }: &Requeue| 512 + job.payload_bytes() + job.end.result.len();
+        self.record.as_ref().map_or(0, of_record)
+            + self.resume.as_ref().map_or(0, |resume| resume.parents.weight_bytes())
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        let outcome = match (&self.record, &self.resume) {
+            (None, _) => jobs.retry(self.job, at),
+            (Some(record), None) => jobs.requeue(&record.job, record.read, at),
+            (Some(record), Some(resume)) => jobs.resume(record, resume, at),
+        };
+        if outcome.is_ok_and(RetryOutcome::has_changed) {
+            events.push(JobEvent::Retried { job: self.job });
+        }
+        outcome
+    }
+}
+
+impl Jobs {
+    /// A finished job is always refused: its record may be in the state database alone, and no reply depends on whether
+    /// it is.
+    pub(super) fn retry(&mut self, id: JobId, at: At) -> Result<RetryOutcome, RetryRefusal> {
+        let Some(live) = self.live.get(&id) else {
+            if !self.was_made(id) {
+                return Err(RetryRefusal::UnknownJob { job: id });
+            }
+            return Err(RetryRefusal::Finished { job: id, state: self.recents.get(id).map(|recent| recent.state) });
+        };
+        if let Some(lease) = &live.lease {
+            return Err(RetryRefusal::Running { job: id, token: lease.token });
+        }
+        if live.state == JobState::Available {
+            return Ok(RetryOutcome::AlreadyAvailable);
+        }
+        let overrides = live.state == JobState::Blocked && self.format.has(Feature::ParentResults);
+        self.change(id, at, |job| job.retry(at));
+        Ok(if overrides { RetryOutcome::Overrode } else { RetryOutcome::Available })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::*;
+
+    #[test]
+    fn a_waiting_job_becomes_available_at_once() {
+        let mut log = TestLog::new();
+        let scheduled = log.submit(NewJob { delay_ms: 60_000, ..job() }).id;
+        let retryable = log.running(job());
+        log.fail(retryable).unwrap();
+        for id in [scheduled, retryable.job] {
+            assert_eq!(log.wait(10).retry(id), Ok(RetryOutcome::Available));
+            let now_ms = log.machine.now_ms();
+            assert_eq!((log.state(id), log.job(id).run_at_ms), (JobState::Available, now_ms));
+            assert_eq!(log.retry(id), Ok(RetryOutcome::AlreadyAvailable), "a second retry changes nothing");
+        }
+        assert_eq!(log.jobs().next_due_ms(), None);
+        assert_eq!(log.history_of(scheduled), ["submitted", "retried"]);
+        assert_eq!(log.history_of(retryable.job), ["submitted", "claimed", "failed", "retried"]);
+        let claimed: Vec<_> = log.claim_from(&[], &["h"], 9).into_iter().map(|job| (job.id, job.attempt)).collect();
+        assert_eq!(claimed, [(scheduled, 1), (retryable.job, 2)], "a retry does not reset the number of attempts");
+    }
+
+    #[test]
+    fn a_retry_does_not_move_a_job_that_is_due() {
+        let mut log = TestLog::new();
+        let due = log.submit(NewJob { delay_ms: 100, ..job() }).id;
+        let later = log.wait(200).submit(job()).id;
+        assert_eq!(log.wait(100).retry(due), Ok(RetryOutcome::Available));
+        let order: Vec<_> = log.claim_from(&[], &["h"], 9).into_iter().map(|job| job.id).collect();
+        assert_eq!(order, [due, later]);
+    }
+
+    #[test]
+    fn a_retry_of_a_running_finished_or_unknown_job_is_refused() {
+        let mut log = TestLog::with_bounds(|bounds| bounds.recent_max = 1);
+        let lease = log.running(job());
+        let refusal = log.retry(lease.job).unwrap_err();
+        assert_eq!(refusal.to_string(), "job 1 is already running (token 2)");
+        log.ack(lease, "").unwrap();
+        let finished = RetryRefusal::Finished { job: lease.job, state: Some(JobState::Completed) };
+        assert_eq!(log.retry(lease.job), Err(finished));
+        assert_eq!(finished.to_string(), "job 1 is completed");
+        log.write_all();
+        assert_eq!(log.retry(lease.job), Err(finished), "the reply does not depend on jobs in memory");
+        let other = log.running(job());
+        log.ack(other, "").unwrap();
+        assert_eq!(log.retry(lease.job).unwrap_err().to_string(), "job 1 finished long ago");
+        assert_eq!(log.retry(JobId(9)).unwrap_err().to_string(), "there is no job 9");
+    }
+}

@@ -1,0 +1,110 @@
+//! What the leader has read for a submit: how its parents have ended, their results, and whether its sender holds a lock of group 1.
+//!
+//! `apply` sees neither the state database nor other groups. What the leader read there was true at some moment of the call. A parent
+//! that this group knows itself counts as it is now.
+//!
+//! A sender may lose its lock between the reading and the entry. Its submit is refused if one of a later holder has overtaken it.
+
+use raftdeck_state_machine::At;
+use raftdeck_types::Name;
+use serde::{Deserialize, Serialize};
+
+use super::{Submit, SubmitRefusal};
+use crate::{
+    index::fences::LockReading,
+    job::{event::JobEvent, new_job::Submitted},
+    state::{Jobs, results::Parents},
+};
+
+/// Most locks whose last reading is kept. A reading matters only while an earlier one is on its way to the log.
+const LOCKS_MAX: usize = 1024;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readings {
+    pub parents: Parents,
+    /// If the token of its fence held the lock in group 1. Otherwise the node checks it against the keys of this group.
+    pub lock: Option<LockReading>,
+}
+
+impl Readings {
+    pub(super) fn apply(
+        &self,
+        submit: &Submit,
+        jobs: &mut Jobs,
+        at: At,
+        events: &mut Vec<JobEvent>,
+    ) -> Result<Vec<Submitted>, SubmitRefusal> {
+        if let Some(job) = jobs.outdated_parent(&self.parents) {
+            return Err(SubmitRefusal::Outdated { job });
+        }
+        if let Some((reading, (lock, token))) = self.lock.zip(submit.fences().pop_first())
+            && !submit.is_repeat(jobs, at.now_ms)
+        {
+            jobs.pass_fence(lock, token, reading, at)?;
+        }
+        let submitted = jobs.submit(submit.each(), Some(&self.parents.states), at, events);
+        self.parents.results.iter().for_each(|(parent, result)| jobs.keep_result(*parent, result));
+        submitted
+    }
+}
+
+impl Jobs {
+    fn pass_fence(&mut self, lock: &Name, token: i64, reading: LockReading, at: At) -> Result<(), SubmitRefusal> {
+        let since = self.locks.get(lock).filter(|other| other.index > reading.index);
+        let oldest = since.map_or(reading.oldest, |other| other.oldest.max(reading.oldest));
+        if token < oldest {
+            return Err(SubmitRefusal::Fenced { lock: lock.clone(), token });
+        }
+        self.locks.insert(lock.clone(), LockReading { oldest, index: at.index });
+        if self.locks.len() > LOCKS_MAX
+            && let Some(idle) = self.locks.iter().min_by_key(|(_, reading)| reading.index).map(|(lock, _)| lock.clone())
+        {
+            self.locks.remove(&idle);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Parent;
+    use crate::tests::*;
+
+    fn submit(log: &mut TestLog, option: JobOption, read: &[(JobId, Parent)], lock: Option<LockReading>) -> Reply {
+        let submit = Submit::with_options(vec![(job(), vec![option])]);
+        let parents = Parents { states: read.iter().copied().collect(), ..Parents::default() };
+        log.apply(Op::Submit(Submit { read: Some(Readings { parents, lock }), ..submit }))
+    }
+
+    #[test]
+    fn a_parent_that_the_machine_has_forgotten_counts_as_it_was_read() {
+        let mut log = TestLog::with_bounds(|bounds| bounds.recent_max = 1);
+        let leases = [0, 1].map(|_| log.running(job()));
+        for lease in leases {
+            log.ack(lease, "").unwrap();
+        }
+        let job = leases[0].job;
+        let mut after =
+            |read| submit(&mut log, JobOption::After { job, if_failed: IfFailed::Cancel }, &[(job, read)], None);
+        let Reply::Submitted(Ok(made)) = after(Parent::Finished(JobState::Completed)) else { panic!("refused") };
+        assert_eq!(made[0].state, JobState::Available);
+        let failed = SubmitRefusal::ParentFailed { job, state: JobState::Discarded };
+        assert_eq!(after(Parent::Finished(JobState::Discarded)), Reply::Submitted(Err(failed)));
+        assert_eq!(after(Parent::Deleted), Reply::Submitted(Err(SubmitRefusal::ParentForgotten { job })));
+        assert!(after(Parent::Live).is_outdated());
+    }
+
+    #[test]
+    fn a_holder_that_was_overtaken_by_the_next_one_is_refused() {
+        let mut log = TestLog::new();
+        let mut passes = |token, oldest, index| {
+            let fence = JobOption::Fence { lock: "l".into(), token };
+            submit(&mut log, fence, &[], Some(LockReading { oldest, index })).refusal().is_none()
+        };
+        assert!(passes(9, 7, 0));
+        assert!(passes(7, 7, 0), "a lock may have several holders");
+        assert!(!passes(5, 5, 0));
+        assert!(passes(2, 2, 3), "a later reading counts, also if group 1 has begun again");
+    }
+}

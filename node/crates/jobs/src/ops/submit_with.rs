@@ -1,0 +1,335 @@
+//! The options of a submit: new jobs that are unique, or that wait for other jobs or for events.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_state_machine::{At, Feature};
+use raftdeck_types::{JobId, Name, ordered::Collect as _, scoped};
+
+use super::{Submit, SubmitRefusal};
+use crate::{
+    job::{
+        new_job::{NewJob, Submitted},
+        options::{Condition, IfFailed, JobOption, JobOptions, Parent},
+        unique::IfExists,
+    },
+    state::Jobs,
+};
+
+/// The parents as the leader has read them, if it has.
+pub(crate) type ParentsRead<'a> = Option<&'a BTreeMap<JobId, Parent>>;
+
+impl Submit {
+    /// The locks and tokens that the sender must hold.
+    pub fn fences(&self) -> BTreeSet<(&Name, i64)> {
+        let fences = self.options().filter_map(|option| match option {
+            JobOption::Fence { lock, token } => Some((lock, *token)),
+            _ => None,
+        });
+        fences.collect_set()
+    }
+
+    /// The jobs for which its jobs are to wait.
+    pub fn parents(&self) -> BTreeSet<JobId> {
+        self.options()
+            .filter_map(|option| if let JobOption::After { job, .. } = option { Some(*job) } else { None })
+            .collect_set()
+    }
+
+    /// Keeps the results of these parents from its jobs.
+    pub fn withhold(&mut self, parents: &BTreeSet<JobId>) {
+        for (_, options) in &mut self.jobs {
+            let withheld = options.iter().filter_map(|option| match option {
+                JobOption::After { job, .. } if parents.contains(job) => Some(JobOption::WithoutResult(*job)),
+                _ => None,
+            });
+            options.extend(Vec::from_iter(withheld));
+        }
+    }
+
+    /// Whether the leader has to read something for it, see [`Readings`](super::Readings).
+    pub fn needs_check(&self) -> bool {
+        self.options().any(|option| matches!(option, JobOption::After { .. } | JobOption::Fence { .. }))
+    }
+
+    pub(crate) fn each(&self) -> impl Iterator<Item = (&NewJob, &[JobOption])> + Clone {
+        self.jobs.iter().map(|(job, options)| (job, &options[..]))
+    }
+
+    /// Whether it creates no job, because all its idempotency keys are known.
+    pub fn is_repeat(&self, jobs: &Jobs, now_ms: u64) -> bool {
+        let is_known = |key: &str| jobs.known_key(key, now_ms).is_some();
+        self.jobs.iter().all(|(job, _)| job.idempotency_key.as_deref().is_some_and(is_known))
+    }
+
+    /// The options of all its jobs.
+    pub(crate) fn options(&self) -> impl Iterator<Item = &JobOption> {
+        self.jobs.iter().flat_map(|(_, options)| options)
+    }
+}
+
+impl Jobs {
+    /// Checks an option of a new job. Returns the other job that has its unique key, if any: then no job is created.
+    /// `next_id` is the id that the job would get; `in_bulk` has the unique keys of earlier jobs in this request.
+    pub(super) fn refuse_option<'a>(
+        &self,
+        new: &'a NewJob,
+        option: &'a JobOption,
+        in_bulk: &mut BTreeMap<(&'a str, &'a str), JobId>,
+        next_id: JobId,
+        read: ParentsRead<'_>,
+        at: At,
+    ) -> Result<Option<JobId>, SubmitRefusal> {
+        match option {
+            JobOption::Unique(unique) => {
+                let key = unique.key.clone();
+                let holder = self.holder(&new.queue, unique, at.now_ms).map(|holder| holder.id);
+                let holder = holder.or_else(|| in_bulk.get(&(&*new.queue, &*unique.key)).copied());
+                match holder {
+                    Some(job) if unique.if_exists == IfExists::Reject => Err(SubmitRefusal::NotUnique { key, job }),
+                    Some(job) if unique.if_exists.replaces() && job < self.next_id && !self.is_replaceable(job) => {
+                        Err(SubmitRefusal::NotReplaceable { key, job })
+                    }
+                    Some(job) => Ok(Some(job)),
+                    None => {
+                        in_bulk.insert((&new.queue, &unique.key), next_id);
+                        Ok(None)
+                    }
+                }
+            }
+            &JobOption::After { job, if_failed } => match self.parent(job, read) {
+                Some(Parent::Unknown) => Err(SubmitRefusal::UnknownParent { job }),
+                Some(Parent::Finished(state)) if !if_failed.allows(state) => {
+                    Err(SubmitRefusal::ParentFailed { job, state })
+                }
+                Some(Parent::Deleted) if if_failed != IfFailed::Run => Err(SubmitRefusal::ParentForgotten { job }),
+                None if if_failed != IfFailed::Run => Err(SubmitRefusal::Outdated { job }),
+                _ => Ok(None),
+            },
+            _ => Ok(None),
+        }
+    }
+
+    /// What is known of a parent. `None` if it has finished since it was read, and is forgotten already.
+    pub(super) fn parent(&self, job: JobId, read: ParentsRead<'_>) -> Option<Parent> {
+        let as_read = read.and_then(|read| read.get(&job)).copied();
+        if self.is_remote(job) {
+            return as_read.or(Some(Parent::Live));
+        }
+        match self.recents.get(job) {
+            _ if !self.was_made(job) => Some(Parent::Unknown),
+            _ if self.live.contains_key(&job) => Some(Parent::Live),
+            Some(recent) => Some(Parent::Finished(recent.state)),
+            None if read.is_none() => Some(Parent::Deleted),
+            None => as_read.filter(|parent| matches!(parent, Parent::Finished(_) | Parent::Deleted)),
+        }
+    }
+
+    /// Refuses a job that waits for a batch without jobs. `in_bulk` has the batches of earlier jobs in this request.
+    pub(crate) fn refuse_unknown_batches(
+        &self,
+        queue: &Name,
+        options: &[JobOption],
+        in_bulk: &mut Vec<Name>,
+    ) -> Result<(), SubmitRefusal> {
+        for option in options {
+            match option {
+                JobOption::Batch(batch) => in_bulk.push(scoped(queue, batch)),
+                JobOption::AfterBatch { batch, .. }
+                    if self.batch(queue, batch).is_none() && !in_bulk.contains(&scoped(queue, batch)) =>
+                {
+                    return Err(SubmitRefusal::UnknownBatch { queue: queue.clone(), batch: batch.clone() });
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Submits a job, unless another one has its unique key. Jobs that have finished are not waited for.
+    pub(crate) fn add_or_join(
+        &mut self,
+        new: &NewJob,
+        options: &[JobOption],
+        read: ParentsRead<'_>,
+        at: At,
+    ) -> Submitted {
+        let unique =
+            options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None });
+        self.uniques.drop_ended(at.now_ms, self.passing_moves(), &mut self.ledger);
+        if let Some(unique) = unique
+            && let Some(holder) = self.holder(&new.queue, unique, at.now_ms)
+        {
+            return self.join(holder, new, options, unique.if_exists, at);
+        }
+        let kept = options.iter().filter_map(|option| match option {
+            JobOption::After { job, .. } => match self.parent(*job, read) {
+                Some(Parent::Live) => Some(option.clone()),
+                parent => {
+                    option.met(parent.and_then(Parent::state)).filter(|_| self.format.has(Feature::ParentResults))
+                }
+            },
+            _ => Some(option.clone()),
+        });
+        let submitted = self.add(new, JobOptions::new(kept.collect()), at);
+        self.begin_to_wait(submitted.id);
+        if let Some(unique) = unique {
+            self.uniques.keep(&new.queue, unique, submitted, at.now_ms, &mut self.ledger);
+        }
+        submitted
+    }
+
+    /// Asks for the parents of a job that are in other groups, and tells it of batches that have finished.
+    pub(super) fn begin_to_wait(&mut self, id: JobId) {
+        for condition in Vec::from_iter(self.live.of(id).conditions()) {
+            match condition {
+                Condition::Batch(name) => self.signal_batch(name),
+                Condition::Finished(parent) if self.is_remote(parent) => self.outbox.watch(parent, id),
+                _ => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::*;
+
+    fn unique(until: Until, if_exists: IfExists) -> JobOption {
+        JobOption::Unique(Unique { key: "u".into(), until, if_exists })
+    }
+
+    fn after(job: JobId, if_failed: IfFailed) -> JobOption {
+        JobOption::After { job, if_failed }
+    }
+
+    #[test]
+    fn a_unique_job_has_its_key_until_it_finishes_starts_or_some_time_has_passed() {
+        let again = |until| {
+            let mut log = TestLog::new();
+            let submit =
+                |log: &mut TestLog| log.submit_with(job(), vec![unique(until, IfExists::Return)]).unwrap().id.0;
+            let (first, waiting) = (submit(&mut log), submit(&mut log));
+            let lease = log.claim();
+            let running = submit(&mut log);
+            log.ack(lease, "").unwrap();
+            let finished = submit(&mut log);
+            log.wait(100);
+            [first, waiting, running, finished, submit(&mut log)]
+        };
+        assert_eq!(again(Until::Finished), [1, 1, 1, 2, 2]);
+        assert_eq!(again(Until::Started), [1, 1, 2, 2, 2]);
+        assert_eq!(again(Until::Time { period_ms: 100 }), [1, 1, 1, 1, 2]);
+    }
+
+    #[test]
+    fn a_key_belongs_to_one_queue() {
+        let mut log = TestLog::new();
+        let unique = || vec![unique(Until::Finished, IfExists::Reject)];
+        log.submit_with(in_queue("a"), unique()).unwrap();
+        log.submit_with(in_queue("b"), unique()).unwrap();
+        assert_eq!(log.submit_with(in_queue("a"), unique()).unwrap_err().to_string(), "job 1 has the unique key \"u\"");
+    }
+
+    #[test]
+    fn a_replaced_job_gets_the_new_work_and_a_debounced_one_the_new_time() {
+        let submit = |log: &mut TestLog, if_exists, payload: &'static str| {
+            let new = NewJob { payload: payload.into(), delay_ms: 100, ..job() };
+            log.submit_with(new, vec![unique(Until::Finished, if_exists)])
+        };
+        for (if_exists, run_at_ms) in [(IfExists::Replace, 1100), (IfExists::Debounce, 1150)] {
+            let mut log = TestLog::new();
+            submit(&mut log, if_exists, "old").unwrap();
+            let second = submit(log.wait(50), if_exists, "new").unwrap();
+            assert_eq!((second.id, second.duplicate), (JobId(1), true));
+            let job = log.job(JobId(1));
+            assert_eq!((job.payload.stored(), job.run_at_ms), (b"new".as_ref(), run_at_ms));
+            log.wait(100).tick();
+            log.claim();
+            let refusal = submit(&mut log, if_exists, "late").unwrap_err();
+            assert_eq!(
+                refusal.to_string(),
+                "job 1 has the unique key \"u\" and has started: its work cannot be replaced"
+            );
+        }
+    }
+
+    #[test]
+    fn an_idempotency_key_outlives_the_unique_one() {
+        let mut log = TestLog::new();
+        let submit = |log: &mut TestLog| log.submit_with(keyed("k"), vec![unique(Until::Finished, IfExists::Return)]);
+        submit(&mut log).unwrap();
+        let lease = log.claim();
+        log.ack(lease, "").unwrap();
+        assert_eq!(submit(&mut log).unwrap().id, JobId(1));
+    }
+
+    #[test]
+    fn a_job_runs_after_the_jobs_before_it() {
+        let mut log = TestLog::new();
+        let (one, two) = (log.submit(job()).id, log.submit(job()).id);
+        let waits = vec![after(one, IfFailed::Cancel), after(two, IfFailed::Run)];
+        let child = log.submit_with(job(), waits).unwrap();
+        assert_eq!(child.state, JobState::Blocked);
+        let (first, second) = (log.claim(), log.claim());
+        assert_eq!(log.claim_from(&[], &["h"], 1), []);
+        log.ack(first, "").unwrap();
+        assert_eq!(log.state(child.id), JobState::Blocked);
+        log.fail_with(second, None, true).unwrap();
+        assert_eq!(log.state(child.id), JobState::Available);
+        assert_eq!(log.history_of(child.id), ["submitted", "unblocked"]);
+    }
+
+    #[test]
+    fn jobs_that_need_a_failed_job_are_cancelled_one_after_the_other() {
+        let mut log = TestLog::with_bounds(|bounds| bounds.tick_moves_max = 2);
+        let first = log.running(job());
+        for parent in 1..6 {
+            log.submit_with(job(), vec![after(JobId(parent), IfFailed::Cancel)]).unwrap();
+        }
+        log.fail_with(first, None, true).unwrap();
+        assert_eq!(log.state(JobId(3)), JobState::Cancelled);
+        assert_eq!((log.state(JobId(4)), log.jobs().next_due_ms()), (JobState::Blocked, Some(0)));
+        assert_eq!((log.tick(), log.tick(), log.tick()), (2, 1, 0));
+        assert_eq!(log.job(JobId(6)).history.last().unwrap().note, "job 5 is cancelled");
+    }
+
+    #[test]
+    fn a_job_after_one_that_has_finished_runs_or_is_refused() {
+        let mut log = TestLog::with_bounds(|bounds| bounds.recent_max = 2);
+        let [done, failed] = [0, 1].map(|_| log.running(job()));
+        log.ack(done, "").unwrap();
+        log.fail_with(failed, None, true).unwrap();
+        let submit = |log: &mut TestLog, parent, if_failed| {
+            log.submit_with(job(), vec![after(parent, if_failed)])
+                .map(|job| job.state)
+                .map_err(|refusal| refusal.to_string())
+        };
+        assert_eq!(submit(&mut log, done.job, IfFailed::Cancel), Ok(JobState::Available));
+        assert_eq!(submit(&mut log, failed.job, IfFailed::Run), Ok(JobState::Available));
+        let refused = "job 2 is discarded: a job that needs it would never run";
+        assert_eq!(submit(&mut log, failed.job, IfFailed::Cancel), Err(refused.into()));
+        assert_eq!(submit(&mut log, JobId(99), IfFailed::Run), Err("there is no job 99 to wait for".into()));
+        let lease = log.claim();
+        log.ack(lease, "").unwrap();
+        let forgotten = "job 1 finished long ago: whether it completed is not known any more";
+        assert_eq!(submit(&mut log, done.job, IfFailed::Cancel), Err(forgotten.into()));
+    }
+
+    #[test]
+    fn an_event_reaches_the_jobs_that_wait_for_it_now() {
+        let mut log = TestLog::new();
+        let happen = |log: &mut TestLog| log.apply(Op::SendEvent(SendEvent { event: "e".into() }));
+        let submit = |log: &mut TestLog, delay_ms| {
+            log.submit_with(NewJob { delay_ms, ..job() }, vec![JobOption::Event("e".into())]).unwrap().id
+        };
+        assert_eq!(happen(&mut log), Reply::EventSent { waiting: 0 });
+        let (now, later, retried) = (submit(&mut log, 0), submit(&mut log, 50), submit(&mut log, 50));
+        assert_eq!(log.retry(retried), Ok(RetryOutcome::Available), "an operator need not wait");
+        assert_eq!(happen(log.wait(10)), Reply::EventSent { waiting: 2 });
+        assert_eq!((log.state(now), log.state(later)), (JobState::Available, JobState::Scheduled));
+        let next = submit(&mut log, 0);
+        assert_eq!(log.state(next), JobState::Blocked, "it waits for the next event");
+        log.cancel(next).unwrap();
+        assert_eq!(happen(&mut log), Reply::EventSent { waiting: 0 });
+    }
+}

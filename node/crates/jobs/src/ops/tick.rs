@@ -1,0 +1,177 @@
+//! Tick: time passed. Due jobs become available, leases that were not extended expire, as do idempotency keys, and schedules
+//! submit their jobs.
+
+use raftdeck_state_machine::{At, Feature};
+use raftdeck_types::JobId;
+
+use super::job_op::JobOp;
+use crate::{
+    job::event::{JobEvent, JobSpan},
+    state::Jobs,
+};
+
+pub(crate) struct Tick;
+
+impl JobOp for Tick {
+    /// How many changes were due.
+    type Reply = u32;
+
+    fn describe(&self) -> String {
+        "time passes".into()
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
+        let steady_ms = jobs.skipped.to_steady(at.now_ms);
+        jobs.keys.drop_expired(steady_ms, jobs.moves_left(0), &jobs.bounds, &mut jobs.ledger);
+        if jobs.format.has(Feature::FairSteps) {
+            jobs.uniques.drop_ended(at.now_ms, jobs.moves_left(0), &mut jobs.ledger);
+            jobs.continue_sweeps();
+        }
+        jobs.workers.drop_silent(steady_ms, &mut jobs.ledger, &mut jobs.statistics);
+        let moved = if jobs.format.has(Feature::FairSteps) { jobs.tick_in_turn(at) } else { jobs.tick(at) };
+        if moved > 0 {
+            events.push(JobEvent::TimePassed { moved });
+        }
+        let mut submitted = Vec::new();
+        let moved = moved + jobs.fire_all(moved, at, &mut submitted);
+        events.extend(JobSpan::of(submitted).map(|jobs| JobEvent::Submitted { jobs }));
+        let moved = moved + jobs.spread_signals(jobs.moves_left(moved), at, events);
+        moved + jobs.reopen(jobs.moves_left(moved), at.now_ms)
+    }
+}
+
+impl Jobs {
+    /// Moves the jobs that are due, the longest overdue first. The next tick moves any that are left.
+    fn tick(&mut self, at: At) -> u32 {
+        let mut moved = 0;
+        while moved < self.bounds.tick_moves_max
+            && self.tick_has_room()
+            && let Some((_, id)) = self.due.first(self.skipped).filter(|(due_ms, _)| *due_ms <= at.now_ms)
+        {
+            self.change_in_tick(id, at, |job| job.come_due(at));
+            moved += 1;
+        }
+        moved
+    }
+
+    /// As [`Jobs::tick`], but the queues take turns, so that a burst in one delays no other.
+    fn tick_in_turn(&mut self, at: At) -> u32 {
+        let mut moved = 0;
+        loop {
+            let room = (self.moves_left(0) - moved) as usize;
+            let round = Vec::from_iter(self.due.round(self.skipped, at.now_ms).take(room));
+            if round.is_empty() {
+                return moved;
+            }
+            for id in round {
+                if !self.tick_has_room() {
+                    return moved;
+                }
+                self.change_in_tick(id, at, |job| job.come_due(at));
+                moved += 1;
+            }
+        }
+    }
+
+    /// Handles the times of schedules that have come, as many as one tick may after `moved` other changes.
+    fn fire_all(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
+        (0..self.moves_left(moved)).take_while(|_| self.fire_due(at, submitted)).count() as u32
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::*;
+
+    #[test]
+    fn a_delayed_job_is_scheduled_until_a_tick_at_its_time() {
+        let mut log = TestLog::new();
+        let made = log.submit(NewJob { delay_ms: 500, ..job() });
+        assert_eq!(made.state, JobState::Scheduled);
+        assert_eq!(log.jobs().next_due_ms(), Some(1500));
+        assert!(!log.jobs().claimable(&claim_of(&[], &["h".into()])));
+        assert_eq!(log.wait(499).tick(), 0);
+        assert_eq!(log.wait(1).tick(), 1);
+        assert_eq!(log.state(made.id), JobState::Available);
+        assert!(log.jobs().claimable(&claim_of(&[], &["h".into()])));
+        assert_eq!(log.jobs().next_due_ms(), None);
+    }
+
+    #[test]
+    fn a_tick_moves_a_limited_number_of_jobs() {
+        let mut log = TestLog::with_bounds(|bounds| bounds.tick_moves_max = 2);
+        for _ in 0..3 {
+            log.submit(NewJob { delay_ms: 5, ..job() });
+        }
+        assert_eq!(log.wait(5).tick(), 2);
+        assert_eq!(log.jobs().next_due_ms(), Some(1005));
+        assert_eq!(log.tick(), 1);
+        assert_eq!(log.tick(), 0);
+    }
+
+    #[test]
+    fn ticks_wait_until_storage_has_written_the_cold_jobs_that_came_due() {
+        let mut log = TestLog::of_format_4();
+        for _ in 0..20 {
+            log.submit(NewJob { delay_ms: 5, payload: vec![7; 1 << 20].into(), ..job() });
+        }
+        let changes = log.machine.take_changes();
+        log.machine.persisted(&changes);
+        log.machine.evict(&changes, 0);
+        assert_eq!(log.wait(5).tick(), 16);
+        let changes = log.machine.take_changes();
+        assert_eq!(log.jobs().next_due_ms(), None);
+        log.machine.persisted(&changes);
+        assert!(log.jobs().next_due_ms().is_some());
+        assert_eq!(log.tick(), 4);
+    }
+
+    #[test]
+    fn a_zero_backoff_ends_in_available_within_one_tick() {
+        let mut log = TestLog::new();
+        let lease = log.running(NewJob { backoff: Backoff::Fixed { delay_ms: 0 }, ..job() });
+        assert_eq!(log.wait(30_000).tick(), 2);
+        assert_eq!(log.state(lease.job), JobState::Available);
+    }
+
+    #[test]
+    fn only_a_tick_ends_a_lease() {
+        let mut log = TestLog::new();
+        let lease = log.running(job());
+        assert_eq!(log.wait(90_000).ack(lease, ""), settled(JobState::Completed, false));
+    }
+
+    #[test]
+    fn an_expired_lease_counts_as_an_attempt() {
+        let mut log = TestLog::new();
+        let lease = log.running(NewJob { max_attempts: 1, ..job() });
+        log.wait(30_000).tick();
+        assert_eq!(log.state(lease.job), JobState::Discarded);
+        assert_eq!(log.job(lease.job).completed_token(), None);
+        assert_eq!(log.job(lease.job).end.error.as_deref(), Some("lease expired: worker w1 fell silent"));
+        assert_eq!(log.history_of(lease.job), ["submitted", "claimed", "lease_expired", "discarded"]);
+    }
+
+    #[test]
+    fn an_attempt_that_takes_too_long_ends_although_its_worker_is_alive() {
+        let mut log = TestLog::new();
+        let lease = log.running(NewJob { timeout_ms: Some(40_000), ..job() });
+        log.wait(20_000).heartbeat(lease).unwrap();
+        assert_eq!(log.jobs().next_due_ms(), Some(41_000));
+        log.wait(20_000).tick();
+        assert_eq!(log.state(lease.job), JobState::Retryable);
+        assert_eq!(log.job(lease.job).end.error.as_deref(), Some("timed out: attempt 1 took over 40000 ms"));
+        assert!(log.ack(lease, "").is_err());
+        assert_eq!(log.history_of(lease.job), ["submitted", "claimed", "timed_out"]);
+    }
+
+    #[test]
+    fn an_attempt_ends_by_timeout_or_expiry_whichever_comes_first() {
+        for (timeout_ms, reason) in [(29_999, "timed_out"), (30_000, "timed_out"), (30_001, "lease_expired")] {
+            let mut log = TestLog::new();
+            let lease = log.running(NewJob { timeout_ms: Some(timeout_ms), ..job() });
+            log.wait(90_000).tick();
+            assert_eq!(log.history_of(lease.job), ["submitted", "claimed", reason]);
+        }
+    }
+}

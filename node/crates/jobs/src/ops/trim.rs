@@ -1,0 +1,162 @@
+//! Trim: deletes the oldest finished jobs of a group, which retention no longer keeps.
+
+use std::collections::BTreeSet;
+
+use raftdeck_state_machine::{At, Footprint, tree_bytes};
+use raftdeck_types::Name;
+use serde::{Deserialize, Serialize};
+
+use super::job_op::JobOp;
+use crate::{
+    job::{FinishedJobs, event::JobEvent},
+    state::Jobs,
+};
+
+/// Most jobs that one round deletes.
+pub const TRIM_MAX: u64 = 50_000;
+
+/// Most times that a group reports.
+const SAMPLES_MAX: u64 = 1_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trim {
+    /// For a log with older members: jobs that finished before this log time are deleted, unless the settings of a replica give
+    /// their queue a rule of its own.
+    pub before_ms: u64,
+    pub expiries: Vec<Expiry>,
+}
+
+/// Finished jobs that one rule of retention deletes. They are the same on every replica, whatever its settings are.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expiry {
+    pub queues: Queues,
+    /// The jobs up to this position in the order of finishing are deleted, ...
+    pub through_seq: u64,
+    /// ... and those that finished before this log time.
+    pub before_ms: u64,
+}
+
+impl Footprint for Expiry {
+    fn heap_bytes(&self) -> u64 {
+        self.queues.heap_bytes()
+    }
+}
+
+impl Footprint for Queues {
+    fn heap_bytes(&self) -> u64 {
+        match self {
+            Queues::CompletedIn(queues) => size_of::<Queues>() as u64 + queues.heap_bytes(),
+            Queues::Only(name) => name.heap_bytes(),
+            Queues::AllBut(names) => tree_bytes::<Name>(names.len()) + names.iter().map(Name::heap_bytes).sum::<u64>(),
+        }
+    }
+}
+
+/// The queues of a rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Queues {
+    Only(Name),
+    AllBut(BTreeSet<Name>),
+    /// Only the completed jobs of these.
+    CompletedIn(Box<Queues>),
+}
+
+impl Queues {
+    pub fn contains(&self, queue: &str, is_completed: bool) -> bool {
+        match self {
+            Queues::Only(name) => name == queue,
+            Queues::AllBut(names) => !names.contains(queue),
+            Queues::CompletedIn(queues) => is_completed && queues.contains(queue, is_completed),
+        }
+    }
+}
+
+/// The finished jobs that a group keeps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Kept {
+    pub jobs: u64,
+    /// When the oldest of them finished: the first, and then each one that is [`Trim::stride`] later, up to the surplus.
+    pub oldest_ms: Vec<u64>,
+}
+
+impl Trim {
+    pub fn before(before_ms: u64) -> Trim {
+        Trim { before_ms, ..Trim::default() }
+    }
+
+    /// The distance between two jobs whose times a group reports.
+    pub fn stride(surplus: u64) -> u64 {
+        surplus.div_ceil(SAMPLES_MAX).max(1)
+    }
+
+    /// How many jobs the next round is to delete.
+    pub fn surplus(groups: &[Kept], keep: u64) -> u64 {
+        groups.iter().map(|group| group.jobs).sum::<u64>().saturating_sub(keep).min(TRIM_MAX)
+    }
+
+    /// Chooses a time before which no more jobs have finished than are too many. The groups have reported for `asked` jobs.
+    pub fn choose(groups: &[Kept], keep: u64, asked: u64) -> Option<Trim> {
+        let surplus = Some(Trim::surplus(groups, keep).min(asked)).filter(|surplus| *surplus > 0)?;
+        let mut times = Vec::from_iter(groups.iter().flat_map(|group| &group.oldest_ms).copied());
+        times.sort_unstable();
+        let first_kept = times.get((surplus / Trim::stride(asked)) as usize).copied();
+        Some(Trim::before(first_kept.or(times.last().map(|last| last + 1))?))
+    }
+}
+
+impl JobOp for Trim {
+    type Reply = ();
+
+    fn describe(&self) -> String {
+        "delete the oldest finished jobs".into()
+    }
+
+    fn apply(&self, jobs: &mut Jobs, at: At, _: &mut Vec<JobEvent>) {
+        for expiry in &self.expiries {
+            // Jobs that finish from now on stay, whenever this is written.
+            jobs.expiries.push(Expiry {
+                queues: expiry.queues.clone(),
+                through_seq: expiry.through_seq.min(jobs.finish_seq),
+                before_ms: expiry.before_ms.min(at.now_ms),
+            });
+        }
+        if self.before_ms == 0 {
+            return;
+        }
+        // No queue has an empty name. Storage takes it for the queues of the general rule.
+        let before_ms = self.before_ms.min(at.now_ms);
+        jobs.deleted.push(FinishedJobs { queue: Some(Name::default()), state: None, before_ms });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_delete_the_oldest_jobs_of_all_groups_and_never_too_many() {
+        for keep in [0, 10, 7_000, 20_000] {
+            let mut groups = [
+                Vec::from_iter(0..300),
+                Vec::from_iter((300..9_000).step_by(2)),
+                Vec::from_iter((301..9_000).step_by(2)),
+            ];
+            for _ in 0..3 {
+                let report = |asked: u64| {
+                    let oldest = |times: &[u64]| {
+                        times.iter().copied().take(asked as usize + 1).step_by(Trim::stride(asked) as usize).collect()
+                    };
+                    Vec::from_iter(
+                        groups.iter().map(|times| Kept { jobs: times.len() as u64, oldest_ms: oldest(times) }),
+                    )
+                };
+                let asked = Trim::surplus(&report(0), keep);
+                let Some(trim) = Trim::choose(&report(asked), keep, asked) else { break };
+                groups.iter_mut().for_each(|times| times.retain(|time| *time >= trim.before_ms));
+            }
+            let mut left = groups.concat();
+            left.sort_unstable();
+            assert_eq!(left, Vec::from_iter(9_000_u64.saturating_sub(keep)..9_000), "keep {keep}");
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! The job service as the replicated log sees it. Everything that depends on the operation is in `ops`.
+
+use std::sync::Arc;
+
+use raftdeck_state_machine::{
+    At, Call, DecodeError, EpochStart, Feature, LogFormat, Persisted, Service, SessionRefusal, SessionReply, Skipped,
+    decode, encode,
+};
+use raftdeck_types::JobId;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    job::{event::JobEvent, options::JobOption},
+    leader::waiting::{self, WaitingClaims},
+    ops::{Claim, Op, Reply, SubmitRefusal},
+    persist::{JobRecords, Meta, RestoreError},
+    state::Jobs,
+};
+
+/// What a session keeps of a reply.
+#[derive(Serialize, Deserialize)]
+enum Kept {
+    /// Only the ids of the jobs that a claim got, because their payloads may be megabytes.
+    Claim(Vec<JobId>),
+    Whole(Reply),
+}
+
+impl Jobs {
+    /// Applies an operation. The user pays for the jobs or the schedule that it adds.
+    pub fn execute(&mut self, op: &Op, user: Option<&str>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        self.backpressure.begin_operation();
+        let maximum = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
+        let reply = match user {
+            Some(user) if op.new_jobs().next().is_some() => self.apply_for(user, op, at, events),
+            _ => op.apply(self, at, events),
+        };
+        if !self.blocked.signals.is_empty() && !matches!(op, Op::Tick) {
+            self.spread_signals(maximum, at, events);
+        }
+        reply
+    }
+
+    fn apply_for(&mut self, user: &str, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        // The leader has checked the share too, but without the submits that were in flight.
+        if matches!(op, Op::Submit(_))
+            && let Some(limit) = self.refusal_for(user, op)
+        {
+            events.push(JobEvent::Refused { reason: limit.to_string() });
+            return Reply::Submitted(Err(SubmitRefusal::BeyondShare(limit.to_string())));
+        }
+        self.ledger.caller = Some(user.into());
+        let reply = op.apply(self, at, events);
+        self.ledger.caller = None;
+        reply
+    }
+
+    /// Whether the claims in flight may leave a job for one that waits.
+    pub fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Claim>) -> bool {
+        waiting::unclaimed(self, in_flight) > 0
+    }
+
+    /// Chooses the `waiting` claims that are worth proposing now, and returns them in order with their numbers. One without a session
+    /// may ask for less than its worker did, so that others get something too. `proposed` will be in the log before them.
+    pub fn choose_waiting<'a>(
+        &self,
+        waiting: &WaitingClaims,
+        proposed: impl Iterator<Item = &'a Op>,
+        in_flight: impl Iterator<Item = &'a Claim>,
+    ) -> Vec<(u64, Claim)> {
+        // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
+        let lets_start = |option: &JobOption| matches!(option, JobOption::Key(_) | JobOption::UnknownHandler);
+        let is_plain = |op: &&Op| matches!(op, Op::Submit(submit) if submit.options().all(lets_start));
+        waiting::choose(self, waiting, proposed.filter(is_plain).flat_map(Op::new_jobs), in_flight)
+    }
+}
+
+impl Service for Jobs {
+    type Op = Op;
+    type Reply = Reply;
+    type Event = JobEvent;
+    type Meta = Meta;
+    type Records = JobRecords;
+    type RestoreError = RestoreError;
+
+    fn apply(&mut self, call: &Call<Op>, at: At, events: &mut Vec<JobEvent>) -> Reply {
+        self.execute(&call.op, call.user.as_deref(), at, events)
+    }
+
+    fn next_due_ms(&self) -> Option<u64> {
+        // Signals that have not reached all jobs are due at once.
+        let signals = (!self.blocked.signals.is_empty()).then_some(0);
+        let others = [
+            self.keys.due_ms(&self.bounds, &self.ledger).map(|due_ms| self.skipped.to_log(due_ms)),
+            self.schedules.due_ms(),
+            self.limited.due_ms(),
+            (!self.limited.sweeps.is_empty()).then_some(0),
+            self.uniques.due_ms().filter(|_| self.format.has(Feature::FairSteps)),
+            self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
+        ];
+        let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
+        let of_jobs = if self.backpressure.is_behind() { [None, None] } else { [job, signals] };
+        others.into_iter().chain(of_jobs).flatten().min()
+    }
+
+    fn keep_reply(reply: &Reply) -> Option<Vec<u8>> {
+        let kept = match reply {
+            Reply::Claimed(jobs) if jobs.is_empty() => return None,
+            // The leader proposes the call again, with a newer record.
+            reply if reply.is_outdated() => return None,
+            // The client tries again when there may be room.
+            Reply::Submitted(Err(SubmitRefusal::QueueFull { .. } | SubmitRefusal::BeyondShare(_))) => return None,
+            Reply::Claimed(jobs) => Kept::Claim(jobs.iter().map(|job| job.id).collect()),
+            reply => Kept::Whole(reply.clone()),
+        };
+        Some(encode(&kept, 32))
+    }
+
+    /// A claim that is sent again gets those of its jobs that it still leases, with their present deadlines. The token
+    /// of the others would be refused anyway.
+    fn repeat_reply(&self, kept: &[u8], index: u64) -> Result<Reply, DecodeError> {
+        Ok(match decode(kept)? {
+            Kept::Claim(ids) => Reply::Claimed(self.claimed_before(&ids, self.token_at(index))),
+            Kept::Whole(reply) => reply,
+        })
+    }
+
+    fn tables(&mut self) -> Vec<&mut dyn Persisted> {
+        self.tables()
+    }
+
+    fn take_records(&mut self) -> JobRecords {
+        self.take_changed()
+    }
+
+    fn records_persisted(&mut self, records: &JobRecords) {
+        self.persisted(records);
+    }
+
+    fn evict(&mut self, records: &JobRecords, warm_bytes: u64) {
+        self.cool(records, warm_bytes);
+    }
+
+    fn meta(&self, now_ms: u64, state_hash: u64) -> Meta {
+        let Self { next_id, finish_seq, finished_digest, .. } = *self;
+        Meta { next_id, now_ms, finish_seq, finished_digest, state_hash }
+    }
+
+    fn restore(&mut self, meta: &Meta, live: JobRecords) -> Result<(), RestoreError> {
+        self.complete(meta, live.jobs.into_iter().map(Arc::unwrap_or_clone).map(crate::Stored::Job))
+    }
+
+    fn take_settings(&mut self, from: &Self) {
+        self.statistics = from.statistics.clone();
+    }
+
+    fn set_skipped(&mut self, skipped: Skipped) {
+        self.skipped = skipped;
+    }
+
+    fn set_format(&mut self, format: LogFormat) {
+        self.format = format;
+    }
+
+    fn changed_bytes(&self) -> u64 {
+        self.changed_bytes
+    }
+
+    fn begin_new_cluster(&mut self, count: u64) {
+        self.next_id.0 += count;
+        self.watch_parents_again();
+    }
+
+    fn begin_epoch(&mut self, start: EpochStart) {
+        self.next_id.0 += start.distance_from(self.next_id.0 % JobId::PER_GROUP);
+    }
+
+    fn set_token_offset(&mut self, offset: u64) {
+        self.token_offset = offset;
+    }
+
+    fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
+        self.hash(now_ms, sessions_digest)
+    }
+}
+
+impl From<SessionReply> for Reply {
+    fn from(reply: SessionReply) -> Self {
+        match reply {
+            SessionReply::Opened(session) => Self::SessionOpened { session },
+            SessionReply::Refused(refusal) => Self::SessionRefused(refusal),
+        }
+    }
+}
+
+impl From<SessionRefusal> for JobEvent {
+    fn from(refusal: SessionRefusal) -> Self {
+        Self::Refused { reason: refusal.to_string() }
+    }
+}

@@ -1,0 +1,191 @@
+//! The last starts and failures of each handler, worker and schedule, from which problems are diagnosed.
+//!
+//! Like the statistics that hold them, they are no part of the state. Followers keep them too, so they outlast a failover.
+
+use std::collections::BTreeSet;
+
+use raftdeck_state_machine::{Map, footprint};
+use raftdeck_types::{JobId, JobState, Name};
+
+use super::losses::{Losses, Series};
+use crate::{
+    index::setbacks::Setback,
+    job::{HistoryKind, Job},
+    limits::{SCHEDULES_MAX, WORKERS_MAX},
+};
+
+const OUTCOMES_KEPT: u32 = 20;
+
+/// A worker that waits for jobs starts one within this time.
+pub(super) const NEW_MS: u64 = 2_000;
+
+/// Of the jobs of one queue and handler.
+#[derive(Clone, Debug, Default)]
+pub struct Activity {
+    pub last_start: Option<WorkerEvent>,
+    pub last_start_needed_labels: bool,
+    pub last_completion_ms: u64,
+    /// The attempts that have failed or were snoozed since the last completion.
+    pub setbacks_in_a_row: u64,
+    pub last_setback: Option<Setback>,
+    /// The jobs that have completed since this replica began to count, and the run time of the last one.
+    pub completed: u64,
+    pub last_run_ms: Option<u64>,
+    pub losses: Losses,
+    pub outcomes: Outcomes,
+}
+
+#[derive(Clone, Debug)]
+pub struct WorkerEvent {
+    pub worker: Name,
+    pub at_ms: u64,
+}
+
+/// The discarded jobs of a schedule since its last completed one.
+#[derive(Clone, Copy, Debug)]
+pub struct LostRuns {
+    pub first_ms: u64,
+    pub last_job: JobId,
+}
+
+footprint!(flat: LostRuns);
+
+/// How the last attempts have ended.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Outcomes {
+    /// A set bit is a failure, and the lowest bit is the newest attempt.
+    bits: u32,
+    attempts: u32,
+}
+
+impl Outcomes {
+    pub fn push(&mut self, has_failed: bool) {
+        self.bits = (self.bits << 1 | u32::from(has_failed)) % (1 << OUTCOMES_KEPT);
+        self.attempts = OUTCOMES_KEPT.min(self.attempts + 1);
+    }
+
+    pub fn attempts(self) -> u32 {
+        self.attempts
+    }
+
+    pub fn failed(self) -> u32 {
+        self.bits.count_ones()
+    }
+
+    pub fn mostly_fail(self) -> bool {
+        self.failed() > 1 && 2 * self.failed() > self.attempts
+    }
+}
+
+/// The last job that a worker has started.
+#[derive(Clone, Debug)]
+pub struct LastStart {
+    pub at_ms: u64,
+    pub queue: Name,
+    /// How long the job had been available.
+    pub(super) waited_ms: u64,
+    pub(super) priority: u8,
+    /// As of the end of its registration.
+    pub(super) presence: Presence,
+}
+
+/// What a worker has last said about itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    Unregistered,
+    Registered,
+    Left,
+}
+
+/// What is kept across queues and handlers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Overall {
+    /// The last start of each worker.
+    pub(super) starts: Map<Name, LastStart>,
+    /// The running jobs whose retry was submitted as a new job.
+    pub(super) continued: BTreeSet<JobId>,
+    /// `None` for a schedule whose last finished job has completed.
+    pub(super) schedules: Map<Name, Option<LostRuns>>,
+}
+
+footprint!(LastStart { queue }, fixed { at_ms, waited_ms, priority, presence });
+footprint!(Overall { starts, continued, schedules });
+
+impl Overall {
+    pub(super) fn started(&mut self, worker: &Name, job: &Job, now_ms: u64) {
+        let start = LastStart {
+            at_ms: now_ms,
+            queue: job.queue.clone(),
+            presence: Presence::Unregistered,
+            waited_ms: now_ms.saturating_sub(job.available_since_ms()),
+            priority: job.priority,
+        };
+        if let Some(mut last) = self.starts.get_mut(worker) {
+            *last = start;
+            return;
+        }
+        // Names may be used only once. The workers that are alive enter again with their next job.
+        if self.starts.len() >= 2 * WORKERS_MAX {
+            self.starts = Map::default();
+        }
+        self.starts.insert(worker.clone(), start);
+    }
+
+    /// If the job is a good run of a failing schedule, returns what that schedule has lost.
+    pub(super) fn finished(&mut self, job: &Job, now_ms: u64) -> Option<LostRuns> {
+        let (name, _) = job.options.scheduled()?;
+        let mut recovered = None;
+        match job.state {
+            JobState::Completed => {
+                recovered = self.schedules.get(name).copied().flatten();
+                self.schedules.insert(name.clone(), None);
+            }
+            JobState::Discarded => {
+                let first_ms = self.schedules.get(name).copied().flatten().map_or(now_ms, |lost| lost.first_ms);
+                self.schedules.insert(name.clone(), Some(LostRuns { first_ms, last_job: job.id }));
+            }
+            _ => {}
+        }
+        if self.schedules.len() > SCHEDULES_MAX {
+            self.schedules.pop_first();
+        }
+        recovered
+    }
+}
+
+impl Activity {
+    pub(super) fn started(&mut self, job: &Job, worker: &Name, now_ms: u64) {
+        self.last_start_needed_labels = job.options.needs().next().is_some();
+        self.last_start = Some(WorkerEvent { worker: worker.clone(), at_ms: now_ms });
+    }
+
+    pub(super) fn completed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
+        self.completed += 1;
+        self.last_completion_ms = now_ms;
+        self.setbacks_in_a_row = 0;
+        self.losses.completed(job, &attempt.worker);
+        self.outcomes.push(false);
+        self.last_run_ms = Some(now_ms.saturating_sub(attempt.at_ms));
+    }
+
+    pub(super) fn failed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
+        let event = Series::of(job.id, Some(attempt.worker.clone()), self.completed, now_ms);
+        let mut since_claim = job.history.iter().rev().take_while(|event| event.what != HistoryKind::Claimed);
+        if since_claim.any(|event| event.what == HistoryKind::LeaseExpired) {
+            // The jobs that ran together count once: a dead machine is no fault of their handler.
+            if self.losses.workers.as_ref().is_some_and(|lost| lost.last_ms > attempt.at_ms) {
+                return;
+            }
+            self.losses.lost_worker(event.clone());
+        }
+        self.setbacks_in_a_row += 1;
+        self.last_setback = job.setback();
+        self.outcomes.push(true);
+        self.losses.failed(event);
+    }
+
+    pub(super) fn discarded(&mut self, job: &Job, tolerated_ppm: Option<u32>, now_ms: u64) {
+        let event = Series::of(job.id, None, self.completed, now_ms);
+        self.losses.discarded(event, job, tolerated_ppm);
+    }
+}

@@ -1,0 +1,140 @@
+//! Batches: named sets of jobs in one queue, for which other jobs can wait.
+//!
+//! A batch begins with its first job and has finished whenever none of its jobs is live. It needs no call that closes it, so it
+//! cannot get stuck: a client submits the jobs, and then the one that waits for them. A running job may add more jobs to its
+//! batch. A batch has failed if one of its jobs was cancelled or discarded, and has not been retried since.
+
+use std::collections::BTreeMap;
+
+use raftdeck_state_machine::{Footprint as _, Set, Table, Tracked, footprint};
+use raftdeck_types::{JobState, Name, scoped};
+use serde::{Deserialize, Serialize};
+
+use super::Jobs;
+use crate::{
+    job::{
+        Job,
+        options::{Condition, Parent},
+    },
+    limits::FINISHED_BATCHES_MAX,
+};
+
+/// The jobs of a batch, counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Batch {
+    pub live: u64,
+    pub completed: u64,
+    pub failed: u64,
+    /// The `finish_seq` of the job that finished last.
+    finish_seq: u64,
+}
+
+impl Batch {
+    /// The batch as if it were one job.
+    pub(crate) fn as_parent(&self) -> Parent {
+        match (self.live, self.failed) {
+            (0, 0) => Parent::Finished(JobState::Completed),
+            (0, _) => Parent::Finished(JobState::Discarded),
+            _ => Parent::Live,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct BatchTable;
+
+impl Table for BatchTable {
+    const NAME: &'static str = "batches";
+    const IS_LARGE: bool = true;
+    /// A queue and a batch.
+    type Key = Name;
+    type Value = Batch;
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Batches {
+    pub(crate) table: Tracked<BatchTable>,
+    /// The batches without live jobs, in the order in which they finished.
+    finished: Set<(u64, Name)>,
+}
+
+footprint!(Batches { table, finished });
+
+impl Job {
+    pub(crate) fn scoped_batch(&self) -> Option<Name> {
+        self.options.batch().map(|batch| scoped(&self.queue, batch))
+    }
+}
+
+impl Batches {
+    /// The part of the memory that finished batches take.
+    pub(crate) fn finished_bytes(&self) -> u64 {
+        self.table.heap_bytes() * self.finished.len() as u64 / self.table.len().max(1) as u64
+            + self.finished.heap_bytes()
+    }
+
+    /// Completes a table that has been loaded.
+    pub(crate) fn restore(&mut self) {
+        let finished = self.table.iter().filter(|(_, batch)| batch.live == 0);
+        self.finished = finished.map(|(name, batch)| (batch.finish_seq, name.clone())).collect();
+    }
+
+    /// Takes the numbers of the live jobs that were found. Each missing one has failed.
+    pub(crate) fn set_live(&mut self, found: &BTreeMap<Name, u64>) {
+        for name in Vec::from_iter(self.table.iter().map(|(name, _)| name).chain(found.keys()).cloned()) {
+            let batch = self.table.get(&name).copied().unwrap_or_default();
+            let live = found.get(&name).copied().unwrap_or(0);
+            if live != batch.live {
+                self.table
+                    .insert(name, Batch { live, failed: batch.failed + batch.live.saturating_sub(live), ..batch });
+            }
+        }
+        self.restore();
+    }
+
+    /// Counts a job that is new, or that has failed and is about to be retried.
+    pub(crate) fn join(&mut self, job: &Job) {
+        let Some(name) = job.scoped_batch() else { return };
+        let mut batch = self.table.get(&name).copied().unwrap_or_default();
+        self.finished.remove(&(batch.finish_seq, name.clone()));
+        batch.live += 1;
+        batch.failed = batch.failed.saturating_sub(job.state.is_final().into());
+        self.table.insert(name, batch);
+    }
+}
+
+impl Jobs {
+    pub fn batch(&self, queue: &str, name: &str) -> Option<Batch> {
+        self.batches.table.get(&scoped(queue, name)).copied()
+    }
+
+    /// Counts a job that has finished.
+    pub(crate) fn leave_batch(&mut self, job: &Job) {
+        let Some(name) = job.scoped_batch() else { return };
+        let Batches { table, finished } = &mut self.batches;
+        let Some(batch) = table.get_mut(&name) else { return };
+        batch.live -= 1;
+        batch.finish_seq = self.finish_seq;
+        if job.state == JobState::Completed {
+            batch.completed += 1;
+        } else {
+            batch.failed += 1;
+        }
+        if batch.live == 0 {
+            finished.insert((batch.finish_seq, name.clone()));
+        }
+        if finished.len() > FINISHED_BATCHES_MAX
+            && let Some((_, oldest)) = finished.pop_first()
+        {
+            table.remove(&oldest);
+        }
+        self.signal_batch(name);
+    }
+
+    /// Tells the jobs that wait for a batch, if it has finished.
+    pub(crate) fn signal_batch(&mut self, name: Name) {
+        if let Some(Parent::Finished(state)) = self.batches.table.get(&name).map(Batch::as_parent) {
+            self.blocked.signal(&Condition::Batch(name), Some(state), self.next_id);
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! What happens when the time of a schedule has come, or a run is requested.
+
+use raftdeck_state_machine::{At, Feature};
+use raftdeck_types::{JobId, JobState, Name};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Jobs, ledger::Holding};
+use crate::{
+    job::{
+        Job,
+        new_job::NewJob,
+        options::{IfFailed, JobOption, JobOptions},
+    },
+    limits::{LATE_MS_MAX, MANY_JOBS, SHORT_QUEUE_JOBS},
+    schedule::{CatchUp, Fire, Overlap, Schedules, fire_key},
+};
+
+/// The price of a time in a history, without the name of its schedule.
+const FIRE_BYTES: usize = 100;
+
+/// What starts a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trigger {
+    Clock,
+    /// Its jobs may overlap.
+    Backfill,
+    /// Its job has neither jitter nor delay.
+    Manual,
+}
+
+/// What a run is going to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RunPlan {
+    Submit,
+    SubmitAfter(JobId),
+    CancelAndSubmit(JobId),
+    /// The new job takes the place of this one, and its unique key.
+    Supersede(JobId),
+    /// The run is skipped, because this job has not finished.
+    Overlapped(JobId),
+    /// The run is skipped, because the group or the share has too many jobs.
+    Full,
+}
+
+impl Jobs {
+    /// Handles the schedule that has been due for longest. Returns false if none is due, else adds the job that was submitted.
+    pub(crate) fn fire_due(&mut self, at: At, submitted: &mut Vec<JobId>) -> bool {
+        let Some((due_ms, name)) = self.schedules.due.first().filter(|(due_ms, _)| *due_ms <= at.now_ms).cloned()
+        else {
+            return false;
+        };
+        let from_ms = self.schedules.runs_from_ms(&name, due_ms, at.now_ms);
+        if due_ms < from_ms {
+            self.note_fire(&name, due_ms, Fire::Missed);
+            self.schedules.plan(&name, from_ms - 1);
+        } else {
+            submitted.extend(self.fire(&name, due_ms, Trigger::Clock, at));
+            self.schedules.plan(&name, due_ms);
+        }
+        true
+    }
+
+    /// Returns the job of a replaced definition that the next run cancels, because it would block that run.
+    ///
+    /// Running beside that job is no alternative: its next attempt could overlap, and it keeps its unique and ordering keys.
+    pub fn superseded_job(&self, name: &str) -> Option<JobId> {
+        let (schedule, state) = self.schedule(name).filter(|(_, state)| state.is_last_job_outdated)?;
+        let last = self.live.get(&state.last_job?)?;
+        let has_key = last.options.unique().is_some() || last.options.key().is_some();
+        let blocks = schedule.overlap != Overlap::Allow || has_key;
+        let runs_every_time = schedule.overlap == Overlap::Allow || schedule.catch_up == CatchUp::All;
+        let is_stuck = match last.state {
+            JobState::Retryable => true,
+            // Its backoff has just ended, or perhaps no worker serves the old queue or handler.
+            JobState::Available => last.attempt > 0 || !runs_every_time,
+            _ => false,
+        };
+        (blocks && is_stuck).then_some(last.id)
+    }
+
+    /// Decides about a run. Returns `None` if there is no such schedule.
+    pub(crate) fn plan_run(&self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<RunPlan> {
+        let (schedule, state) = self.schedule(name)?;
+        let is_short = self.queue_counts(&schedule.job.queue).live() < SHORT_QUEUE_JOBS;
+        let is_full = self.live.len() >= MANY_JOBS && !(self.format.has(Feature::LargeBacklog) && is_short);
+        let owner = self.ledger.payer(Holding::Schedules, name);
+        let superseded = self.superseded_job(name).filter(|job| {
+            trigger != Trigger::Backfill && self.check_run(schedule, RunPlan::Supersede(*job), at).is_ok()
+        });
+        // A superseded job makes room for its successor.
+        let makes_room = superseded.and_then(|id| self.live.get(&id)).is_some_and(|job| job.options.owner() == owner);
+        if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, (!makes_room).into()).is_some()) {
+            return Some(RunPlan::Full);
+        }
+        if let Some(superseded) = superseded {
+            return Some(RunPlan::Supersede(superseded));
+        }
+        let last = state.last_job.and_then(|last| self.live.get(&last));
+        let last = last.as_deref().filter(|_| trigger != Trigger::Backfill && schedule.overlap != Overlap::Allow);
+        // The last job is in the way only because this time was missed, or because that job was made up or had to wait for one that was.
+        let is_made_up = |last: &Job| {
+            let was_late =
+                last.options.scheduled().is_some_and(|(_, at_ms)| at_ms + LATE_MS_MAX < last.submitted_at_ms);
+            let has_waited = last.options.parents().next().is_some();
+            time_ms + LATE_MS_MAX < at.now_ms || time_ms <= last.submitted_at_ms || was_late || has_waited
+        };
+        let in_turn = self.format.has(Feature::ScheduleTimes)
+            && schedule.catch_up == CatchUp::All
+            && last.is_some_and(is_made_up);
+        Some(match last {
+            None => RunPlan::Submit,
+            Some(last) if in_turn => RunPlan::SubmitAfter(last.id),
+            Some(last) if schedule.overlap == Overlap::Skip => RunPlan::Overlapped(last.id),
+            Some(last) => RunPlan::CancelAndSubmit(last.id),
+        })
+    }
+
+    /// Submits the job of a schedule for one of its times, unless it must not overlap and would.
+    pub(crate) fn fire(&mut self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<JobId> {
+        let plan = self.plan_run(name, time_ms, trigger, at)?;
+        let schedule = self.schedules.get(name)?;
+        let mut options = schedule.extras.options.clone();
+        let job = if trigger == Trigger::Manual {
+            NewJob { delay_ms: 0, ..schedule.job.clone() }
+        } else {
+            let run_at_ms = time_ms.saturating_add(part(name, time_ms, schedule.jitter_ms));
+            NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() }
+        };
+        let owner = self.ledger.payer(Holding::Schedules, name).cloned();
+        let caller = std::mem::replace(&mut self.ledger.caller, owner);
+        let fire = match plan {
+            RunPlan::Full => Fire::Full,
+            RunPlan::Overlapped(_) => Fire::Overlapped,
+            RunPlan::Submit => self.submit_scheduled(name, time_ms, &job, options, at),
+            RunPlan::SubmitAfter(last) => {
+                // A suspended job waits for an operator instead.
+                let waits = !options.contains(&JobOption::Suspended);
+                options.extend(waits.then_some(JobOption::After { job: last, if_failed: IfFailed::Run }));
+                self.submit_scheduled(name, time_ms, &job, options, at)
+            }
+            RunPlan::Supersede(last) => {
+                self.end_period_of(last);
+                self.change(last, at, |job| job.cancel(at));
+                self.submit_scheduled(name, time_ms, &job, options, at)
+            }
+            RunPlan::CancelAndSubmit(last) => {
+                self.change(last, at, |job| job.cancel(at));
+                self.submit_scheduled(name, time_ms, &job, options, at)
+            }
+        };
+        self.ledger.caller = caller;
+        self.note_fire(name, time_ms, fire);
+        let Fire::Submitted(id) = fire else { return None };
+        let state = self.schedules.states.get_mut(name)?;
+        state.last_job = Some(id);
+        state.is_last_job_outdated = false;
+        Some(id)
+    }
+
+    fn submit_scheduled(
+        &mut self,
+        name: &Name,
+        time_ms: u64,
+        job: &NewJob,
+        mut options: Vec<JobOption>,
+        at: At,
+    ) -> Fire {
+        if self.refuse_unknown_batches(&job.queue, &options, &mut Vec::new()).is_err() {
+            return Fire::Refused;
+        }
+        let submitted = if self.format.has(Feature::ScheduleTimes) {
+            options.push(JobOption::Scheduled { schedule: name.clone(), at_ms: time_ms });
+            self.add_or_join(job, &options, None, at)
+        } else {
+            self.add(job, JobOptions::default(), at)
+        };
+        if submitted.duplicate {
+            return Fire::Duplicate;
+        }
+        self.change(submitted.id, at, |job| job.note_origin(&format!("schedule {name}")));
+        Fire::Submitted(submitted.id)
+    }
+
+    /// Adds a time to the history, and drops the earliest ones beyond the limit.
+    fn note_fire(&mut self, name: &Name, time_ms: u64, fire: Fire) {
+        let Schedules { states, fires, .. } = &mut self.schedules;
+        let Some(state) = states.get_mut(name) else { return };
+        let key = fire_key(name, time_ms);
+        state.fires += u32::from(fires.get(&key).is_none());
+        fires.insert(key, fire);
+        let is_full = state.fires > self.bounds.fires_kept || fires.len() > self.bounds.fires_max && state.fires > 1;
+        let payer = self.ledger.payer(Holding::Schedules, name).cloned();
+        let is_beyond_share = payer.as_ref().is_some_and(|payer| self.ledger.has_long_histories(payer));
+        // More than one, so that a table beyond its limit becomes smaller.
+        let dropped = if is_full || is_beyond_share { (state.fires - 1).min(2) } else { 0 };
+        state.fires -= dropped;
+        let data_bytes = state.fires as usize * (FIRE_BYTES + name.len());
+        self.ledger.charge(payer.as_ref(), Holding::ScheduleHistories, name, data_bytes);
+        let dropped: Vec<Name> =
+            self.schedules.fires_of(name).take(dropped as usize).map(|(key, _)| key.clone()).collect();
+        for key in &dropped {
+            self.schedules.fires.remove(key);
+        }
+    }
+}
+
+impl Schedules {
+    /// The first moment from `due_ms` on whose times still run.
+    fn runs_from_ms(&self, name: &Name, due_ms: u64, now_ms: u64) -> u64 {
+        let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
+        let Some(schedule) = self.get(name).filter(|_| due_ms < on_time_ms) else { return due_ms };
+        let not_before_ms = now_ms.saturating_sub(schedule.catch_up_ms).min(on_time_ms);
+        match schedule.catch_up {
+            CatchUp::None => on_time_ms,
+            CatchUp::All => not_before_ms,
+            CatchUp::Last => {
+                let last_ms = self.last_before(name, due_ms, on_time_ms);
+                let is_newest = self.next_after(name, last_ms).is_none_or(|next_ms| next_ms > now_ms);
+                if is_newest && last_ms >= not_before_ms { last_ms } else { on_time_ms }
+            }
+        }
+    }
+
+    /// The last time of a schedule before a moment. `first_ms` is one of its times; there may be millions since then, so it is
+    /// searched by halves.
+    fn last_before(&self, name: &Name, first_ms: u64, before_ms: u64) -> u64 {
+        let (mut last_s, mut end_s) = (first_ms / 1000, before_ms.div_ceil(1000));
+        while last_s + 1 < end_s {
+            let middle_s = last_s.midpoint(end_s);
+            match self.next_after(name, middle_s * 1000 - 1).filter(|next_ms| *next_ms < end_s * 1000) {
+                Some(next_ms) => last_s = next_ms / 1000,
+                None => end_s = middle_s,
+            }
+        }
+        last_s * 1000
+    }
+}
+
+/// A part of the jitter that follows from schedule and time, so that it is the same on every replica.
+fn part(name: &str, time_ms: u64, jitter_ms: u64) -> u64 {
+    xxh3_64(fire_key(name, time_ms).as_bytes()) % jitter_ms.saturating_add(1)
+}

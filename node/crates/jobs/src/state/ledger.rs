@@ -1,0 +1,307 @@
+//! What each user holds.
+//!
+//! A user is charged fixed prices, which are a little above the real memory. They are the same on all replicas, whichever jobs
+//! each keeps warm, so `apply` can enforce a share. Another price is therefore another log format.
+
+use std::collections::BTreeMap;
+
+use raftdeck_state_machine::{Footprint as _, Map, Table, Tracked, digest, footprint};
+use raftdeck_types::{JobId, Name};
+use serde::{Deserialize, Serialize};
+
+use super::shares::ShareTable;
+use crate::{
+    index::ready::route,
+    job::{Job, options::JobOption},
+    limits::{HISTORY_MAX, LOG_LINE_BYTES_MAX, RESULT_BYTES_MAX},
+};
+
+/// The price of a job includes so many events of its history.
+pub(super) const FREE_EVENTS: usize = 2;
+const EVENT_BYTES: usize = 32;
+/// An event of a waiting job, which is packed.
+const COLD_EVENT_BYTES: usize = 20;
+
+/// The prices of options, without their names. Most have an entry in an index.
+const OPTION_BYTES: usize = 160;
+const ORDERING_KEY_BYTES: usize = 320;
+const PROGRESS_BYTES: usize = 1200;
+const STEP_BYTES: usize = 100;
+
+/// A kind of thing that a user holds. New kinds are added at the end: the place of a kind is its number in the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Holding {
+    Jobs,
+    /// A queue counts once for each handler and set of labels.
+    Queues,
+    Handlers,
+    IdempotencyKeys,
+    UniqueKeys,
+    Results,
+    Rates,
+    Schedules,
+    Leases,
+    Workers,
+    /// Reserved for the events that a job may still get, because a failure or a snooze cannot be refused.
+    HistoryRoom,
+    /// Reserved for the result of each parent for which jobs wait, because an ack cannot be refused.
+    ResultRoom,
+    /// One for each schedule that has fired.
+    ScheduleHistories,
+    /// The handlers that a user with a share was the first to register.
+    RegisteredHandlers,
+}
+
+impl Holding {
+    pub const ALL: [Holding; 14] = [
+        Self::Jobs,
+        Self::Queues,
+        Self::Handlers,
+        Self::IdempotencyKeys,
+        Self::UniqueKeys,
+        Self::Results,
+        Self::Rates,
+        Self::Schedules,
+        Self::Leases,
+        Self::Workers,
+        Self::HistoryRoom,
+        Self::ResultRoom,
+        Self::ScheduleHistories,
+        Self::RegisteredHandlers,
+    ];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Jobs => "jobs",
+            Self::Queues => "queues",
+            Self::Handlers => "handlers",
+            Self::IdempotencyKeys => "idempotency keys",
+            Self::UniqueKeys => "unique keys",
+            Self::Results => "results of parents",
+            Self::Rates => "rates of keys",
+            Self::Schedules => "schedules",
+            Self::Leases => "leases",
+            Self::Workers => "workers",
+            Self::HistoryRoom => "room for histories",
+            Self::ResultRoom => "room for results",
+            Self::ScheduleHistories => "histories of schedules",
+            Self::RegisteredHandlers => "registered handlers",
+        }
+    }
+
+    /// The price of one with so many bytes of names or data. Each index has its own copy of a name.
+    pub(super) fn price(self, data_bytes: usize) -> u64 {
+        let (fixed, copies) = match self {
+            Self::Jobs => (64, 1),
+            Self::Queues => (640, 6),
+            Self::Handlers => (1800, 2),
+            Self::IdempotencyKeys => (220, 2),
+            Self::UniqueKeys | Self::Rates => (340, 2),
+            Self::Results | Self::Workers => (300, 1),
+            Self::Schedules => (1500, 1),
+            Self::Leases => (700, 1),
+            Self::HistoryRoom => (0, 1),
+            Self::ResultRoom => (300 + RESULT_BYTES_MAX as u64, 0),
+            Self::ScheduleHistories => (100, 1),
+            Self::RegisteredHandlers => (150, 1),
+        };
+        fixed + copies * data_bytes as u64
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    pub count: u64,
+    pub bytes: u64,
+}
+
+/// What one user holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage([Amount; Holding::ALL.len()]);
+
+footprint!(flat: Usage);
+
+impl Usage {
+    pub fn of(&self, holding: Holding) -> Amount {
+        self.0[holding as usize]
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.0.iter().map(|amount| amount.bytes).sum()
+    }
+
+    /// Only what takes memory now.
+    pub(super) fn without_reserved(mut self) -> Usage {
+        self.0[Holding::HistoryRoom as usize] = Amount::default();
+        self.0[Holding::ResultRoom as usize] = Amount::default();
+        self
+    }
+}
+
+/// The payer of something whose own record names no user.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Charge {
+    user: Name,
+    holding: Holding,
+    data_bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ChargeTable;
+
+impl Table for ChargeTable {
+    const NAME: &'static str = "charges";
+    const IS_LARGE: bool = true;
+    /// The digest of the kind and the name of the thing.
+    type Key = u64;
+    type Value = Charge;
+
+    fn heap_bytes(charge: &Charge) -> u64 {
+        charge.user.heap_bytes()
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ledger {
+    pub(crate) shares: Tracked<ShareTable>,
+    pub(crate) charges: Tracked<ChargeTable>,
+    /// The users that hold anything.
+    pub(super) accounts: Map<Name, Usage>,
+    /// How many jobs a user has in a queue, for a handler or waiting for a parent, by the digest of these names.
+    uses: BTreeMap<u64, u64>,
+    /// The user of the operation that is being applied.
+    pub(crate) caller: Option<Name>,
+}
+
+footprint!(Ledger { shares, charges, accounts, uses, caller });
+
+/// See `ops/owner.rs`.
+pub fn user_of_worker(worker: &str) -> Option<&str> {
+    worker.split_once('/').map(|(user, _)| user)
+}
+
+impl Ledger {
+    /// Completes tables that have been loaded.
+    pub(crate) fn restore(&mut self) {
+        let charges = std::mem::take(&mut self.charges);
+        charges.iter().for_each(|(_, charge)| self.count(&charge.user, charge.holding, charge.data_bytes, 1));
+        self.charges = charges;
+    }
+
+    pub(crate) fn usage(&self, user: &str) -> Usage {
+        self.accounts.get(user).copied().unwrap_or_default()
+    }
+
+    /// Counts things that come, or go if `change` is negative.
+    pub(crate) fn count(&mut self, user: &str, holding: Holding, data_bytes: usize, change: i64) {
+        let mut usage = self.accounts.or_default(user.into());
+        let amount = &mut usage.0[holding as usize];
+        amount.count = amount.count.saturating_add_signed(change);
+        amount.bytes = amount.bytes.saturating_add_signed(change * holding.price(data_bytes).cast_signed());
+        if amount.count == 0 && usage.bytes() == 0 {
+            drop(usage);
+            self.accounts.remove(user);
+        }
+    }
+
+    /// Counts a live job for its owner, and its lease for the user of its worker.
+    pub(crate) fn count_job(&mut self, job: &Job, change: i64) {
+        if let Some(user) = job.lease.as_ref().and_then(|lease| user_of_worker(&lease.worker)) {
+            let data_bytes = 2 * EVENT_BYTES * job.history_len() + LOG_LINE_BYTES_MAX * job.log().len();
+            self.count(user, Holding::Leases, data_bytes, change);
+        }
+        if let Some(owner) = job.options.owner() {
+            let options: usize = job.options.iter().map(|option| option_price(option, &job.queue)).sum();
+            self.count_jobs(owner, [&route(job), &job.queue], options, job.history_len(), change);
+            for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
+                if self.count_use(parent_key(owner, parent), change) {
+                    self.count(owner, Holding::ResultRoom, 0, change);
+                }
+            }
+        }
+    }
+
+    /// Counts jobs that are alike. The first in a queue or for a handler also pays for that.
+    pub(crate) fn count_jobs(
+        &mut self,
+        owner: &str,
+        [route, queue]: [&str; 2],
+        option_bytes: usize,
+        events: usize,
+        change: i64,
+    ) {
+        let events = events.clamp(FREE_EVENTS, HISTORY_MAX);
+        let data_bytes = option_bytes + COLD_EVENT_BYTES * (events - FREE_EVENTS);
+        self.count(owner, Holding::Jobs, data_bytes + route.len() + queue.len(), change);
+        self.count(owner, Holding::HistoryRoom, COLD_EVENT_BYTES * (HISTORY_MAX - events), change);
+        for (holding, queue) in [(Holding::Queues, queue), (Holding::Handlers, "")] {
+            if self.count_use(digest(&(owner, route, queue)), change) {
+                self.count(owner, holding, route.len() + queue.len(), change.signum());
+            }
+        }
+    }
+
+    /// Returns whether these jobs are the first or the last that use a thing.
+    fn count_use(&mut self, key: u64, change: i64) -> bool {
+        let jobs = self.uses.entry(key).or_default();
+        let was_unused = *jobs == 0;
+        *jobs = jobs.saturating_add_signed(change);
+        let is_unused = *jobs == 0;
+        if is_unused {
+            self.uses.remove(&key);
+        }
+        was_unused != is_unused
+    }
+
+    pub(super) fn has_reserved_result(&self, user: &str, parent: JobId) -> bool {
+        self.uses.contains_key(&parent_key(user, parent))
+    }
+
+    /// Charges a user for a thing, instead of whoever has paid for it so far.
+    pub(crate) fn charge(&mut self, user: Option<&Name>, holding: Holding, name: &impl Serialize, data_bytes: usize) {
+        self.refund(holding, name);
+        if let Some(user) = user {
+            self.count(user, holding, data_bytes, 1);
+            self.charges.insert(digest(&(holding, name)), Charge { user: user.clone(), holding, data_bytes });
+        }
+    }
+
+    pub(crate) fn charge_caller(&mut self, holding: Holding, name: &Name, data_bytes: usize) {
+        self.charge(self.caller.clone().as_ref(), holding, name, data_bytes);
+    }
+
+    pub(crate) fn refund(&mut self, holding: Holding, name: &impl Serialize) {
+        if !self.charges.is_empty()
+            && let Some(charge) = self.charges.remove(&digest(&(holding, name)))
+        {
+            self.count(&charge.user, charge.holding, charge.data_bytes, -1);
+        }
+    }
+
+    /// The bytes of data for which a thing is charged, if this user pays for it.
+    pub(crate) fn paid_bytes(&self, user: &str, holding: Holding, name: &Name) -> Option<usize> {
+        let charge = self.charges.get(&digest(&(holding, name)))?;
+        (charge.user.as_str() == user).then_some(charge.data_bytes)
+    }
+
+    pub(crate) fn payer(&self, holding: Holding, name: &Name) -> Option<&Name> {
+        self.charges.get(&digest(&(holding, name))).map(|charge| &charge.user)
+    }
+}
+
+fn parent_key(user: &str, parent: JobId) -> u64 {
+    digest(&(Holding::ResultRoom, user, parent))
+}
+
+fn option_price(option: &JobOption, queue: &str) -> usize {
+    let names = option.name().map_or(0, |name| queue.len() + 2 * name.len());
+    match option {
+        JobOption::Owner(_) | JobOption::Needs(_) => 0,
+        JobOption::Notes(_) | JobOption::Weight { .. } | JobOption::Expires { .. } => EVENT_BYTES,
+        JobOption::Key(_) => ORDERING_KEY_BYTES + names,
+        JobOption::Progress(progress) if !progress.steps.is_empty() => {
+            PROGRESS_BYTES + STEP_BYTES * progress.steps.len() + progress.step_bytes()
+        }
+        _ => OPTION_BYTES + names,
+    }
+}

@@ -1,0 +1,95 @@
+//! Brings new limits to the ordering keys of a queue in steps, by name, because there may be millions.
+//!
+//! A key that the sweep has not reached keeps its earlier limits. Those are persisted, so a node that restarts opens the same jobs.
+
+use raftdeck_state_machine::{Feature, Table};
+use raftdeck_types::{Name, ordered::Collect as _, scoped};
+
+use super::{
+    Jobs,
+    ledger::Holding,
+    queue_limits::{Limited, QueueLimits, Starts},
+};
+
+#[derive(Clone, Debug)]
+pub(crate) struct SweepTable;
+
+impl Table for SweepTable {
+    const NAME: &'static str = "limit_sweeps";
+    /// The queue.
+    type Key = Name;
+    /// Each with the limits of the lines after that name, in order. There are several if the limits change during a sweep.
+    type Value = Vec<(Name, QueueLimits)>;
+}
+
+/// The limits that a line still has, if the sweep has not reached it.
+fn earlier_limits(ranges: &[(Name, QueueLimits)], line: &Name) -> Option<QueueLimits> {
+    ranges.iter().rfind(|(after, _)| after < line).map(|(_, limits)| *limits)
+}
+
+impl Limited {
+    /// The limits that hold for one line of a queue.
+    pub(super) fn of_line(&self, queue: &Name, line: &Name) -> QueueLimits {
+        let earlier = self.sweeps.get(queue).and_then(|ranges| earlier_limits(ranges, line));
+        earlier.or_else(|| self.of(queue)).unwrap_or_default()
+    }
+}
+
+impl Jobs {
+    /// Takes the first step, unless the change of the limits concerns no key.
+    pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits) {
+        let now = self.queue_limits(queue);
+        let has_rate = before.rate_per_key.or(now.rate_per_key).is_some();
+        let restarts_rate = has_rate && self.restarts_rate(before.rate_per_key, now.rate_per_key);
+        if !restarts_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
+            return;
+        }
+        let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
+        ranges.insert(0, (scoped(queue, ""), before));
+        let maximum = if self.format.has(Feature::FairSteps) { self.moves_left(0) as usize } else { usize::MAX };
+        self.sweep(queue, ranges, maximum);
+    }
+
+    /// Divides one step among the queues that are being swept.
+    pub(crate) fn continue_sweeps(&mut self) {
+        let maximum = self.moves_left(0) as usize;
+        let sweeps = self.limited.sweeps.iter().take(maximum);
+        let sweeps = Vec::from_iter(sweeps.map(|(queue, ranges)| (queue.clone(), ranges.clone())));
+        let each = maximum / sweeps.len().max(1);
+        for (queue, ranges) in sweeps {
+            self.sweep(&queue, ranges, each);
+            self.refresh_room(&queue);
+        }
+    }
+
+    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize) {
+        let lines = self.lines_to_sweep(queue, &ranges[0].0, maximum);
+        let rate = self.queue_limits(queue).rate_per_key;
+        let earlier_rate = |line| earlier_limits(&ranges, line).and_then(|limits| limits.rate_per_key);
+        let restarts = Vec::from_iter(lines.iter().map(|line| self.restarts_rate(earlier_rate(line), rate)));
+        match lines.last().filter(|_| lines.len() == maximum) {
+            Some(last) => {
+                ranges.drain(..ranges.partition_point(|(after, _)| after <= last) - 1);
+                ranges[0].0 = last.clone();
+                self.limited.sweeps.insert(queue.clone(), ranges);
+            }
+            None => _ = self.limited.sweeps.remove(queue),
+        }
+        for (line, restarts_rate) in lines.into_iter().zip(restarts) {
+            if restarts_rate {
+                self.limited.set_starts(line.clone(), Starts::default());
+                self.ledger.refund(Holding::Rates, &line);
+            }
+            self.refresh_line(queue, &line);
+        }
+    }
+
+    /// The next keys of a queue that have jobs or recent starts.
+    fn lines_to_sweep(&self, queue: &Name, after: &Name, maximum: usize) -> Vec<Name> {
+        let prefix = scoped(queue, "");
+        let is_own = |line: &&Name| line.starts_with(prefix.as_str());
+        let with_jobs = self.lines.after(after).take_while(is_own).take(maximum);
+        let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_own).take(maximum);
+        with_jobs.chain(with_starts).collect_set().into_iter().take(maximum).cloned().collect()
+    }
+}

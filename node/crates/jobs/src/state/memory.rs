@@ -1,0 +1,102 @@
+//! The memory of the job service, as the leader needs it to admit requests.
+
+use raftdeck_state_machine::{Feature, Footprint as _, footprint};
+use raftdeck_types::{JobState, size};
+
+use super::Jobs;
+use crate::{Op, limits::JOB_BYTES};
+
+footprint!(
+    Jobs {
+        live,
+        finished,
+        ready,
+        due,
+        counts,
+        keys,
+        paused,
+        recents,
+        schedules,
+        begun,
+        setbacks,
+        withdrawals,
+        statistics,
+        uniques,
+        blocked,
+        results,
+        lines,
+        limited,
+        batches,
+        turns,
+        workers,
+        outbox,
+        locks,
+        rotations,
+        ledger,
+        changed,
+        deleted,
+        expiries,
+    },
+    fixed { bounds, next_id, finish_seq, skipped, format, token_offset, changed_bytes, finished_digest, backpressure }
+);
+
+impl Jobs {
+    /// All memory except [`Jobs::bounded_bytes`]. So a new table counts here, unless it is listed there.
+    pub fn live_bytes(&self) -> u64 {
+        let bytes = self.heap_bytes() - self.bounded_bytes();
+        if self.format.has(Feature::LargeBacklog) {
+            return bytes;
+        }
+        // A member of an older release has no cold jobs.
+        bytes - self.live.heap_bytes() + self.live.payload_bytes() + self.live.len() as u64 * JOB_BYTES
+    }
+
+    /// The memory of what is kept about the past up to a bound, and of what waits only for its write.
+    pub fn bounded_bytes(&self) -> u64 {
+        let unwritten = self.finished.heap_bytes() + self.changed.heap_bytes() + self.withdrawals.heap_bytes();
+        unwritten
+            + self.blocked.cancelled.heap_bytes()
+            + self.recents.heap_bytes()
+            + self.statistics.heap_bytes()
+            + self.counts.idle_bytes()
+            + self.batches.finished_bytes()
+            + self.schedules.fires.heap_bytes()
+            + self.workers.handlers.heap_bytes()
+            + self.lines.spare.heap_bytes()
+            + self.locks.heap_bytes()
+            + self.rotations.heap_bytes()
+    }
+
+    /// If a worker's operation takes more memory, about how much those of its kind hold already.
+    pub fn held_by_workers(&self, op: &Op) -> Option<u64> {
+        match op {
+            Op::Claim(_) => Some(self.counts.total.get(JobState::Running) * JOB_BYTES),
+            Op::Register(register) if register.grows(self) => Some(self.workers.table.heap_bytes()),
+            _ => None,
+        }
+    }
+
+    /// Names the user that holds the most. Unless that is a good part of all, it names the largest table instead.
+    pub fn largest_holder(&self) -> Option<String> {
+        let in_use = self.ledger.accounts.iter().map(|(user, usage)| (user, usage.without_reserved()));
+        let largest = in_use.max_by_key(|(_, usage)| usage.bytes());
+        if let Some((user, usage)) = largest.filter(|(_, usage)| usage.bytes() >= self.live_bytes() / 20) {
+            return Some(usage.describe(user));
+        }
+        let parts = [
+            (
+                "unfinished jobs and their queues",
+                self.live.heap_bytes() + self.ready.heap_bytes() + self.due.heap_bytes() + self.counts.heap_bytes(),
+            ),
+            ("idempotency keys", self.keys.heap_bytes()),
+            ("unique keys", self.uniques.heap_bytes()),
+            ("ordering keys", self.lines.heap_bytes() + self.limited.heap_bytes()),
+            ("conditions of blocked jobs", self.blocked.heap_bytes()),
+            ("results of parents", self.results.heap_bytes()),
+            ("schedules", self.schedules.heap_bytes()),
+            ("workers", self.workers.heap_bytes()),
+        ];
+        let (what, bytes) = parts.into_iter().max_by_key(|(_, bytes)| *bytes)?;
+        Some(format!("{what} hold {}", size::format(bytes)))
+    }
+}

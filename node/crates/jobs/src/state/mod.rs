@@ -1,0 +1,444 @@
+//! The state of the service: jobs, the indexes over them, and the only way in which a job changes.
+//!
+//! Each other file here is one rule, such as uniqueness or fairness: its table, which [`Jobs`] holds, and the methods that keep it.
+
+pub(crate) mod activity;
+pub(crate) mod backlog;
+mod backpressure;
+pub(crate) mod batches;
+pub(crate) mod block;
+pub(crate) mod dependencies;
+mod dismissals;
+pub(crate) mod excerpt;
+mod fairness;
+pub(crate) mod firing;
+pub(crate) mod idempotency;
+pub(crate) mod lease;
+pub(crate) mod ledger;
+pub(crate) mod limit_reached;
+mod limit_sweep;
+mod live;
+pub(crate) mod losses;
+mod memory;
+pub(crate) mod outbox;
+mod page;
+pub(crate) mod queue_limits;
+pub(crate) mod results;
+pub(crate) mod shares;
+pub(crate) mod statistics;
+mod table_shares;
+pub(crate) mod unique;
+pub(crate) mod withdrawn;
+pub(crate) mod workers;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use raftdeck_state_machine::{At, Feature, LogFormat, Map, Skipped, Tracked};
+use raftdeck_types::{JobId, JobState, LeaseToken, Name};
+
+use self::{
+    backpressure::Backpressure,
+    batches::Batches,
+    dependencies::Blocked,
+    fairness::TurnTable,
+    idempotency::IdempotencyKeys,
+    ledger::Ledger,
+    live::{Live, newest_first},
+    outbox::Outbox,
+    queue_limits::{Limited, QueueLimits},
+    results::Results,
+    statistics::Statistics,
+    unique::Uniques,
+    withdrawn::Withdrawals,
+    workers::Workers,
+};
+use crate::{
+    Expiry,
+    index::{
+        counts::{Counts, QueueCounts},
+        due::Due,
+        fences::LockTable,
+        ordering::{Line, Lines},
+        paused::Paused,
+        ready::Ready,
+        recent::{Recent, Recents},
+        rotations::Rotations,
+        setbacks::Setbacks,
+    },
+    job::{FinishedJobs, Job},
+    limits::Bounds,
+    schedule::{self, Fire, Schedule, ScheduleState, Schedules},
+};
+
+/// The state of the job service. Changes are collected until storage takes them.
+#[derive(Clone, Debug)]
+pub struct Jobs {
+    pub(crate) bounds: Bounds,
+    pub(crate) next_id: JobId,
+    /// Jobs finished so far.
+    pub(crate) finish_seq: u64,
+    /// Leases, attempts, registrations and idempotency keys run by steady time.
+    pub(crate) skipped: Skipped,
+    pub(crate) format: LogFormat,
+    pub(crate) token_offset: u64,
+    /// See [`raftdeck_state_machine::Service::changed_bytes`]. It differs between replicas.
+    pub(crate) changed_bytes: u64,
+
+    pub(crate) live: Live,
+    /// Finished jobs that the state database may not have yet.
+    pub(crate) finished: Map<JobId, Arc<Job>>,
+    /// Sum of the digests of all finished jobs except those in `changed`; it includes those that have left memory.
+    pub(crate) finished_digest: u64,
+
+    pub(crate) ready: Ready,
+    pub(crate) due: Due,
+    pub(crate) counts: Counts,
+    pub(crate) keys: IdempotencyKeys,
+    pub(crate) paused: Paused,
+    pub(crate) recents: Recents,
+    pub(crate) schedules: Schedules,
+    /// Running and retryable jobs: lists find them among millions that wait.
+    begun: BTreeSet<JobId>,
+    pub(crate) setbacks: Setbacks,
+    pub(crate) withdrawals: Withdrawals,
+    pub(crate) statistics: Statistics,
+    pub(crate) uniques: Uniques,
+    pub(crate) blocked: Blocked,
+    pub(crate) results: Results,
+    pub(crate) lines: Lines,
+    pub(crate) limited: Limited,
+    pub(crate) batches: Batches,
+    pub(crate) turns: Tracked<TurnTable>,
+    pub(crate) workers: Workers,
+    pub(crate) outbox: Outbox,
+    pub(crate) locks: Tracked<LockTable>,
+    pub(crate) rotations: Rotations,
+    pub(crate) ledger: Ledger,
+    pub(crate) backpressure: Backpressure,
+    /// Jobs that changed since the last [`Jobs::take_changed`].
+    pub(crate) changed: BTreeSet<JobId>,
+    /// See [`Jobs::deleted`].
+    pub(crate) deleted: Vec<FinishedJobs>,
+    /// Since the last [`Jobs::take_changed`].
+    pub(crate) expiries: Vec<Expiry>,
+}
+
+impl Default for Jobs {
+    fn default() -> Self {
+        Self::with_bounds(Bounds::STANDARD)
+    }
+}
+
+impl Jobs {
+    pub(crate) fn with_bounds(bounds: Bounds) -> Self {
+        Self {
+            bounds,
+            next_id: JobId(1),
+            finish_seq: 0,
+            skipped: Skipped::default(),
+            format: LogFormat::default(),
+            token_offset: 0,
+            changed_bytes: 0,
+            live: Live::default(),
+            finished: Map::default(),
+            finished_digest: 0,
+            ready: Ready::default(),
+            due: Due::default(),
+            counts: Counts::default(),
+            keys: IdempotencyKeys::default(),
+            paused: Paused::default(),
+            recents: Recents::default(),
+            schedules: Schedules::default(),
+            begun: BTreeSet::new(),
+            setbacks: Setbacks::default(),
+            withdrawals: Withdrawals::default(),
+            statistics: Statistics::default(),
+            uniques: Uniques::default(),
+            blocked: Blocked::default(),
+            results: Results::default(),
+            lines: Lines::default(),
+            limited: Limited::default(),
+            batches: Batches::default(),
+            turns: Tracked::default(),
+            workers: Workers::default(),
+            outbox: Outbox::default(),
+            locks: Tracked::default(),
+            rotations: Rotations::default(),
+            ledger: Ledger::default(),
+            backpressure: Backpressure::default(),
+            changed: BTreeSet::new(),
+            deleted: Vec::new(),
+            expiries: Vec::new(),
+        }
+    }
+
+    /// Changes a live job.
+    pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
+        let mut job = self.take(id);
+        let while_running_ms = self.setbacks.find(id);
+        let due_since_ms = self.setbacks.due_since_ms(&job, &self.limited, at.now_ms);
+        self.setbacks.remove(&job);
+        let attempt = job
+            .lease
+            .as_ref()
+            .map(|lease| activity::WorkerEvent { worker: lease.worker.clone(), at_ms: lease.claimed_at_ms });
+        let parents = Vec::from_iter(job.options.parents());
+        let record = Arc::make_mut(&mut job);
+        edit(record);
+        if self.format.has(Feature::NotesOnDisk) {
+            record.detach_long_notes();
+        }
+        self.setbacks.insert(&job, if job.lease.is_some() { while_running_ms } else { Some(due_since_ms) });
+        self.statistics.changed(&job, attempt.as_ref(), &self.limited, at);
+        let job = self.put(job, at);
+        parents.into_iter().for_each(|parent| self.release_result(parent));
+        job
+    }
+
+    /// A new job that is the retry of a running one has been due for as long as that one.
+    pub(crate) fn link_retry(&mut self, job: &Job, at: At) {
+        let Some(id) = job.options.retry_of() else { return };
+        let earlier = self.running(id).filter(|earlier| earlier.flow() == job.flow());
+        let due_since_ms = earlier.map(|earlier| self.setbacks.due_since_ms(earlier, &self.limited, at.now_ms));
+        if due_since_ms.is_some() {
+            self.statistics.overall.continued.insert(id);
+        }
+        self.setbacks.insert(job, due_since_ms);
+    }
+
+    /// Takes a live job out of all indexes.
+    fn take(&mut self, id: JobId) -> Arc<Job> {
+        let Some(job) = self.live.remove(id) else { panic!("job {id} must be live to change") };
+        self.counts.remove(&job);
+        self.due.remove(&job);
+        self.ledger.count_job(&job, -1);
+        if has_begun(job.state) {
+            self.begun.remove(&id);
+            self.workers.count(&job, -1);
+        }
+        if job.options.is_plain() {
+            if job.state == JobState::Available {
+                self.ready.remove(&job);
+            }
+        } else {
+            self.remove_with_options(&job);
+        }
+        job
+    }
+
+    /// Adds a new or changed job to the indexes that its state belongs to.
+    pub(crate) fn put(&mut self, mut job: Arc<Job>, at: At) -> Arc<Job> {
+        self.counts.add(&job);
+        self.note_change(&job);
+        self.update_turn(&mut job);
+        if job.state.is_final() {
+            self.finish_seq += 1;
+            let record = Arc::make_mut(&mut job);
+            record.end.finish_seq = Some(self.finish_seq);
+            record.end.finished_at_ms = Some(at.now_ms);
+            if let Some(recent) = Recent::of(&job) {
+                self.recents.push(recent, self.bounds.recent_max);
+            }
+            self.finished.insert(job.id, job.clone());
+            self.blocked.finished(&job, self.next_id);
+            let is_watched = self.outbox.finished(job.id, job.state);
+            if job.state == JobState::Completed && (is_watched || self.children(job.id).next().is_some()) {
+                self.keep_result(job.id, &job.end.result);
+            }
+            self.leave_batch(&job);
+            self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);
+        } else {
+            self.index(&job);
+            self.live.insert(job.clone(), 0);
+        }
+        if !job.options.is_plain() || !self.limited.table.is_empty() || !self.paused.queues.is_empty() {
+            self.refresh(&job);
+        }
+        job
+    }
+
+    /// Adds a live job to every index that it belongs to.
+    pub(crate) fn index(&mut self, job: &Job) {
+        self.due.insert(job);
+        self.ledger.count_job(job, 1);
+        if has_begun(job.state) {
+            self.begun.insert(job.id);
+            self.workers.count(job, 1);
+        }
+        if !job.options.is_plain() {
+            self.add_with_options(job);
+        } else if job.state == JobState::Available {
+            self.ready.insert(job);
+        }
+    }
+
+    fn add_with_options(&mut self, job: &Job) {
+        self.uniques.insert(job);
+        self.blocked.insert(job);
+        self.results.add_reader(job);
+        if job.line().map_or(job.state == JobState::Available, |line| self.lines.insert(line, job)) {
+            self.ready.insert(job);
+        }
+    }
+
+    fn remove_with_options(&mut self, job: &Job) {
+        self.uniques.remove(job);
+        self.blocked.remove(job);
+        self.results.remove_reader(job);
+        if job.line().map_or(job.state == JobState::Available, |line| self.lines.remove(&line, job)) {
+            self.ready.remove(job);
+        }
+    }
+
+    /// A job changed: others with its key, or in its queue, may start now, or no longer.
+    pub(crate) fn refresh(&mut self, job: &Job) {
+        if let Some(line) = job.line() {
+            self.refresh_line(&job.queue, &line);
+        }
+        self.refresh_room(&job.queue);
+    }
+
+    /// Whether a queue gives jobs now.
+    pub(crate) fn is_open(&self, queue: &str) -> bool {
+        !self.paused.has(queue) && !self.limited.is_full(queue)
+    }
+
+    /// How many jobs can start now: those that are available, without those of paused queues, those behind others of their
+    /// key, and those beyond the limits of their queue.
+    pub fn claimable_count(&self) -> u64 {
+        let total = self.counts.total.get(JobState::Available);
+        total - self.lines.hidden_total - self.paused.held_total - self.limited.withheld_total
+    }
+
+    /// A job that is in memory: live, or finished and perhaps not persisted yet. Its payload may be absent.
+    pub fn job(&self, id: JobId) -> Option<Arc<Job>> {
+        self.live.get(&id).or_else(|| self.finished.get(&id).cloned())
+    }
+
+    /// A copy of a job for a client: the times of its lease are in log time.
+    pub fn shown(&self, job: &Job) -> Job {
+        let mut job = job.clone();
+        if let Some(lease) = &mut job.lease {
+            lease.deadline_ms = self.skipped.to_log(lease.deadline_ms);
+            lease.timeout_at_ms = lease.timeout_at_ms.map(|at_ms| self.skipped.to_log(at_ms));
+        }
+        job
+    }
+
+    /// The live jobs, by id. For tests: there may be millions.
+    pub fn live(&self) -> impl Iterator<Item = Arc<Job>> + use<> {
+        Vec::from_iter(self.live.before(JobId(u64::MAX))).into_iter().rev()
+    }
+
+    /// The jobs in memory with a smaller id that may be in one of these states, the newest first. Without states, all of them.
+    pub fn held_before(&self, id: JobId, states: &[JobState]) -> impl Iterator<Item = Arc<Job>> {
+        let wants = |is: fn(JobState) -> bool| states.is_empty() || states.iter().any(|state| is(*state));
+        let all = wants(|state| !state.is_final() && !has_begun(state)).then(|| self.live.before(id));
+        let begun = (all.is_none() && wants(has_begun)).then(|| self.begun.range(..id).rev());
+        let begun = begun.into_iter().flatten().map(|id| self.live.of(*id));
+        newest_first(
+            all.into_iter().flatten().chain(begun),
+            self.finished.range(..id).rev().map(|(_, job)| Arc::clone(job)),
+        )
+    }
+
+    pub fn is_live(&self, id: JobId) -> bool {
+        self.live.contains_key(&id)
+    }
+
+    pub fn live_count(&self) -> usize {
+        self.live.len()
+    }
+
+    /// The size of the payloads of live jobs.
+    pub fn live_payload_bytes(&self) -> u64 {
+        self.live.payload_bytes()
+    }
+
+    /// The queues that have jobs or had some not long ago, by name. There may be millions: only a few may be looked at between
+    /// two log entries, see [`Jobs::queues_after`].
+    pub fn queues(&self) -> impl Iterator<Item = (&str, &QueueCounts)> {
+        self.queues_after("")
+    }
+
+    /// As [`Jobs::queues`], those with a greater name.
+    pub fn queues_after(&self, name: &str) -> impl Iterator<Item = (&str, &QueueCounts)> {
+        self.counts.after(name)
+    }
+
+    /// The number of [`Jobs::queues`].
+    pub fn queue_count(&self) -> usize {
+        self.counts.known()
+    }
+
+    /// The jobs of a queue by state.
+    pub fn queue_counts(&self, queue: &str) -> QueueCounts {
+        self.counts.queues.get(queue).copied().unwrap_or_default()
+    }
+
+    /// The jobs of all queues by state; of finished states, how many ever were.
+    pub fn total_counts(&self) -> QueueCounts {
+        self.counts.total
+    }
+
+    pub fn is_paused(&self, queue: &str) -> bool {
+        self.paused.has(queue)
+    }
+
+    /// The queues that are paused, by name; some may never have had a job.
+    pub fn paused_queues(&self) -> impl Iterator<Item = &str> {
+        self.paused.queues.iter().map(|(queue, ())| queue.as_str())
+    }
+
+    /// A schedule, and where it is.
+    pub fn schedule(&self, name: &str) -> Option<(&Schedule, &ScheduleState)> {
+        self.schedules.get(name).zip(self.schedules.states.get(name))
+    }
+
+    /// The schedules with a greater name, by name.
+    pub fn schedules_after(&self, name: &str) -> impl Iterator<Item = (&str, &Schedule, &ScheduleState)> {
+        let all = self.schedules.table.after(name).zip(self.schedules.states.after(name));
+        all.map(|((name, schedule), (_, state))| (name.as_str(), &schedule.0, state))
+    }
+
+    /// The next times of a schedule; none while it is paused.
+    pub fn upcoming_ms<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = u64> {
+        let next_ms = self.schedules.states.get(name).and_then(|state| state.next_ms);
+        std::iter::successors(next_ms, |time_ms| self.schedules.next_after(name, *time_ms))
+    }
+
+    /// The times in the history of a schedule, the earliest first.
+    pub fn schedule_history(&self, name: &str) -> impl Iterator<Item = (u64, Fire)> {
+        self.schedules.fires_of(name).map(|(key, fire)| (schedule::time_of(key), *fire))
+    }
+
+    /// The limits of a queue; the default if it has none.
+    pub fn queue_limits(&self, queue: &str) -> QueueLimits {
+        self.limited.of(queue).unwrap_or_default()
+    }
+
+    /// The queues with limits, by name.
+    pub fn limited_queues(&self) -> impl Iterator<Item = (&str, QueueLimits)> {
+        self.limited.table.iter().map(|(queue, stored)| (queue.as_str(), stored.limits()))
+    }
+
+    /// The jobs with keys: each line with its queue and its key, by name. There may be millions.
+    pub fn lines(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
+        self.lines.iter()
+    }
+
+    /// The fencing token of a claim in the entry at this index.
+    pub fn token_at(&self, index: u64) -> LeaseToken {
+        LeaseToken(index.wrapping_add(self.token_offset))
+    }
+
+    /// Whether a job with this id was ever submitted.
+    pub fn was_made(&self, id: JobId) -> bool {
+        id >= JobId(1) && id < self.next_id
+    }
+}
+
+/// Whether a job in this state has had an attempt and may have another.
+fn has_begun(state: JobState) -> bool {
+    matches!(state, JobState::Running | JobState::Retryable)
+}

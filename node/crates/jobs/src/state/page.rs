@@ -1,0 +1,166 @@
+//! The packed records of up to 64 jobs with consecutive ids.
+//!
+//! Neighbours mostly differ only in their ids, their times and the digests of their payloads. So a page keeps the first record that it got
+//! as its *model*, and of each record the bytes that differ from it. `block` stores pages as they are, so their bytes are a stored format.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The places of a page.
+pub(super) const PLACES: u64 = u64::BITS as u64;
+
+/// The memory of a page without its bytes.
+const EMPTY_BYTES: u64 = 96;
+
+/// The bytes of a record that share a mask.
+const GROUP: usize = u8::BITS as usize;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "(u64, Bytes)", into = "(u64, Bytes)")]
+pub(super) struct Page {
+    /// A bit for each place.
+    present: u64,
+    /// The model, then the differences by place; each behind two bytes with its length.
+    bytes: Vec<u8>,
+}
+
+impl From<(u64, Bytes)> for Page {
+    fn from((present, bytes): (u64, Bytes)) -> Page {
+        Page { present, bytes: bytes.into() }
+    }
+}
+
+impl From<Page> for (u64, Bytes) {
+    fn from(page: Page) -> (u64, Bytes) {
+        (page.present, page.bytes.into())
+    }
+}
+
+impl Page {
+    pub(super) fn len(&self) -> usize {
+        self.present.count_ones() as usize
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.present == 0
+    }
+
+    pub(super) fn has(&self, place: u64) -> bool {
+        self.present & 1 << place != 0
+    }
+
+    pub(super) fn memory_bytes(&self) -> u64 {
+        if self.is_empty() { 0 } else { EMPTY_BYTES + self.bytes.len() as u64 }
+    }
+
+    /// The end of the part that begins here.
+    fn end(&self, start: usize) -> usize {
+        start + 2 + usize::from(u16::from_le_bytes([self.bytes[start], self.bytes[start + 1]]))
+    }
+
+    /// Where the difference for a place is or would be, with its length.
+    fn part(&self, place: u64) -> Range<usize> {
+        let start = (0..=(self.present & ((1 << place) - 1)).count_ones()).fold(0, |start, _| self.end(start));
+        start..if self.has(place) { self.end(start) } else { start }
+    }
+
+    fn model(&self) -> &[u8] {
+        &self.bytes[2..self.end(0)]
+    }
+
+    pub(super) fn get(&self, place: u64) -> Option<Vec<u8>> {
+        self.has(place).then(|| restore(&self.bytes[self.part(place)][2..], self.model()))
+    }
+
+    /// Adds a record of 1 to 50,000 bytes at a free place.
+    pub(super) fn insert(&mut self, place: u64, record: &[u8]) {
+        if self.is_empty() {
+            self.bytes = [&(record.len() as u16).to_le_bytes(), record].concat();
+        }
+        let (part, end) = (difference(record, self.model()), self.bytes.len());
+        let (at, bytes) = (if self.present < 1 << place { end } else { self.part(place).start }, 2 + part.len());
+        if end + bytes > self.bytes.capacity() {
+            // Room for up to sixteen records, because neighbours mostly come together.
+            let records = self.present.count_ones().clamp(1, 16).min(self.present.count_zeros());
+            self.bytes.reserve_exact(bytes * records as usize);
+        }
+        self.bytes.extend((part.len() as u16).to_le_bytes());
+        self.bytes.extend_from_slice(&part);
+        self.bytes[at..].rotate_right(bytes);
+        self.present |= 1 << place;
+    }
+
+    pub(super) fn remove(&mut self, place: u64) {
+        self.bytes.drain(self.part(place));
+        self.present &= !(1 << place);
+        if self.bytes.len() < self.bytes.capacity() / 2 {
+            self.bytes.shrink_to_fit();
+        }
+    }
+}
+
+/// For each group a mask and the bytes that it marks, then how many bytes the last group lacks.
+fn difference(record: &[u8], model: &[u8]) -> Vec<u8> {
+    let mut part = Vec::with_capacity(record.len() + record.len() / GROUP + 2);
+    for (number, group) in record.chunks(GROUP).enumerate() {
+        let (mask, like) = (part.len(), model.get(number * GROUP..).unwrap_or_default());
+        part.push(0);
+        if like.first_chunk::<GROUP>().is_some_and(|like| group.first_chunk() == Some(like)) {
+            continue;
+        }
+        for (bit, byte) in group.iter().enumerate().filter(|(bit, byte)| like.get(*bit).unwrap_or(&0) != *byte) {
+            part[mask] |= 1 << bit;
+            part.push(*byte);
+        }
+    }
+    part.push((record.len().next_multiple_of(GROUP) - record.len()) as u8);
+    part
+}
+
+fn restore(part: &[u8], model: &[u8]) -> Vec<u8> {
+    let mut record = Vec::with_capacity(model.len() + 2 * GROUP);
+    record.extend_from_slice(model);
+    let (lacking, groups) = part.split_last().expect("a difference is not empty");
+    let (mut bytes, mut start) = (groups.iter(), 0);
+    while let Some(&(mut mask)) = bytes.next() {
+        record.resize(record.len().max(start + GROUP), 0);
+        while mask != 0 {
+            record[start + mask.trailing_zeros() as usize] = *bytes.next().expect("each bit of a mask has its byte");
+            mask &= mask - 1;
+        }
+        start += GROUP;
+    }
+    record.truncate(start - usize::from(*lacking));
+    record
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use raftdeck_state_machine::digest;
+
+    use super::*;
+
+    #[test]
+    fn any_records_come_back_as_they_were() {
+        let (mut page, mut records) = (Page::default(), BTreeMap::new());
+        for step in 0..5_000_u64 {
+            let draw = |stream: u64| digest(&(step, stream));
+            // With few places, the page is often empty and takes another model.
+            let place = PLACES - 1 - draw(0) % if step < 2_500 { 2 } else { PLACES };
+            if records.remove(&place).is_some() {
+                page.remove(place);
+            } else {
+                let record = Vec::from_iter((0..=draw(1) % 40).map(|at| (draw(2 + at) % 3) as u8));
+                page.insert(place, &record);
+                records.insert(place, record);
+            }
+            for place in [place, draw(99) % PLACES] {
+                assert_eq!(page.get(place).as_ref(), records.get(&place), "step {step}");
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The results of completed jobs for which other jobs wait, or have waited.
+//!
+//! A finished job leaves memory, may be deleted, and may be in another group. So its result is kept here, once for all its children,
+//! until the last of them has finished and the other groups have got it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raftdeck_state_machine::{Feature, Table, Tracked, footprint};
+use raftdeck_types::{JobId, JobState};
+use serde::{Deserialize, Serialize};
+
+use super::{Jobs, ledger::Holding};
+use crate::{
+    job::{
+        Job,
+        options::{Condition, JobOption, Parent},
+    },
+    limits::PARENT_RESULTS_BYTES_MAX,
+};
+
+#[derive(Clone, Debug)]
+pub(crate) struct ResultTable;
+
+impl Table for ResultTable {
+    const NAME: &'static str = "parent_results";
+    const IS_LARGE: bool = true;
+    type Key = u64;
+    type Value = Bytes;
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Results {
+    pub(crate) table: Tracked<ResultTable>,
+    /// Each finished parent with each of its live children.
+    readers: BTreeSet<(JobId, JobId)>,
+}
+
+footprint!(Results { table, readers });
+
+/// A parent as the worker of its child gets it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishedParent {
+    pub id: JobId,
+    /// `None` if it was deleted before that could be read.
+    pub state: Option<JobState>,
+    /// `None` unless it completed, and beyond [`PARENT_RESULTS_BYTES_MAX`].
+    pub result: Option<Bytes>,
+}
+
+/// What a leader has read of parents. One whose group did not answer is missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parents {
+    pub states: BTreeMap<JobId, Parent>,
+    pub results: BTreeMap<JobId, Bytes>,
+}
+
+impl Parents {
+    /// Adds other readings. Results are left out if they would not fit into a log entry.
+    pub fn extend(&mut self, readings: impl IntoIterator<Item = Parents>) {
+        let mut bytes: usize = self.results.values().map(Bytes::len).sum();
+        for Parents { states, results } in readings {
+            self.states.extend(states);
+            for (job, result) in results {
+                if bytes + result.len() <= PARENT_RESULTS_BYTES_MAX {
+                    bytes += result.len();
+                    self.results.insert(job, result);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn weight_bytes(&self) -> usize {
+        16 * self.states.len() + self.results.values().map(Bytes::len).sum::<usize>()
+    }
+}
+
+impl Results {
+    pub(super) fn add_reader(&mut self, child: &Job) {
+        self.readers.extend(child.options.finished_parents().map(|(parent, _)| (parent, child.id)));
+    }
+
+    pub(super) fn remove_reader(&mut self, child: &Job) {
+        for (parent, _) in child.options.finished_parents() {
+            self.readers.remove(&(parent, child.id));
+        }
+    }
+
+    fn first_reader(&self, parent: JobId) -> Option<JobId> {
+        self.readers.range((parent, JobId(0))..=(parent, JobId(u64::MAX))).next().map(|(_, child)| *child)
+    }
+
+    pub(crate) fn get(&self, parent: JobId) -> Option<&Bytes> {
+        self.table.get(&parent.0)
+    }
+
+    /// The parents of a job that is claimed.
+    pub(crate) fn parents_of(&self, child: &Job) -> Vec<FinishedParent> {
+        let mut room = PARENT_RESULTS_BYTES_MAX;
+        let parent = |(id, state)| {
+            let is_withheld = child.options.iter().any(|option| *option == JobOption::WithoutResult(id));
+            let result = self.get(id).filter(|result| result.len() <= room && !is_withheld).cloned();
+            room -= result.as_ref().map_or(0, Bytes::len);
+            FinishedParent { id, state, result }
+        };
+        // The job of a schedule waits only for its turn.
+        child.options.finished_parents().filter(|_| child.options.scheduled().is_none()).map(parent).collect()
+    }
+}
+
+impl Jobs {
+    /// The jobs whose results are kept.
+    pub fn kept_results(&self) -> impl Iterator<Item = JobId> {
+        self.results.table.iter().map(|(parent, _)| JobId(*parent))
+    }
+
+    /// Keeps the result of a completed job, if a job or the outbox needs it.
+    pub(crate) fn keep_result(&mut self, parent: JobId, result: &Bytes) {
+        if self.format.has(Feature::ParentResults) && self.results.get(parent).is_none() && self.needs_result(parent) {
+            let reader = self.children(parent).next().or_else(|| self.job(self.results.first_reader(parent)?));
+            let owner = reader.as_ref().and_then(|reader| reader.options.owner());
+            self.ledger.charge(owner, Holding::Results, &parent, result.len());
+            // A copy: the original may share its memory with a whole log entry.
+            self.results.table.insert(parent.0, Bytes::copy_from_slice(result));
+        }
+    }
+
+    /// Drops the result of a job, unless a job or the outbox still needs it.
+    pub(crate) fn release_result(&mut self, parent: JobId) {
+        if self.results.get(parent).is_some() && !self.needs_result(parent) {
+            self.results.table.remove(&parent.0);
+            self.ledger.refund(Holding::Results, &parent);
+        }
+    }
+
+    fn needs_result(&self, parent: JobId) -> bool {
+        self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).next().is_some()
+            || self.results.first_reader(parent).is_some()
+            || self.outbox.has_answer(parent)
+    }
+
+    /// A parent of this group that has completed since it was read. The leader must read its result.
+    pub(crate) fn outdated_parent(&self, read: &Parents) -> Option<JobId> {
+        let unfinished = read.states.iter().filter(|(_, read)| **read != Parent::Finished(JobState::Completed));
+        unfinished.map(|(job, _)| *job).find(|job| self.lacks_result(*job))
+    }
+
+    /// Whether a job has completed lately, and only the state database has its result.
+    pub(super) fn lacks_result(&self, job: JobId) -> bool {
+        let has_completed = self.recents.get(job).is_some_and(|recent| recent.state == JobState::Completed);
+        self.format.has(Feature::ParentResults) && has_completed && self.results.get(job).is_none()
+    }
+}

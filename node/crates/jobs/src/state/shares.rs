@@ -1,0 +1,174 @@
+//! Shares: how much one user may hold in a group, and which requests are refused beyond that.
+//!
+//! A user at its share must still be able to finish its jobs. So what workers need has allowances of its own.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use raftdeck_state_machine::Table;
+use raftdeck_types::{
+    Name,
+    ordered::{Collect as _, Order as _},
+    size,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Jobs,
+    ledger::{Holding, Ledger, Usage, user_of_worker},
+    limit_reached::Limit,
+};
+use crate::{ChangeSchedule, JobOption, NewJob, Op, Retry, ScheduleChange, Unique, Until};
+
+/// Leases, registrations and steps may each take one part in so many beyond a share.
+const ALLOWANCE: u64 = 4;
+
+/// The histories of a user's schedules get one part in so many of its share.
+const HISTORIES_PART: u64 = 4;
+
+/// How many kinds of holdings a refusal names.
+const NAMED_MAX: usize = 3;
+
+/// What a user may hold; `None` is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    pub memory_bytes: Option<u64>,
+    /// Unfinished jobs.
+    pub jobs: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ShareTable;
+
+impl Table for ShareTable {
+    const NAME: &'static str = "shares";
+    type Key = Name;
+    type Value = Share;
+}
+
+impl Usage {
+    /// Such as `user shop holds 9.1 MB of memory (idempotency keys: 35000, jobs: 12)`.
+    pub(super) fn describe(&self, user: &str) -> String {
+        let mut held = Vec::from_iter(Holding::ALL.into_iter().filter(|holding| self.of(*holding).count > 0));
+        held.order_by_key(|holding| Reverse(self.of(*holding).bytes));
+        let parts = held.into_iter().take(NAMED_MAX).map(|kind| format!("{}: {}", kind.as_str(), self.of(kind).count));
+        format!("user {user} holds {} of memory ({})", size::format(self.bytes()), Vec::from_iter(parts).join(", "))
+    }
+}
+
+impl Ledger {
+    /// Why a user may add no data with so many new jobs.
+    pub(crate) fn refusal(&self, user: &str, new_jobs: u64) -> Option<Limit> {
+        let limit = self.shares.get(user)?.jobs.unwrap_or(u64::MAX);
+        let jobs = self.usage(user).of(Holding::Jobs).count + new_jobs;
+        if new_jobs > 0 && jobs > limit {
+            return Some(Limit::ShareOfJobs { user: user.into(), jobs, share: limit });
+        }
+        self.memory_refusal(user, |_, _| true)
+    }
+
+    /// Whether the histories of a user's schedules must become shorter, so that they leave room for its jobs.
+    pub(super) fn has_long_histories(&self, user: &str) -> bool {
+        let share = self.shares.get(user).and_then(|share| share.memory_bytes);
+        share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORIES_PART)
+    }
+
+    /// Refuses a user that is at its share of memory, if `is_spent` says the same of its allowance.
+    fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<Limit> {
+        let share = self.shares.get(user)?.memory_bytes?;
+        let usage = self.usage(user);
+        let is_refused = usage.bytes() >= share && is_spent(&usage, share);
+        is_refused.then(|| Limit::ShareOfMemory { user: user.into(), usage: usage.into(), share })
+    }
+}
+
+impl Jobs {
+    pub fn share(&self, user: &str) -> Share {
+        self.ledger.shares.get(user).copied().unwrap_or_default()
+    }
+
+    pub fn usage(&self, user: &str) -> Usage {
+        self.ledger.usage(user)
+    }
+
+    /// The users that have a share or hold anything.
+    pub fn holders(&self) -> BTreeSet<&Name> {
+        let with_share = self.ledger.shares.iter().map(|(user, _)| user);
+        with_share.chain(self.ledger.accounts.iter().map(|(user, _)| user)).collect_set()
+    }
+
+    /// Why an operation is beyond the share of the user that would pay for it.
+    pub(crate) fn share_refusal(&self, op: &Op, user: Option<&str>) -> Option<Limit> {
+        if self.ledger.shares.is_empty() {
+            return None;
+        }
+        if let Some(refusal) = self.table_refusal(op, user) {
+            return Some(refusal);
+        }
+        match op {
+            Op::Submit(_) | Op::SetSchedule(_) => self.refusal_for(user?, op),
+            Op::Retry(Retry { record: Some(requeue), .. }) => self.ledger.refusal(requeue.job.options.owner()?, 1),
+            Op::ChangeSchedule(ChangeSchedule { name, change: ScheduleChange::Backfill { .. } }) => {
+                self.ledger.refusal(self.ledger.payer(Holding::Schedules, name)?, 1)
+            }
+            Op::RunSchedule(run) if self.job_retried_by_run(&run.name).is_none() => {
+                let adds_job = self.superseded_job(&run.name).is_none();
+                self.ledger.refusal(self.ledger.payer(Holding::Schedules, &run.name)?, adds_job.into())
+            }
+            Op::Claim(claim) => self.ledger.memory_refusal(user_of_worker(&claim.worker)?, |usage, share| {
+                usage.of(Holding::Leases).bytes > share / ALLOWANCE
+            }),
+            Op::Register(register) if register.grows(self) => {
+                self.ledger.memory_refusal(user_of_worker(&register.worker)?, |usage, share| {
+                    usage.of(Holding::Workers).bytes > share / ALLOWANCE
+                })
+            }
+            Op::Report(report) if !report.progress.steps.is_empty() => {
+                let owner = self.live.unpacked(report.lease.job)?.options.owner()?;
+                self.ledger.memory_refusal(owner, |usage, share| {
+                    usage.of(Holding::Jobs).bytes > share.saturating_add(share / ALLOWANCE)
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Why the share of a user has no room for a submit or a schedule. A submit that is only repeated needs none.
+    pub(crate) fn refusal_for(&self, user: &str, op: &Op) -> Option<Limit> {
+        self.ledger.shares.get(user)?;
+        if let Op::SetSchedule(set) = op {
+            return self.ledger.refusal(user, 0).filter(|_| set.grows(self, user));
+        }
+        let new_jobs = op.new_jobs().filter(|job| !self.is_repeated(job)).count() as u64;
+        self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0).or_else(|| self.results_refusal(user, op))
+    }
+
+    /// One bulk can name parents with gigabytes of results, so the room for those may not cross the share.
+    fn results_refusal(&self, user: &str, op: &Op) -> Option<Limit> {
+        let share = self.share(user).memory_bytes?;
+        let new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
+        let parents = new.flat_map(|(_, options)| options).filter_map(JobOption::awaited_parent);
+        let unreserved = parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)).collect_set();
+        let needed = unreserved.len() as u64 * Holding::ResultRoom.price(0);
+        let held = self.usage(user).bytes();
+        (needed > 0 && held + needed > share).then(|| Limit::ShareForResults { user: user.into(), held, needed, share })
+    }
+
+    fn is_repeated(&self, job: &NewJob) -> bool {
+        job.idempotency_key.as_deref().is_some_and(|key| self.keys.table.get(key).is_some())
+    }
+
+    /// Keys outlive their jobs by up to a day. So those of a user without a share get only half of the memory `limit`.
+    pub(crate) fn default_share_refusal(&self, user: &str, op: &Op, limit: u64) -> Option<Limit> {
+        op.new_jobs().next()?;
+        let usage = self.usage(user).without_reserved();
+        let kept_bytes = usage.of(Holding::IdempotencyKeys).bytes + usage.of(Holding::UniqueKeys).bytes;
+        if kept_bytes < limit / 2 || self.share(user).memory_bytes.is_some() {
+            return None;
+        }
+        let is_period =
+            |option: &JobOption| matches!(option, JobOption::Unique(Unique { until: Until::Time { .. }, .. }));
+        let mut new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
+        let adds_key = new.any(|(job, options)| job.idempotency_key.is_some() || options.iter().any(is_period));
+        adds_key.then(|| Limit::KeysWithoutShare { user: user.into(), usage: usage.into(), limit: limit / 2 })
+    }
+}

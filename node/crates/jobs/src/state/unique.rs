@@ -1,0 +1,172 @@
+//! Unique jobs: while a job has a key, another submit under this key to the same queue makes no second job.
+//!
+//! This is not the idempotency of a submit (`keys.rs`), which lets a client send the same request twice. Here two requests
+//! mean the same work: to rebuild an index, to sync a customer. A job has its key until it starts, until it finishes, or for
+//! some time. The first two follow from the jobs themselves; only keys for some time need a table.
+
+use raftdeck_state_machine::{At, Set, Table, Tracked, digest, footprint};
+use raftdeck_types::{JobId, JobState, Name, scoped};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Jobs,
+    ledger::{Holding, Ledger},
+};
+use crate::job::{
+    Job,
+    new_job::{NewJob, Submitted},
+    options::JobOption,
+    unique::{IfExists, Unique, Until},
+};
+
+const DROP_TIMEOUT_MS: u64 = 5_000;
+
+/// A key that a job has for some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Period {
+    until_ms: u64,
+    first: Submitted,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PeriodTable;
+
+impl Table for PeriodTable {
+    const NAME: &'static str = "unique_periods";
+    const IS_LARGE: bool = true;
+    type Key = Name;
+    type Value = Period;
+
+    fn digest(key: &Name, period: &Period) -> u64 {
+        digest(&("unique", key, period))
+    }
+}
+
+/// The keys that jobs have.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Uniques {
+    /// By queue and key; from the live jobs.
+    held: Set<(Name, JobId)>,
+    pub(crate) periods: Tracked<PeriodTable>,
+    /// The periods by their ends.
+    ends: Set<(u64, Name)>,
+}
+
+footprint!(Uniques { held, periods, ends });
+
+impl Job {
+    /// The key that it has because of its state.
+    fn unique_key(&self) -> Option<Name> {
+        let unique = self.options.unique()?;
+        let has = match unique.until {
+            Until::Finished => !self.state.is_final(),
+            Until::Started => self.waits_for_start(),
+            Until::Time { .. } => false,
+        };
+        has.then(|| scoped(&self.queue, &unique.key))
+    }
+
+    /// Whether its work can still be replaced.
+    fn waits_for_start(&self) -> bool {
+        self.attempt == 0 && !self.state.is_final() && self.state != JobState::Running
+    }
+}
+
+impl Uniques {
+    /// Completes a table that has been loaded.
+    pub(crate) fn restore(&mut self) {
+        self.ends = self.periods.iter().map(|(key, period)| (period.until_ms, key.clone())).collect();
+    }
+
+    pub(crate) fn insert(&mut self, job: &Job) {
+        self.held.extend(job.unique_key().map(|key| (key, job.id)));
+    }
+
+    pub(crate) fn remove(&mut self, job: &Job) {
+        if let Some(key) = job.unique_key() {
+            self.held.remove(&(key, job.id));
+        }
+    }
+
+    /// Drops periods that are over, the earliest first.
+    pub(crate) fn drop_ended(&mut self, now_ms: u64, maximum: u32, ledger: &mut Ledger) {
+        for _ in 0..maximum {
+            let Some((_, key)) = self.ends.first().filter(|(until_ms, _)| *until_ms <= now_ms).cloned() else { return };
+            self.forget(&key, ledger);
+        }
+    }
+
+    pub(crate) fn forget(&mut self, key: &Name, ledger: &mut Ledger) {
+        if let Some(period) = self.periods.remove(key) {
+            self.ends.remove(&(period.until_ms, key.clone()));
+            ledger.refund(Holding::UniqueKeys, key);
+        }
+    }
+
+    /// When a tick should drop periods. It comes a little late, so that it finds many.
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROP_TIMEOUT_MS))
+    }
+
+    /// Keeps the key of a new job, if it has it for some time.
+    pub(crate) fn keep(&mut self, queue: &Name, unique: &Unique, first: Submitted, now_ms: u64, ledger: &mut Ledger) {
+        if let Until::Time { period_ms } = unique.until {
+            let (key, until_ms) = (scoped(queue, &unique.key), now_ms.saturating_add(period_ms));
+            if let Some(before) = self.periods.get(&key) {
+                self.ends.remove(&(before.until_ms, key.clone()));
+            }
+            self.ends.insert((until_ms, key.clone()));
+            ledger.charge_caller(Holding::UniqueKeys, &key, key.len());
+            self.periods.insert(key, Period { until_ms, first });
+        }
+    }
+}
+
+impl Jobs {
+    /// The job that has a key.
+    pub(crate) fn holder(&self, queue: &Name, unique: &Unique, now_ms: u64) -> Option<Submitted> {
+        let key = scoped(queue, &unique.key);
+        let held = self.uniques.held.range((key.clone(), JobId(0))..).next().filter(|(held, _)| *held == key);
+        let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > now_ms);
+        let job = held.map(|(_, job)| *job).or_else(|| Some(period?.first.id))?;
+        match self.live.get(&job) {
+            Some(live) => {
+                let (state, index) = (live.state, live.submit_index);
+                Some(Submitted { id: job, state, index, duplicate: true })
+            }
+            None => period.map(|period| Submitted { duplicate: true, ..period.first }),
+        }
+    }
+
+    /// Frees the key that a live job has for some time.
+    pub(crate) fn end_period_of(&mut self, job: JobId) {
+        let key = self.live.get(&job).and_then(|live| Some(scoped(&live.queue, &live.options.unique()?.key)));
+        if let Some(key) = key
+            && self.uniques.periods.get(&key).is_some_and(|period| period.first.id == job)
+        {
+            self.uniques.forget(&key, &mut self.ledger);
+        }
+    }
+
+    /// Whether the work of a job can still be replaced.
+    pub(crate) fn is_replaceable(&self, job: JobId) -> bool {
+        self.live.get(&job).is_some_and(|live| live.waits_for_start())
+    }
+
+    /// Answers a submit whose key another job has.
+    pub(crate) fn join(
+        &mut self,
+        holder: Submitted,
+        new: &NewJob,
+        options: &[JobOption],
+        if_exists: IfExists,
+        at: At,
+    ) -> Submitted {
+        if !if_exists.replaces() || !self.is_replaceable(holder.id) {
+            return holder;
+        }
+        let state =
+            self.change(holder.id, at, |job| job.replace(new, options, if_exists == IfExists::Debounce, at)).state;
+        Submitted { state, index: at.index, ..holder }
+    }
+}

@@ -1,0 +1,162 @@
+//! Keeps operations independent of which values are in memory.
+//!
+//! - An operation that *decides* by values (it compares, sorts or keeps them) runs only when they are here. The replica, or whoever
+//!   steps a [`Scan`](crate::Scan), asks which are absent, reads them, and gives them [back](Keys::load_values). While such an operation
+//!   is in flight, no value leaves.
+//! - A reply and an event may lack values. The node that answers [looks them up](Keys::stored_as).
+//! - Sessions and operations in flight keep replies, which must be the same on all replicas. So from format 4 on, the reply to a log
+//!   entry lacks every value that may be absent. Before, it has all of them, and its entry waits for these too.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use raftdeck_state_machine::Feature;
+
+use crate::{
+    Action, Compare, Delete, KeyValue, Keys, Op, Put, Range, SortBy, Span, Target, history::History,
+    limits::VISITED_KEYS_MAX,
+};
+
+/// The ranges whose values an action may need, whichever branches it takes.
+#[derive(Default)]
+pub(crate) struct Needs {
+    /// It needs the values that it returns.
+    returns: bool,
+    /// Each with the revision that it names, or 0.
+    spans: Vec<(Span, i64)>,
+}
+
+impl Needs {
+    pub(crate) fn action(&mut self, action: &Action) {
+        match action {
+            Action::Range(range) => self.range(range),
+            Action::Put(put) => self.put(put),
+            Action::Delete(delete) => self.delete(delete),
+            Action::Txn(txn) => self.branches(&txn.compares, txn.actions()),
+        }
+    }
+
+    pub(crate) fn branches<'a>(&mut self, compares: &[Compare], actions: impl Iterator<Item = &'a Action>) {
+        let of_values = compares.iter().filter(|compare| matches!(compare.target, Target::Value(_)));
+        self.spans.extend(of_values.map(|compare| (compare.span.clone(), 0)));
+        actions.for_each(|action| self.action(action));
+    }
+
+    pub(crate) fn range(&mut self, range: &Range) {
+        if !range.count_only && (range.sort_by == SortBy::Value || self.returns && !range.keys_only) {
+            self.spans.push((range.span.clone(), range.revision));
+        }
+    }
+
+    pub(crate) fn put(&mut self, put: &Put) {
+        if put.keeps_value || self.returns && put.returns_previous {
+            self.spans.push((Span::one(put.key.clone()), 0));
+        }
+    }
+
+    pub(crate) fn delete(&mut self, delete: &Delete) {
+        if self.returns && delete.returns_previous {
+            self.spans.push((delete.span.clone(), 0));
+        }
+    }
+
+    fn distinct(&self) -> impl Iterator<Item = &(Span, i64)> {
+        let mut seen = BTreeSet::new();
+        self.spans.iter().filter(move |(span, named)| seen.insert((&span.key, &span.end, *named)))
+    }
+
+    /// The places of the absent values in each range, or in its next piece, as of any of these revisions unless it names one.
+    pub(crate) fn absent(&self, history: &History, revisions: &[i64], piece: Option<usize>) -> Vec<u64> {
+        let mut places = Vec::new();
+        for (span, named) in self.distinct().filter(|_| history.changes.absent_bytes() > 0) {
+            for revision in if *named > 0 { std::slice::from_ref(named) } else { revisions } {
+                let next = piece.map(|mut piece| history.split(span, *revision, &mut piece).0);
+                places.extend(history.absent_in(next.as_ref().unwrap_or(span), *revision));
+            }
+        }
+        places.sort_unstable();
+        places.dedup();
+        places
+    }
+}
+
+impl Action {
+    /// Whether it decides by more than one value.
+    pub fn needs_many_values(&self) -> bool {
+        let mut needs = Needs::default();
+        needs.action(self);
+        needs.spans.len() > 1 || needs.spans.iter().any(|(span, _)| span.single().is_none())
+    }
+}
+
+impl Keys {
+    /// The places of the values that must be here before an entry with this operation is applied, whatever else the entry does.
+    pub fn absent_for(&self, op: &Op) -> Vec<u64> {
+        let mut needs = self.needs_of_entry();
+        match op.split().1 {
+            Op::Do(action) => needs.action(action),
+            Op::Large(action) => needs.action(&action.without_returns()),
+            _ => {}
+        }
+        self.absent_for_entry(&needs)
+    }
+
+    /// The same for the rest of the operation in flight. Only a store that was just restored lacks any.
+    pub fn absent_in_flight(&self) -> Vec<u64> {
+        self.absent_for_entry(&self.needs_in_flight())
+    }
+
+    fn needs_of_entry(&self) -> Needs {
+        Needs { returns: !self.history.format.has(Feature::ValueRows), spans: Vec::new() }
+    }
+
+    fn needs_in_flight(&self) -> Needs {
+        let mut needs = self.needs_of_entry();
+        self.pieces.execution().into_iter().for_each(|execution| execution.add_needs(&mut needs));
+        needs
+    }
+
+    /// An entry may also see the changes of the operation in flight.
+    fn absent_for_entry(&self, needs: &Needs) -> Vec<u64> {
+        let revisions = [self.revision(), i64::MAX];
+        needs.absent(&self.history, &revisions[..1 + usize::from(self.in_flight().is_some())], None)
+    }
+
+    /// Checks a write before it is proposed: every replica reads the values by which it decides in one go.
+    ///
+    /// # Errors
+    /// Not all values are in memory, and its ranges have too many keys, or values of more than `bytes_max`.
+    pub fn check_values(&self, action: &Action, bytes_max: u64) -> Result<(), String> {
+        let (mut needs, mut keys, mut bytes) = (Needs::default(), 0, 0);
+        needs.action(action);
+        let spans = needs.distinct().filter(|_| self.absent_bytes() > 0);
+        for key in spans.flat_map(|(span, named)| self.history.scan(span, if *named > 0 { *named } else { i64::MAX })) {
+            (keys, bytes) = (keys + 1, bytes + key.map_or(0, KeyValue::value_bytes) as u64);
+            let limit = match () {
+                () if keys > VISITED_KEYS_MAX => format!("{VISITED_KEYS_MAX} keys"),
+                () if bytes > bytes_max => format!("{:.1} MB, by the memory budget", bytes_max as f64 / 1e6),
+                () => continue,
+            };
+            return Err(format!("the write compares, sorts or keeps the values of more than the limit of {limit}"));
+        }
+        Ok(())
+    }
+
+    /// The change that a key in a reply or an event stands for, with its place. `None` if a compaction has removed it.
+    pub fn stored_as(&self, key: &KeyValue) -> Option<(u64, &KeyValue)> {
+        self.history.put_at(&key.key, key.modified)
+    }
+
+    /// Keeps values that were read from the state database, by their places. Others first leave memory until they take `warm_bytes`.
+    pub fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
+        if self.needs_in_flight().spans.is_empty() {
+            self.history.changes.cool(warm_bytes);
+        }
+        values.iter().for_each(|(place, value)| self.history.changes.load_value(*place, value));
+    }
+
+    /// The state database has all changes that were taken.
+    pub fn persisted(&mut self) {
+        self.history.changes.persisted();
+    }
+}

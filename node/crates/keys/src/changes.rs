@@ -1,0 +1,254 @@
+//! The changes of keys by their places. Most long values are *absent*: only the state database has them.
+//!
+//! Each replica decides by itself which values it holds, so nothing that replicas agree on may depend on that (see `absent`). A value leaves
+//! memory only when the state database has it, the one that came first.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use raftdeck_state_machine::{
+    DecodeError, Key, KeyKind, Persisted, Schema, TableChanges, TableKey as _, decode_record, digest, encode_record,
+};
+
+use crate::{KeyValue, limits::APART_BYTES_MIN};
+
+/// The table with a row for each change: the change itself, or its head.
+pub const CHANGE_TABLE: &str = "key_changes";
+
+/// The table with the changes of which the other one has only the head. A start does not read it.
+pub const VALUE_TABLE: &str = "key_values";
+
+/// Consecutive places share a page.
+const PAGE_PLACES: u64 = 64;
+
+/// Memory for the values that are kept when a database is read.
+const LOADED_WARM_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Changes {
+    pages: BTreeMap<u64, Vec<Slot>>,
+    count: usize,
+    /// The sum of the digests of all changes.
+    digest: u64,
+    /// The places of the values that may leave memory, in the order in which they came. Some have been removed since.
+    warm: VecDeque<u64>,
+    warm_bytes: u64,
+    absent_bytes: u64,
+    /// The last place that was added, that storage has taken, and that it has written.
+    last: u64,
+    taken: u64,
+    written: u64,
+    rows: Rows,
+    /// See [`Values::checked`].
+    heads_digest: u64,
+}
+
+#[derive(Clone, Debug)]
+struct Slot {
+    place: u64,
+    digest: u64,
+    change: KeyValue,
+}
+
+/// Rows that wait for the state database.
+#[derive(Clone, Debug, Default)]
+struct Rows {
+    put: Vec<(Key, Vec<u8>)>,
+    delete: Vec<Key>,
+}
+
+/// The table [`VALUE_TABLE`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Values {
+    rows: Rows,
+    /// The sum of the digests of the rows that a check has read. It must be that of the heads.
+    checked: u64,
+}
+
+impl Changes {
+    pub(crate) fn len(&self) -> usize {
+        self.count
+    }
+
+    pub(crate) fn digest(&self, values: &Values) -> u64 {
+        self.digest.wrapping_add(self.heads_digest.wrapping_sub(values.checked))
+    }
+
+    pub(crate) fn absent_bytes(&self) -> u64 {
+        self.absent_bytes
+    }
+
+    pub(crate) fn warm_bytes(&self) -> u64 {
+        self.warm_bytes
+    }
+
+    pub(crate) fn get(&self, place: u64) -> Option<&KeyValue> {
+        let page = self.pages.get(&(place / PAGE_PLACES))?;
+        Some(&page[position(page, place)?].change)
+    }
+
+    /// The changes after a place, with their places.
+    pub(crate) fn after(&self, place: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
+        let slots = self.pages.range(place / PAGE_PLACES..).flat_map(|(_, page)| page);
+        slots.skip_while(move |slot| slot.place <= place).map(|slot| (slot.place, &slot.change))
+    }
+
+    /// Adds a change behind all others. With `apart`, a long value gets a row there.
+    pub(crate) fn push(&mut self, place: u64, change: KeyValue, apart: Option<&mut Values>) {
+        let (digest, mut record) = (digest(&(place, &change)), encode_record(&change));
+        if let Some(values) = apart.filter(|_| change.value.len() >= APART_BYTES_MIN && change.may_be_absent()) {
+            let head = encode_record(&(change.clone().without_value(), digest));
+            values.rows.put.push((place.to_key(), std::mem::replace(&mut record, head)));
+        }
+        self.rows.put.push((place.to_key(), record));
+        self.keep(Slot { place, digest, change });
+    }
+
+    fn keep(&mut self, slot: Slot) {
+        (self.last, self.count, self.digest) = (slot.place, self.count + 1, self.digest.wrapping_add(slot.digest));
+        self.absent_bytes += u64::from(slot.change.absent_bytes);
+        if slot.change.may_be_absent() {
+            self.warm_bytes += slot.change.value.len() as u64;
+            self.warm.push_back(slot.place);
+        }
+        self.pages.entry(slot.place / PAGE_PLACES).or_default().push(slot);
+    }
+
+    pub(crate) fn remove(&mut self, place: u64, values: &mut Values) -> Option<KeyValue> {
+        let page = self.pages.get_mut(&(place / PAGE_PLACES))?;
+        let Slot { digest, change, .. } = page.remove(position(page, place)?);
+        if page.is_empty() {
+            self.pages.remove(&(place / PAGE_PLACES));
+        } else if page.len() < page.capacity() / 2 {
+            page.shrink_to_fit();
+        }
+        (self.count, self.digest) = (self.count - 1, self.digest.wrapping_sub(digest));
+        self.absent_bytes -= u64::from(change.absent_bytes);
+        self.warm_bytes -= if change.may_be_absent() { change.value.len() as u64 } else { 0 };
+        self.rows.delete.push(place.to_key());
+        values.rows.delete.extend((change.value_bytes() >= APART_BYTES_MIN).then(|| place.to_key()));
+        if self.warm.len() > 2 * self.count + PAGE_PLACES as usize {
+            self.warm = std::mem::take(&mut self.warm).into_iter().filter(|place| self.get(*place).is_some()).collect();
+        }
+        Some(change)
+    }
+
+    fn slot_mut(&mut self, place: u64) -> Option<&mut Slot> {
+        let page = self.pages.get_mut(&(place / PAGE_PLACES))?;
+        position(page, place).map(|at| &mut page[at])
+    }
+
+    /// The state database has all that storage has taken.
+    pub(crate) fn persisted(&mut self) {
+        self.written = self.taken;
+    }
+
+    /// Lets values leave memory until the others take at most `warm_bytes`.
+    pub(crate) fn cool(&mut self, warm_bytes: u64) {
+        while self.warm_bytes > warm_bytes
+            && let Some(place) = self.warm.pop_front_if(|place| *place <= self.written)
+        {
+            let Some(Slot { change, .. }) = self.slot_mut(place) else { continue };
+            let bytes = change.value.len() as u64;
+            change.leave_value();
+            (self.warm_bytes, self.absent_bytes) = (self.warm_bytes - bytes, self.absent_bytes + bytes);
+        }
+    }
+
+    /// Keeps a value that was read from the state database, if it is the one that is absent at this place.
+    pub(crate) fn load_value(&mut self, place: u64, value: &Bytes) {
+        let Some(slot) = self.slot_mut(place).filter(|slot| slot.change.is_absent()) else { return };
+        let whole = KeyValue { value: value.clone(), absent_bytes: 0, ..slot.change.clone() };
+        if digest(&(place, &whole)) == slot.digest {
+            slot.change = whole;
+            self.warm.push_back(place);
+            self.warm_bytes += value.len() as u64;
+            self.absent_bytes -= value.len() as u64;
+        }
+    }
+}
+
+fn position(page: &[Slot], place: u64) -> Option<usize> {
+    // Until a compaction, a page has no gaps.
+    let without_gaps = (place % PAGE_PLACES) as usize;
+    let guess = page.get(without_gaps).filter(|slot| slot.place == place).map(|_| without_gaps);
+    guess.or_else(|| page.binary_search_by_key(&place, |slot| slot.place).ok())
+}
+
+/// Whether a record of [`CHANGE_TABLE`] has its value in [`VALUE_TABLE`].
+#[must_use]
+pub fn is_head(record: &[u8]) -> bool {
+    read_row(Key::Number(0), record).is_ok_and(|slot| slot.change.is_absent())
+}
+
+fn read_row(key: Key, record: &[u8]) -> Result<Slot, DecodeError> {
+    let place = u64::from_key(key).ok_or_else(|| DecodeError::Malformed("the place of a change".into()))?;
+    match decode_record::<KeyValue>(record) {
+        // A head has the digest of the whole change behind it.
+        Err(DecodeError::Trailing(_)) => decode_record(record).map(|(change, digest)| Slot { place, digest, change }),
+        change => change.map(|change| Slot { place, digest: digest(&(place, &change)), change }),
+    }
+}
+
+impl Rows {
+    fn take(&mut self, schema: Schema) -> TableChanges {
+        let Rows { put, delete } = std::mem::take(self);
+        TableChanges { schema, put, delete, delete_below: 0 }
+    }
+}
+
+fn schema(table: &'static str) -> Schema {
+    Schema { table, key: "id", key_kind: KeyKind::Number, has_record: true }
+}
+
+impl Persisted for Changes {
+    fn schema(&self) -> Schema {
+        schema(CHANGE_TABLE)
+    }
+
+    fn take_changes(&mut self) -> TableChanges {
+        self.taken = self.last;
+        self.rows.take(schema(CHANGE_TABLE))
+    }
+
+    /// The rows must come in the order of their places.
+    fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
+        let mut slot = read_row(key, record)?;
+        if self.warm_bytes >= LOADED_WARM_BYTES {
+            slot.change.leave_value();
+        }
+        (self.taken, self.written) = (slot.place, slot.place);
+        self.keep(slot);
+        Ok(())
+    }
+
+    fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
+        let Slot { digest, change, .. } = read_row(key, record)?;
+        self.digest = self.digest.wrapping_add(digest);
+        self.heads_digest = self.heads_digest.wrapping_add(if change.is_absent() { digest } else { 0 });
+        Ok(())
+    }
+}
+
+impl Persisted for Values {
+    fn schema(&self) -> Schema {
+        schema(VALUE_TABLE)
+    }
+
+    fn take_changes(&mut self) -> TableChanges {
+        self.rows.take(schema(VALUE_TABLE))
+    }
+
+    fn is_loaded(&self) -> bool {
+        false
+    }
+
+    fn load(&mut self, _key: Key, _record: &[u8]) -> Result<(), DecodeError> {
+        Ok(())
+    }
+
+    fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
+        self.checked = self.checked.wrapping_add(read_row(key, record)?.digest);
+        Ok(())
+    }
+}

@@ -1,0 +1,266 @@
+//! Executes an action in pieces. It is a value between them, which can be stored.
+//!
+//! There are two passes. The first only reads: it evaluates the comparisons, finds every reason to refuse the action, and lists
+//! the steps. The second runs the steps, so nothing fails after the first change.
+
+use std::collections::VecDeque;
+
+use raftdeck_state_machine::Feature;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Action, Delete, Done, KeyValue, Keys, Put, Range, Refusal, Txn,
+    absent::Needs,
+    cost::{self, Allowance, Visit},
+    gathered::Gathered,
+    limits::CHANGE_WORK,
+};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Execution {
+    /// The revision before the action.
+    pub(crate) before: i64,
+    writes: bool,
+    is_txn: bool,
+    /// A read ends when it has reached its limit, and so counts only some keys.
+    pub(crate) counts_partly: bool,
+    /// Why the first read cannot be done. A put that cannot be done is named instead.
+    unreadable: Option<Refusal>,
+    /// `None` for an action without limits of this kind.
+    allowance: Option<Allowance>,
+    /// The rest of the first pass, the next check last.
+    checks: Vec<Check>,
+    steps: VecDeque<Step>,
+    /// What the steps have done, except for transactions that are not closed.
+    done: Vec<Done>,
+}
+
+/// A span in a check or a step is what is left of its range.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Check {
+    Action(Action),
+    Visit(Visit),
+    /// Evaluates the comparisons, the last one first. `has_key`: the range of that one had a key so far.
+    Decide {
+        txn: Txn,
+        has_key: bool,
+    },
+    Passed(Step),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Step {
+    Read(Range, Gathered),
+    Put(Put),
+    Delete {
+        delete: Delete,
+        count: i64,
+        previous: Vec<KeyValue>,
+    },
+    /// Ends a transaction whose branch had so many actions.
+    Close {
+        succeeded: bool,
+        actions: usize,
+    },
+}
+
+impl Execution {
+    pub(crate) fn new(action: &Action, before: i64) -> Execution {
+        Execution { allowance: cost::allowance(action), ..Execution::unlimited(action.clone(), before) }
+    }
+
+    /// For an action whose reply is small, or is in no log and no session.
+    pub(crate) fn unlimited(action: Action, before: i64) -> Execution {
+        Execution {
+            before,
+            writes: !action.only_reads(),
+            is_txn: matches!(action, Action::Txn(_)),
+            counts_partly: false,
+            unreadable: None,
+            allowance: None,
+            checks: vec![Check::Action(action)],
+            steps: VecDeque::new(),
+            done: Vec::new(),
+        }
+    }
+
+    /// Continues until the work that is `left` is used up, or the next step changes keys. Returns the result at the end.
+    pub(crate) fn read(&mut self, keys: &Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
+        while *left > 0
+            && let Some(check) = self.checks.pop()
+        {
+            self.check(check, keys, left)?;
+        }
+        while self.checks.is_empty() {
+            self.unreadable.map_or(Ok(()), Err)?;
+            let done = match self.steps.front_mut() {
+                None => return Ok(self.done.pop()),
+                Some(Step::Close { succeeded, actions }) => {
+                    Done::Txn { succeeded: *succeeded, done: self.done.split_off(self.done.len() - *actions) }
+                }
+                Some(Step::Read(range, gathered)) if *left > 0 => {
+                    keys.is_readable(range.revision)?;
+                    // A transaction sees its own changes, and a read none of those that others make meanwhile.
+                    let revision = range.revision_or(self.before + i64::from(self.writes));
+                    let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, left);
+                    gathered.add(range, (piece, count), revision, &keys.history);
+                    if let Some(rest) = rest.filter(|_| !(self.counts_partly && gathered.is_full())) {
+                        range.span = rest;
+                        continue;
+                    }
+                    Done::Range(std::mem::take(gathered).finish(range))
+                }
+                Some(Step::Read(..) | Step::Put(_) | Step::Delete { .. }) => break,
+            };
+            self.finish_step(done);
+        }
+        Ok(None)
+    }
+
+    /// Like [`Execution::read`], with the steps that change keys.
+    pub(crate) fn run(&mut self, keys: &mut Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
+        loop {
+            let ended = self.read(keys, left)?;
+            if ended.is_some() || *left == 0 {
+                return Ok(ended);
+            }
+            let revision = self.before + 1;
+            let done = match self.steps.front_mut() {
+                Some(Step::Put(put)) => {
+                    let done = Done::Put { previous: keys.put(put, revision) };
+                    *left = left.saturating_sub(cost::of_change(put.key.len() + put.value.len() + done.bytes()));
+                    done
+                }
+                Some(Step::Delete { delete, count, previous }) => {
+                    let maximum = left.div_ceil(CHANGE_WORK);
+                    let mut unused = maximum;
+                    let (span, rest) = keys.history.split(&delete.span, revision, &mut unused);
+                    *left = left.saturating_sub((maximum - unused) * CHANGE_WORK);
+                    let deleted = keys.delete(&span, revision);
+                    *count += length(&deleted);
+                    if delete.returns_previous {
+                        previous.extend(deleted);
+                    }
+                    if let Some(rest) = rest {
+                        delete.span = rest;
+                        continue;
+                    }
+                    Done::Deleted { count: *count, previous: std::mem::take(previous) }
+                }
+                _ => unreachable!("a read with work left stops only at a change"),
+            };
+            self.finish_step(done);
+        }
+    }
+
+    /// Adds what the rest of it may need.
+    pub(crate) fn add_needs(&self, needs: &mut Needs) {
+        let mut steps = Vec::from_iter(&self.steps);
+        for check in &self.checks {
+            match check {
+                Check::Action(action) => needs.action(action),
+                Check::Decide { txn, .. } => needs.branches(&txn.compares, txn.actions()),
+                Check::Passed(step) => steps.push(step),
+                Check::Visit(_) => {}
+            }
+        }
+        for step in steps {
+            match step {
+                Step::Read(range, _) => needs.range(range),
+                Step::Put(put) => needs.put(put),
+                Step::Delete { delete, .. } => needs.delete(delete),
+                Step::Close { .. } => {}
+            }
+        }
+    }
+
+    /// Makes what it has found so far the same on all replicas.
+    pub(crate) fn leave_values(&mut self) {
+        match self.steps.front_mut() {
+            Some(Step::Read(_, gathered)) => gathered.leave_values(),
+            Some(Step::Delete { previous, .. }) => previous.iter_mut().for_each(KeyValue::leave_value),
+            Some(Step::Put(_) | Step::Close { .. }) | None => {}
+        }
+        self.done.iter_mut().for_each(|done| done.for_each_key(&mut KeyValue::leave_value));
+    }
+
+    /// The keys that its reads have found so far.
+    pub(crate) fn key_count(&self) -> usize {
+        let under_way = if let Some(Step::Read(_, gathered)) = self.steps.front() { gathered.len() } else { 0 };
+        under_way + self.done.iter().map(Done::key_count).sum::<usize>()
+    }
+
+    fn finish_step(&mut self, done: Done) {
+        self.steps.pop_front();
+        self.done.push(done);
+    }
+
+    fn check(&mut self, check: Check, keys: &Keys, left: &mut usize) -> Result<(), Refusal> {
+        match check {
+            Check::Action(action) => self.plan(action, keys)?,
+            Check::Visit(visit) => {
+                let Some(allowance) = &mut self.allowance else { return Ok(()) };
+                let puts =
+                    self.steps.iter().filter_map(|step| if let Step::Put(put) = step { Some(put) } else { None });
+                self.checks.extend(allowance.spend(visit, &keys.history, puts, left)?.map(Check::Visit));
+            }
+            Check::Decide { mut txn, has_key } => {
+                let Some(mut compare) = txn.compares.pop() else {
+                    self.branch(txn.success, true);
+                    return Ok(());
+                };
+                let (piece, rest) = keys.history.split(&compare.span, self.before, left);
+                let mut found = keys.history.read(&piece, self.before).peekable();
+                let has_key = has_key || found.peek().is_some();
+                if !found.all(|key| compare.accepts(key)) || (rest.is_none() && !has_key && !compare.accepts_missing())
+                {
+                    self.branch(txn.failure, false);
+                } else if let Some(rest) = rest {
+                    compare.span = rest;
+                    txn.compares.push(compare);
+                    self.checks.push(Check::Decide { txn, has_key });
+                } else {
+                    self.checks.push(Check::Decide { txn, has_key: false });
+                }
+            }
+            Check::Passed(step) => self.steps.push_back(step),
+        }
+        Ok(())
+    }
+
+    fn branch(&mut self, actions: Vec<Action>, succeeded: bool) {
+        self.checks.push(Check::Passed(Step::Close { succeeded, actions: actions.len() }));
+        self.checks.extend(actions.into_iter().rev().map(Check::Action));
+    }
+
+    /// Replaces an action by its checks.
+    fn plan(&mut self, action: Action, keys: &Keys) -> Result<(), Refusal> {
+        let visits = Visit::all_of(&action, self.before);
+        let then = match action {
+            Action::Range(range) => {
+                let is_future = range.revision > self.before;
+                match if is_future { Err(Refusal::FutureRevision) } else { keys.is_readable(range.revision) } {
+                    Ok(()) => Check::Passed(Step::Read(range, Gathered::default())),
+                    Err(refusal) if keys.history.format.has(Feature::EtcdReplies) => {
+                        self.unreadable.get_or_insert(refusal);
+                        return Ok(());
+                    }
+                    Err(refusal) => return Err(refusal),
+                }
+            }
+            Action::Put(put) => {
+                keys.check_put(&put, self.is_txn)?;
+                Check::Passed(Step::Put(put))
+            }
+            Action::Delete(delete) => Check::Passed(Step::Delete { delete, count: 0, previous: Vec::new() }),
+            Action::Txn(txn) => Check::Decide { txn, has_key: false },
+        };
+        self.checks.push(then);
+        self.checks.extend(visits.into_iter().map(Check::Visit));
+        Ok(())
+    }
+}
+
+pub(crate) fn length(keys: &[KeyValue]) -> i64 {
+    i64::try_from(keys.len()).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,84 @@
+//! Puts the pieces of a range read together, in the order and within the limit of the whole read.
+//!
+//! A large range is read in pieces, so that it does not hold up the replica. Each is a part of its span, at the same revision.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use bytes::Bytes;
+use raftdeck_state_machine::Feature;
+use serde::{Deserialize, Serialize};
+
+use crate::{Found, KeyValue, Range, SortBy, Span, history::History};
+
+/// The sort field, which is a number or the value, and then the key to break ties, in one of two directions.
+type SortKey = (i64, Bytes, Bytes, Reverse<Bytes>);
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Gathered {
+    /// What is found in the order of the keys needs no sorting.
+    found: Found,
+    /// Reversed, because keys mostly arrive in ascending order, and a `BTreeMap` inserts fastest at its front.
+    sorted: BTreeMap<Reverse<SortKey>, KeyValue>,
+}
+
+impl Gathered {
+    /// Reads a piece of `count` keys, and drops those beyond the limit of the range.
+    pub(crate) fn add(&mut self, range: &Range, (span, count): (Span, i64), revision: i64, history: &History) {
+        self.found.count += count;
+        // In the order of the keys, later pieces cannot change a reply that has reached its limit.
+        if range.count_only || (self.found.more && range.is_in_key_order()) {
+            return;
+        }
+        let piece = Range { span, revision, keys_only: false, ..range.clone() }.read(history);
+        let keys = piece.keys.into_iter();
+        if range.is_in_key_order() {
+            self.found.keys.extend(keys.map(|kv| range.apply_keys_only(kv)));
+        } else {
+            self.sorted.extend(keys.map(|kv| {
+                (Reverse(sort_key(range, &kv, history.format.has(Feature::EtcdReplies))), range.apply_keys_only(kv))
+            }));
+        }
+        self.found.more |= piece.more || self.len() > range.keys_max();
+        self.found.keys.truncate(range.keys_max());
+        while self.sorted.len() > range.keys_max() {
+            drop(if range.descending { self.sorted.pop_last() } else { self.sorted.pop_first() });
+        }
+    }
+
+    pub(crate) fn leave_values(&mut self) {
+        self.found.keys.iter_mut().chain(self.sorted.values_mut()).for_each(KeyValue::leave_value);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.found.keys.len() + self.sorted.len()
+    }
+
+    /// Whether there are more keys than the limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.found.more
+    }
+
+    pub(crate) fn finish(mut self, range: &Range) -> Found {
+        let sorted = self.sorted.into_values();
+        if range.descending {
+            self.found.keys.extend(sorted);
+        } else {
+            self.found.keys.extend(sorted.rev());
+        }
+        self.found
+    }
+}
+
+fn sort_key(range: &Range, kv: &KeyValue, ties_ascend: bool) -> SortKey {
+    let (number, value) = match range.sort_by {
+        SortBy::Key => (0, Bytes::new()),
+        SortBy::Version => (kv.version, Bytes::new()),
+        SortBy::Created => (kv.created, Bytes::new()),
+        SortBy::Modified => (kv.modified, Bytes::new()),
+        SortBy::Value => (0, kv.deciding_value().clone()),
+    };
+    match range.descending && ties_ascend && range.sort_by != SortBy::Key {
+        true => (number, value, Bytes::new(), Reverse(kv.key.clone())),
+        false => (number, value, kv.key.clone(), Reverse::default()),
+    }
+}

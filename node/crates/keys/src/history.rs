@@ -1,0 +1,237 @@
+//! The changes of all keys since the last compaction.
+//!
+//! Each change has a place: 1, 2, .. in the order of the log. Changes of one revision are next to each other. The newest change of a
+//! key is what the key is now, so there is no second table of keys.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use raftdeck_state_machine::{Feature, LogFormat};
+
+use crate::{
+    CeleryUse, Event, KeyValue, Span,
+    changes::{Changes, Values},
+};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct History {
+    pub(crate) changes: Changes,
+    pub(crate) values: Values,
+    /// The places of the changes of each key, the oldest first.
+    places: BTreeMap<Bytes, VecDeque<u64>>,
+    /// How many keys exist now.
+    pub(crate) key_count: usize,
+    /// See [`KeyValue::bytes`].
+    pub(crate) bytes: u64,
+    pub(crate) celery: CeleryUse,
+    pub(crate) format: LogFormat,
+}
+
+impl History {
+    /// Completes a history whose table was loaded.
+    pub(crate) fn restore(&mut self) {
+        for (place, change) in self.changes.after(0) {
+            self.bytes += change.bytes();
+            self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1)).push_back(place);
+        }
+        let newest = self.places.values().filter_map(|places| self.changes.get(*places.back()?));
+        newest.clone().for_each(|change| self.celery.replace(None, change));
+        self.key_count = newest.filter(|change| !change.is_deleted()).count();
+    }
+
+    /// Removes changes before [`History::restore`], with all earlier ones of their keys: no key may get an older value.
+    pub(crate) fn forget(&mut self, places: &[u64]) {
+        let last_lost: BTreeMap<Bytes, u64> =
+            places.iter().filter_map(|place| Some((self.changes.get(*place)?.key.clone(), *place))).collect();
+        let outdated = self
+            .changes
+            .after(0)
+            .filter(|(place, change)| last_lost.get(&change.key).is_some_and(|last| place <= last));
+        for place in Vec::from_iter(outdated.map(|(place, _)| place)) {
+            self.changes.remove(place, &mut self.values);
+        }
+    }
+
+    /// Adds a change at a new place, behind all others.
+    pub(crate) fn add(&mut self, place: u64, change: KeyValue) {
+        let places = self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1));
+        let newest = places.back().and_then(|place| self.changes.get(*place));
+        self.celery.replace(newest, &change);
+        self.key_count -= usize::from(newest.is_some_and(|newest| !newest.is_deleted()));
+        self.key_count += usize::from(!change.is_deleted());
+        self.bytes += change.bytes();
+        places.push_back(place);
+        // A member of an older release could not read a snapshot with heads.
+        self.changes.push(place, change, self.format.has(Feature::ValueRows).then_some(&mut self.values));
+    }
+
+    fn change(&self, place: u64) -> &KeyValue {
+        self.changes.get(place).expect("the places are those of changes")
+    }
+
+    /// A key as it is now.
+    pub(crate) fn newest(&self, key: &[u8]) -> Option<&KeyValue> {
+        self.existing(self.places.get(key)?, i64::MAX)
+    }
+
+    /// The keys of a range that existed as of a revision, in their order.
+    pub(crate) fn read<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
+        self.scan(span, revision).flatten()
+    }
+
+    /// Like [`History::read`], with `None` for each key that has a history but did not exist then.
+    pub(crate) fn scan<'a>(
+        &'a self,
+        span: &Span,
+        revision: i64,
+    ) -> impl Iterator<Item = Option<&'a KeyValue>> + use<'a> {
+        self.keys_of(span).map(move |(_, places)| self.existing(places, revision))
+    }
+
+    /// Like [`History::scan`], with the name of each key.
+    pub(crate) fn scan_named<'a>(
+        &'a self,
+        span: &Span,
+        revision: i64,
+    ) -> impl Iterator<Item = (&'a Bytes, Option<&'a KeyValue>)> + use<'a> {
+        self.keys_of(span).map(move |(key, places)| (key, self.existing(places, revision)))
+    }
+
+    /// The deletions that a revision made in a range.
+    pub(crate) fn deleted_by<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
+        let as_of = move |places: &'a VecDeque<u64>| {
+            places.iter().rev().map(|place| self.change(*place)).find(|change| change.modified <= revision)
+        };
+        let changes = self.keys_of(span).filter_map(move |(_, places)| as_of(places));
+        changes.filter(move |change| change.modified == revision && change.is_deleted())
+    }
+
+    /// Splits a range into a piece and the rest, and takes the size of the piece from `left`, which must not be 0. See
+    /// [`crate::Keys::split_span`].
+    pub(crate) fn split(&self, span: &Span, revision: i64, left: &mut usize) -> (Span, Option<Span>) {
+        self.split_and_count(span, revision, left).0
+    }
+
+    /// Like [`History::split`], and counts the keys of the piece.
+    pub(crate) fn split_and_count(&self, span: &Span, revision: i64, left: &mut usize) -> ((Span, Option<Span>), i64) {
+        let mut count = 0;
+        for (key, places) in self.keys_of(span) {
+            if *left == 0 {
+                let rest = Span { key: key.clone(), end: span.end.clone() };
+                return ((Span { key: span.key.clone(), end: key.clone() }, Some(rest)), count);
+            }
+            let existing = self.existing(places, revision);
+            count += i64::from(existing.is_some());
+            let bytes = key.len() + existing.map_or(0, KeyValue::value_bytes);
+            *left = left.saturating_sub(1 + bytes / 1024);
+        }
+        ((span.clone(), None), count)
+    }
+
+    /// The keys of a range that have a history, with the places of their changes.
+    fn keys_of<'a>(&'a self, span: &Span) -> impl Iterator<Item = (&'a Bytes, &'a VecDeque<u64>)> + use<'a> {
+        span.bounds().map(|bounds| self.places.range::<[u8], _>(bounds)).into_iter().flatten()
+    }
+
+    /// The events of a range at one revision, from `limit` changes after a place; 0 at first. Also returns the place at which
+    /// to continue. `places` is the last place of all.
+    pub(crate) fn piece_of_revision(
+        &self,
+        span: &Span,
+        (revision, after): (i64, u64),
+        places: u64,
+        limit: usize,
+    ) -> (Vec<Event>, Option<u64>) {
+        let is_of_revision = |(_, change): &(u64, &KeyValue)| change.modified == revision;
+        let (changes, next): (Vec<_>, _) = if after == 0 && self.keys_of(span).nth(limit).is_none() {
+            // Few keys are found faster by their names.
+            let of_keys = self.keys_of(span).flat_map(|(_, places)| {
+                let first = places.partition_point(|place| self.change(*place).modified < revision);
+                places.range(first..).map(|place| (*place, self.change(*place))).take_while(is_of_revision)
+            });
+            (of_keys.collect::<BTreeMap<_, _>>().into_iter().collect(), None)
+        } else {
+            let after = if after == 0 { self.place_before(revision, places) } else { after };
+            let changes: Vec<_> = self.after(after).take(limit).take_while(is_of_revision).collect();
+            let next = changes.last().map(|(place, _)| *place).filter(|_| changes.len() == limit);
+            (changes, next)
+        };
+        let wanted = changes.into_iter().filter(|(_, change)| span.contains(&change.key));
+        (wanted.map(|(place, change)| self.event(place, change)).collect(), next)
+    }
+
+    /// The key with these changes as of a revision, if it existed.
+    fn existing(&self, places: &VecDeque<u64>, revision: i64) -> Option<&KeyValue> {
+        self.as_of(places, revision).map(|(_, change)| change).filter(|change| !change.is_deleted())
+    }
+
+    /// The last of these changes up to a revision.
+    fn as_of(&self, places: &VecDeque<u64>, revision: i64) -> Option<(u64, &KeyValue)> {
+        let at = |place: &u64| (*place, self.change(*place));
+        places.back().map(at).filter(|(_, newest)| newest.modified <= revision).or_else(|| {
+            let count = places.partition_point(|place| self.change(*place).modified <= revision);
+            Some(at(&places[count.checked_sub(1)?]))
+        })
+    }
+
+    /// The places of the absent values of a range as of a revision.
+    pub(crate) fn absent_in<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = u64> + use<'a> {
+        let changes = self.keys_of(span).filter_map(move |(_, places)| self.as_of(places, revision));
+        changes.filter(|(_, change)| change.is_absent()).map(|(place, _)| place)
+    }
+
+    /// The change by which a revision put a key.
+    pub(crate) fn put_at(&self, key: &[u8], revision: i64) -> Option<(u64, &KeyValue)> {
+        let found = self.as_of(self.places.get(key)?, revision);
+        found.filter(|(_, change)| change.modified == revision && !change.is_deleted())
+    }
+
+    /// The changes after a place, with their places.
+    pub(crate) fn after(&self, place: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
+        self.changes.after(place)
+    }
+
+    /// The place after which the changes from a revision on begin. `places` is the last place of all.
+    pub(crate) fn place_before(&self, revision: i64, places: u64) -> u64 {
+        // Changes up to `older` are older than the revision, those from `newer` on are not.
+        let (mut older, mut newer) = (0, places + 1);
+        while older + 1 < newer {
+            let middle = older + (newer - older) / 2;
+            match self.changes.after(middle - 1).next() {
+                Some((place, change)) if change.modified < revision => older = place,
+                _ => newer = middle,
+            }
+        }
+        older
+    }
+
+    /// A change with the one before it.
+    pub(crate) fn event(&self, place: u64, change: &KeyValue) -> Event {
+        let places = &self.places[&change.key];
+        let before = places.binary_search(&place).ok().and_then(|at| at.checked_sub(1));
+        let previous = before.map(|at| self.change(places[at])).filter(|previous| !previous.is_deleted());
+        Event { change: change.clone(), previous: previous.cloned() }
+    }
+
+    /// Whether [`History::clean`] would look at a change.
+    pub(crate) fn has_unclean(&self, after: u64, revision: i64) -> bool {
+        self.changes.after(after).next().is_some_and(|(_, change)| change.modified < revision)
+    }
+
+    /// Looks at the next changes after a place that are older than a revision, and removes what no one can read any more: the
+    /// change before each, and deletions. Returns the place of the last one.
+    pub(crate) fn clean(&mut self, after: u64, revision: i64, limit: usize) -> u64 {
+        let next = self.changes.after(after).take(limit).take_while(|(_, change)| change.modified < revision);
+        let next: Vec<_> = next.map(|(place, change)| (place, change.key.clone(), change.is_deleted())).collect();
+        for (place, key, is_deleted) in &next {
+            let Some(places) = self.places.get_mut(key) else { continue };
+            while let Some(old) = places.pop_front_if(|old| *old < *place || (*old == *place && *is_deleted)) {
+                self.bytes -= self.changes.remove(old, &mut self.values).map_or(0, |change| change.bytes());
+            }
+            if places.is_empty() {
+                self.places.remove(key);
+            }
+        }
+        next.last().map_or(after, |(place, ..)| *place)
+    }
+}

@@ -1,0 +1,230 @@
+//! Large operations, in pieces: no log entry does much more than one piece of work.
+//!
+//! This begins with [`Op::Pieces`]. Entries before it do all their work at once, as the releases did that wrote them.
+//!
+//! An operation that does not end in its own entry is *in flight*, and its reply is [`Outcome::Begun`]. It is part of the
+//! replicated state, and each tick does its next piece, whichever node leads. Its changes have the next revision, which the store
+//! shows only after the last piece: until then, readers and watchers see none of them. Meanwhile leases are granted and renewed, and
+//! all other changes are refused as [`Refusal::Busy`].
+
+use raftdeck_state_machine::{At, Feature, Table, Tracked};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    KeyValue, Keys, LeaseId, Op, Outcome, Refusal, Reply, cost,
+    execution::Execution,
+    limits::{CHANGE_WORK, PIECE_WORK, REPLIES_KEPT, TICK_LEASES_MAX},
+};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Task {
+    Action(Execution),
+    /// The lease stays until its last key is deleted.
+    EndLease(LeaseId),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct UnderWay {
+    /// The entry that began it.
+    index: u64,
+    task: Task,
+    /// The store before it.
+    revision: i64,
+    places: u64,
+    key_count: usize,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Row {
+    piece_work: usize,
+    in_flight: Option<UnderWay>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PieceTable;
+
+impl Table for PieceTable {
+    const NAME: &'static str = "key_pieces";
+    type Key = u64;
+    type Value = Row;
+}
+
+/// The only row of the table. It exists from [`Op::Pieces`] on.
+const ROW: u64 = 1;
+
+/// The replies to the last operations that were in flight, by the entry that began each.
+#[derive(Clone, Debug)]
+pub(crate) struct ReplyTable;
+
+impl Table for ReplyTable {
+    const NAME: &'static str = "key_replies";
+    type Key = u64;
+    type Value = Reply;
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pieces {
+    pub(crate) table: Tracked<PieceTable>,
+    pub(crate) replies: Tracked<ReplyTable>,
+    /// The last entry, and the work that it has done. A store is saved only between entries, so this is not persisted.
+    entry: (u64, usize),
+    /// The work of this process: whole pieces, and the rest.
+    done: (u64, usize),
+}
+
+impl Pieces {
+    pub(crate) fn are_on(&self) -> bool {
+        !self.table.is_empty()
+    }
+
+    pub(crate) fn turn_on(&mut self, piece_work: usize) {
+        self.table.insert(ROW, Row { piece_work: piece_work.max(1), in_flight: None });
+    }
+
+    fn in_flight(&self) -> Option<&UnderWay> {
+        self.table.get(&ROW)?.in_flight.as_ref()
+    }
+
+    /// How many keys there were before the operation in flight.
+    pub(crate) fn key_count(&self) -> Option<usize> {
+        self.in_flight().map(|in_flight| in_flight.key_count)
+    }
+
+    pub(crate) fn execution(&self) -> Option<&Execution> {
+        if let Task::Action(execution) = &self.in_flight()?.task { Some(execution) } else { None }
+    }
+
+    pub(crate) fn is_ending(&self, lease: LeaseId) -> bool {
+        matches!(self.in_flight(), Some(UnderWay { task: Task::EndLease(ending), .. }) if *ending == lease)
+    }
+
+    pub(crate) fn begin_entry(&mut self, at: At) {
+        if self.entry.0 != at.index {
+            self.entry = (at.index, 0);
+        }
+    }
+
+    /// The work that this entry may still do.
+    pub(crate) fn left(&self) -> usize {
+        self.table.get(&ROW).map_or(usize::MAX, |row| row.piece_work.saturating_sub(self.entry.1))
+    }
+
+    pub(crate) fn spend(&mut self, work: usize) {
+        self.entry.1 += work;
+        let piece = self.table.get(&ROW).map_or(PIECE_WORK, |row| row.piece_work);
+        let (pieces, rest) = (self.done.0, self.done.1 + work);
+        self.done = (pieces + (rest / piece) as u64, rest % piece);
+    }
+
+    /// Refuses an operation that must wait for the one in flight, or for the next entry.
+    pub(crate) fn admit(&self, op: &Op) -> Result<(), Refusal> {
+        let waits = match op {
+            Op::Grant { lease, .. } => self.is_ending(*lease),
+            _ => op.waits_for_others() && (self.in_flight().is_some() || self.left() == 0),
+        };
+        if waits { Err(Refusal::Busy) } else { Ok(()) }
+    }
+}
+
+impl Keys {
+    /// The operation that a leader should propose now, if the store has become too large to work without pieces.
+    pub fn wanted_pieces(&self) -> Option<Op> {
+        let is_large = self.change_count() + self.lease_count() >= PIECE_WORK / 10;
+        (is_large && !self.pieces.are_on()).then_some(Op::Pieces { work: PIECE_WORK })
+    }
+
+    /// Whether [`Op::Pieces`] was applied.
+    pub fn has_pieces(&self) -> bool {
+        self.pieces.are_on()
+    }
+
+    /// The entry that began the operation in flight, if there is one.
+    pub fn in_flight(&self) -> Option<u64> {
+        self.pieces.in_flight().map(|in_flight| in_flight.index)
+    }
+
+    /// The reply to the operation that this entry began; `None` before its end, and when several others have ended since.
+    pub fn reply_to(&self, index: u64) -> Option<&Reply> {
+        self.pieces.replies.get(&index)
+    }
+
+    /// The work that this process has applied so far, in pieces.
+    pub fn pieces_done(&self) -> u64 {
+        self.pieces.done.0
+    }
+
+    /// Begins a task, and does as much of it as this entry may.
+    pub(crate) fn begin(&mut self, task: Task, at: At) -> Result<Outcome, Refusal> {
+        let (revision, places, key_count) = (self.revision(), self.places(), self.len());
+        let in_flight = UnderWay { index: at.index, task, revision, places, key_count };
+        self.work_on(in_flight, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
+    }
+
+    /// Does at most this much more of the operation in flight.
+    pub(crate) fn resume(&mut self, work: usize) {
+        let Some(in_flight) = self.pieces.table.get_mut(&ROW).and_then(|row| row.in_flight.take()) else { return };
+        let index = in_flight.index;
+        let Some(mut outcome) = self.work_on(in_flight, work) else { return };
+        self.leave_values(&mut outcome);
+        let reply = Reply { revision: self.revision(), outcome };
+        let replies = &mut self.pieces.replies;
+        replies.insert(index, reply);
+        let oldest = replies.iter().next().map(|(index, _)| *index);
+        if let Some(oldest) = oldest.filter(|_| replies.len() > REPLIES_KEPT) {
+            replies.remove(&oldest);
+        }
+    }
+
+    /// Returns the outcome, or leaves the operation in flight.
+    fn work_on(&mut self, mut in_flight: UnderWay, work: usize) -> Option<Result<Outcome, Refusal>> {
+        let mut left = work;
+        let outcome = match &mut in_flight.task {
+            Task::Action(execution) => execution.run(self, &mut left).map(|done| done.map(Outcome::Done)).transpose(),
+            Task::EndLease(lease) => {
+                self.end_lease(*lease, in_flight.revision + 1, &mut left).then_some(Ok(Outcome::Revoked))
+            }
+        };
+        self.pieces.spend(work - left);
+        if self.places() > in_flight.places {
+            self.show_revision(in_flight.revision + i64::from(outcome.is_some()));
+        }
+        if outcome.is_none() {
+            if let (Task::Action(execution), true) = (&mut in_flight.task, self.history.format.has(Feature::ValueRows))
+            {
+                execution.leave_values();
+            }
+            self.pieces.table.get_mut(&ROW).expect("without pieces, every task ends").in_flight = Some(in_flight);
+        }
+        outcome
+    }
+
+    /// Deletes the next keys of a lease, and after them the lease. Returns whether it is gone.
+    fn end_lease(&mut self, lease: LeaseId, revision: i64, left: &mut usize) -> bool {
+        while let Some(key) = self.leases.keys(lease).first().cloned() {
+            if *left == 0 {
+                return false;
+            }
+            *left = left.saturating_sub(cost::of_change(key.len()));
+            self.change(KeyValue::deletion(key, revision), Some(lease));
+        }
+        *left = left.saturating_sub(CHANGE_WORK);
+        self.leases.remove(lease);
+        true
+    }
+
+    /// Ends leases whose time is over, as many as this entry may.
+    pub(crate) fn end_leases(&mut self, from_ms: u64, at: At) {
+        for count in 0..TICK_LEASES_MAX {
+            let maximum = self.pieces.left().div_ceil(CHANGE_WORK);
+            let mut unused = maximum;
+            let ended = self.leases.next_ended(from_ms, at.now_ms, &mut unused);
+            self.pieces.spend((maximum - unused) * CHANGE_WORK);
+            // Writers wait for a lease that ends in pieces, so one that fits into a tick is left to the next.
+            let fits = |lease: &LeaseId| count == 0 || self.leases.keys(*lease).len() < unused;
+            let Some(lease) = ended.filter(fits) else { return };
+            if self.begin(Task::EndLease(lease), at) != Ok(Outcome::Revoked) {
+                return;
+            }
+        }
+    }
+}

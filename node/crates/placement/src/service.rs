@@ -1,0 +1,302 @@
+//! The part of a group's replicated state that concerns placement.
+
+use std::{collections::BTreeMap, fmt};
+
+use raftdeck_raft::{GroupId, Membership, NodeId, Origin, StorageId};
+use raftdeck_state_machine::{Feature, Persisted, Tracked};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AgreedSettings, ConfigChange, Group, Lineage, Order, RecordedFiles, Recovery, Refusal, State, StoredConfig, Table,
+    Zone,
+};
+
+/// An operation in the log. New ones are added at the end: the position of a variant is its number there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Op {
+    /// Copies a group's row of the table into its own log, so that no later leader of the group acts on an older row.
+    /// The operations on the table are for group 1.
+    Follow(Group),
+    /// Creates the table, unless it exists.
+    Create(Table),
+    Order(Order),
+    AddNode(NodeId, Zone),
+    RemoveNode(NodeId),
+    Drain(NodeId),
+    Undrain(NodeId),
+    /// Must be committed before a node is removed from group 1.
+    Leave(NodeId),
+    MoveReplica {
+        group: GroupId,
+        from: NodeId,
+        to: NodeId,
+    },
+    MoveLeader {
+        group: GroupId,
+        to: NodeId,
+    },
+    /// Forgets the table and the row, in any group: a cluster that is restored from a backup has other nodes.
+    Clear,
+    /// Records the origin of a group in its own log, unless it has one of that generation.
+    Found(Origin),
+    /// As `Create`, and lets these data directories found the other groups.
+    CreateFor(Table, BTreeMap<NodeId, StorageId>),
+    Recover(Recovery),
+    /// Records the generations that the groups have in a backup.
+    Resume(BTreeMap<GroupId, u32>),
+    /// Changes settings or addresses. It needs no table.
+    Configure(ConfigChange),
+    /// Records [`AgreedSettings`], as TOML.
+    Agree(String),
+    RecordFiles(RecordedFiles),
+    /// Begins or ends the [hold](Placement::is_held) of any group.
+    Hold(bool),
+}
+
+impl Op {
+    /// The format that a node must read to apply this operation.
+    pub fn format(&self) -> u32 {
+        match self {
+            Op::Configure(_) => Feature::StoredConfig.since().0,
+            Op::Agree(_) => Feature::LoggedRetention.since().0,
+            Op::RecordFiles(_) => Feature::RecordedFiles.since().0,
+            Op::Hold(_) => Feature::Hold.since().0,
+            Op::Found(_) | Op::CreateFor(..) | Op::Recover(_) | Op::Resume(_) => 4,
+            _ => 3,
+        }
+    }
+}
+
+/// The placement table, the lineage and the configuration in group 1, and in each group its origin and the row that it follows.
+#[derive(Clone, Debug, Default)]
+pub struct Placement {
+    stored: Tracked<Stored>,
+    origins: Tracked<Origins>,
+    config: Tracked<StoredConfig>,
+    agreed: Tracked<AgreedSettings>,
+    files: Tracked<RecordedFiles>,
+    hold: Tracked<HoldTable>,
+}
+
+/// Has a row while the group is held.
+#[derive(Clone, Debug)]
+struct HoldTable;
+
+impl raftdeck_state_machine::Table for HoldTable {
+    const NAME: &'static str = "hold";
+    type Key = u64;
+    type Value = ();
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Origins {
+    own: Origin,
+    lineage: Lineage,
+}
+
+impl raftdeck_state_machine::Table for Origins {
+    const NAME: &'static str = "origins";
+    type Key = u64;
+    type Value = Origins;
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Stored {
+    table: Option<Table>,
+    followed: Option<Group>,
+}
+
+impl raftdeck_state_machine::Table for Stored {
+    const NAME: &'static str = "placement";
+    type Key = u64;
+    type Value = Stored;
+}
+
+/// The key of the only record.
+const KEY: u64 = 1;
+
+impl Placement {
+    pub fn table(&self) -> Option<&Table> {
+        self.stored.get(&KEY)?.table.as_ref()
+    }
+
+    pub fn followed(&self) -> Option<&Group> {
+        self.stored.get(&KEY)?.followed.as_ref()
+    }
+
+    pub fn origin(&self) -> Origin {
+        self.origins.get(&KEY).map(|origins| origins.own).unwrap_or_default()
+    }
+
+    /// Whether the group was restored to be looked at: no job is claimed, scheduled or deleted by retention, and no lease ends.
+    pub fn is_held(&self) -> bool {
+        !self.hold.is_empty()
+    }
+
+    pub fn config(&self) -> &StoredConfig {
+        static NONE: StoredConfig = StoredConfig { version: 0, settings: String::new(), addresses: BTreeMap::new() };
+        self.config.get(&KEY).unwrap_or(&NONE)
+    }
+
+    pub fn agreed(&self) -> &AgreedSettings {
+        static NONE: AgreedSettings = AgreedSettings { version: 0, settings: String::new() };
+        self.agreed.get(&KEY).unwrap_or(&NONE)
+    }
+
+    pub fn recorded_files(&self) -> Option<&RecordedFiles> {
+        self.files.get(&KEY)
+    }
+
+    /// False if settings were agreed, but the log cannot record files yet: a change of members could then change them.
+    pub fn keeps_settings(&self) -> bool {
+        self.recorded_files().is_some() || self.config().version > 0 || self.agreed().version == 0
+    }
+
+    pub fn lineage(&self) -> &Lineage {
+        static NONE: Lineage = Lineage { charter: BTreeMap::new(), generations: BTreeMap::new() };
+        self.origins.get(&KEY).map_or(&NONE, |origins| &origins.lineage)
+    }
+
+    /// Returns the operation that creates the first table, once group 1 knows the data directories of its nodes.
+    pub fn creation(&self, mut table: Table, members: &Membership) -> Option<Op> {
+        let (group, generation) = (GroupId::FIRST, self.origin().generation);
+        let silent = table.groups[&group].replicas.clone();
+        // Group 1 was recovered before it had a table, on a node that the first one does not give a vote.
+        if let Some(&node) = members.voters.first().filter(|_| generation > 0 && members.voters.is_disjoint(&silent)) {
+            let _ = table.recover(&Recovery { group, node, generation, silent }); // A node that the file lacks is added later.
+        }
+        if self.was_placed() {
+            return Some(Op::Create(table));
+        }
+        let storage = |node| members.storages.get(node).copied().or_else(|| members.learners.get(node)?.storage);
+        let founders = table.nodes.keys().filter(|node| members.contains(**node));
+        let charter = founders.map(|node| Some((*node, storage(node)?))).collect::<Option<_>>()?;
+        Some(Op::CreateFor(table, charter))
+    }
+
+    /// True in a restored or recovered cluster, too: its groups have logs.
+    fn was_placed(&self) -> bool {
+        !self.stored.is_empty() || self.origin().generation > 0
+    }
+
+    pub fn apply(&mut self, op: &Op) -> Result<(), Refusal> {
+        let mut stored = self.stored.get(&KEY).cloned().unwrap_or_default();
+        let table = stored.table.as_mut().ok_or(Refusal::NoTable);
+        match op.clone() {
+            Op::Follow(row) => stored.followed = stored.followed.filter(|old| old.epoch > row.epoch).or(Some(row)),
+            Op::Create(new) => stored.table = stored.table.or(Some(new)),
+            Op::Order(order) => table?.apply(order)?,
+            Op::AddNode(node, zone) => table?.add(node, zone)?,
+            Op::RemoveNode(node) => table?.remove(node)?,
+            Op::Leave(node) => table?.set_state(node, State::Leaving)?,
+            Op::Drain(node) => table?.drain(node)?,
+            Op::Undrain(node) => table?.set_state(node, State::Active)?,
+            Op::MoveReplica { group, from, to } => table?.move_by_hand(group, Some(from), to)?,
+            Op::MoveLeader { group, to } => table?.move_by_hand(group, None, to)?,
+            Op::Clear => {
+                stored = Stored::default();
+                if let Some(origins) = self.origins.get_mut(&KEY) {
+                    origins.lineage.charter.clear();
+                }
+            }
+            Op::Found(origin) => {
+                if !self.origin().is_recorded() || self.origin().generation < origin.generation {
+                    self.origins_mut().own = origin;
+                }
+                return Ok(());
+            }
+            Op::Agree(settings) => {
+                if self.agreed().settings != settings {
+                    self.agreed.insert(KEY, AgreedSettings { version: self.agreed().version + 1, settings });
+                }
+                return Ok(());
+            }
+            Op::Hold(is_held) => {
+                if is_held {
+                    self.hold.insert(KEY, ());
+                } else {
+                    self.hold.remove(&KEY);
+                }
+                return Ok(());
+            }
+            Op::RecordFiles(files) => {
+                self.files.insert(KEY, files);
+                return Ok(());
+            }
+            Op::Configure(change) => {
+                if change == ConfigChange::ForgetAll {
+                    self.agreed.remove(&KEY);
+                    self.files.remove(&KEY);
+                }
+                let mut config = self.config().clone();
+                config.apply(change);
+                self.config.insert(KEY, config);
+                return Ok(());
+            }
+            Op::CreateFor(new, charter) => {
+                if !self.was_placed() {
+                    self.origins_mut().lineage.charter = charter;
+                }
+                stored.table = stored.table.or(Some(new));
+            }
+            Op::Resume(generations) => self.origins_mut().lineage.generations = generations,
+            Op::Recover(recovery) => {
+                recovery.check_after(self.lineage().generation(recovery.group))?;
+                table?.recover(&recovery)?;
+                self.origins_mut().lineage.generations.insert(recovery.group, recovery.generation);
+            }
+        }
+        self.stored.insert(KEY, stored);
+        Ok(())
+    }
+
+    fn origins_mut(&mut self) -> &mut Origins {
+        if self.origins.is_empty() {
+            self.origins.insert(KEY, Origins::default());
+        }
+        self.origins.get_mut(&KEY).expect("it exists now")
+    }
+
+    pub fn persisted(&mut self) -> [&mut dyn Persisted; 6] {
+        [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed, &mut self.files, &mut self.hold]
+    }
+
+    /// The share in the state hash; 0 while this is empty. Origins are compared with every message instead.
+    pub fn digest(&self) -> u64 {
+        self.stored
+            .digest()
+            .wrapping_add(self.config.digest())
+            .wrapping_add(self.agreed.digest())
+            .wrapping_add(self.files.digest())
+            .wrapping_add(self.hold.digest())
+    }
+}
+
+/// The text in the log viewer.
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Op::Follow(row) => write!(f, "follow the placement of epoch {}", row.epoch.0),
+            Op::Create(table) | Op::CreateFor(table, _) => {
+                write!(f, "place {} groups on {} nodes", table.groups.len(), table.nodes.len())
+            }
+            Op::Order(order) => write!(f, "change the placement of {} groups", order.groups.len()),
+            Op::AddNode(node, _) => write!(f, "add {node} to the placement table"),
+            Op::RemoveNode(node) => write!(f, "remove {node} from the placement table"),
+            Op::Leave(node) => write!(f, "let {node} leave"),
+            Op::Drain(node) => write!(f, "drain {node}"),
+            Op::Undrain(node) => write!(f, "use {node} again"),
+            Op::MoveReplica { group, from, to } => write!(f, "move group {} from {from} to {to}", group.0),
+            Op::MoveLeader { group, to } => write!(f, "let {to} lead group {}", group.0),
+            Op::Configure(change) => write!(f, "{change}"),
+            Op::Agree(_) => f.write_str("take the settings of the files"),
+            Op::RecordFiles(_) => f.write_str("record the files of the members"),
+            Op::Hold(true) => f.write_str("hold the group"),
+            Op::Hold(false) => f.write_str("end the hold"),
+            Op::Clear => f.write_str("clear the placement"),
+            Op::Resume(_) => f.write_str("record the generations"),
+            Op::Found(_) => f.write_str("record the origin"),
+            Op::Recover(recovery) => write!(f, "recover group {} on {}", recovery.group.0, recovery.node),
+        }
+    }
+}

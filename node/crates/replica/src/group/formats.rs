@@ -1,0 +1,63 @@
+//! The formats of log entries that the members read.
+//!
+//! A member refuses an entry of a newer format, and all later ones. If such members are a majority, the group stops.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_raft::{NodeId, Raft};
+use raftdeck_state_machine::LogFormat;
+
+/// Whether the nodes of a group read a format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Support {
+    All,
+    /// This node has not said that it does. It may be down, and run any release.
+    Unconfirmed(NodeId),
+    /// This member has said that it does not.
+    Older(NodeId),
+}
+
+impl Support {
+    #[must_use]
+    pub fn is_all(self) -> bool {
+        self == Support::All
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Formats {
+    /// The newest format that each peer reads, as of its last connection.
+    reads: BTreeMap<NodeId, LogFormat>,
+    /// With several groups, all nodes of the cluster: a replica may move to any of them.
+    pub(super) nodes: BTreeSet<NodeId>,
+}
+
+impl Formats {
+    pub(super) fn heard(&mut self, peer: NodeId, format: LogFormat) {
+        self.reads.insert(peer, format);
+    }
+
+    pub(super) fn of_peer(&self, peer: NodeId) -> Option<LogFormat> {
+        self.reads.get(&peer).copied()
+    }
+
+    /// Whether the nodes read the format `wanted`, in a group whose log has `reached` a format.
+    pub(super) fn support(&self, raft: &Raft, reached: LogFormat, wanted: LogFormat) -> Support {
+        let membership = raft.membership();
+        for (&peer, &format) in &self.reads {
+            if format < wanted && membership.contains(peer) {
+                return Support::Older(peer);
+            }
+        }
+        // A log reaches a format only after all nodes have confirmed it, so those that are silent now read it too.
+        if reached >= wanted {
+            return Support::All;
+        }
+        for node in membership.members().into_iter().chain(self.nodes.iter().copied()) {
+            if node != raft.id() && self.of_peer(node).is_none_or(|format| format < wanted) {
+                return Support::Unconfirmed(node);
+            }
+        }
+        Support::All
+    }
+}

@@ -1,0 +1,135 @@
+//! What arrives at a replica.
+
+use bytes::Bytes;
+use raftdeck_raft::{Chunk, Envelope, Index, Membership, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
+use raftdeck_shared::wire::DiskSpace;
+use raftdeck_users::audit::Note;
+
+use super::{Call, Machine};
+
+/// Identifies a request until it is answered. Later requests have greater tickets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Ticket(pub u64);
+
+impl Ticket {
+    /// The ticket of what a node requests of itself. Nobody waits for the answer.
+    pub const OWN: Ticket = Ticket(0);
+}
+
+/// An event that a replica handles, or a request.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// A tick of the clock.
+    Tick,
+    /// The host has slept through this many ticks. They only advance the timers, and a [`Input::Tick`] follows to do what is due.
+    SkippedTicks(u64),
+    /// The wall clock of this node, or of a peer that sent a message, showed this unix time in milliseconds.
+    Clock(NodeId, u64),
+    /// This node, or a peer that sent a message, is low on disk space, or is not.
+    DiskSpace(NodeId, Option<DiskSpace>),
+    /// A message of a peer.
+    Message(Envelope),
+    /// An operation for the log; as a call of a session it runs once.
+    Request(Ticket, Call),
+    /// As a request, but a long poll that gets nothing waits for this many ticks.
+    Wait(Ticket, Call, u64),
+    /// This write of the log, and all before it, is durable.
+    Persisted(WriteSeq),
+    /// This peer has connected to a replica that knows of a recovery.
+    Connected(NodeId),
+    /// Messages on their way to this peer are lost.
+    LinkLost(NodeId),
+    /// As [`Input::LinkLost`], and the peer's host reports that the peer's process has ended.
+    PeerGone(NodeId),
+    /// This process did not run for longer than an election timeout.
+    Slept,
+    /// Answer when a linearizable read is possible.
+    Read(Ticket),
+    /// Transfer leadership.
+    Transfer(Ticket, NodeId),
+    /// Change the membership, whichever voters respond.
+    Change(Ticket, Change),
+    /// Change the membership if enough voters respond to commit that.
+    GuardedChange(Ticket, Change, ChangeMode),
+    /// The state database has everything up to here.
+    StatePersisted(Index),
+    /// Compact the log as far as possible.
+    Compact(Ticket),
+    /// The compacted entries up to here cannot be read any more.
+    ArchiveLost(Index),
+    /// This follower has no room for the entries that it lacks.
+    PreferSnapshot,
+    /// A snapshot can be sent.
+    SnapshotTaken(SnapshotMeta),
+    /// A snapshot that was made here can no longer be sent.
+    SnapshotLost(SnapshotId),
+    /// A chunk was read, for a follower.
+    ChunkRead(NodeId, Chunk),
+    /// This many bytes of a snapshot are stored.
+    ChunkStored(SnapshotId, u64),
+    /// A snapshot is in place; this machine was restored from it.
+    SnapshotInstalled(SnapshotMeta, Box<Machine>),
+    /// A snapshot that was received is damaged.
+    SnapshotRefused(SnapshotId),
+}
+
+/// A membership change as an operator asks for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// A node joins, as a learner first.
+    Add {
+        node: NodeId,
+        /// As the transport encodes it.
+        address: Bytes,
+        /// It becomes a voter when it has caught up.
+        promote: bool,
+    },
+    Remove {
+        node: NodeId,
+    },
+    /// These members are to be the voters.
+    Voters(Vec<NodeId>),
+    /// This is to be the membership.
+    To(Box<Membership>),
+    /// A change with its entry for the audit log. The leader appends that entry directly after the new membership. So it commits only
+    /// if the change does, and before a leader that removes itself steps down.
+    Audited {
+        change: Box<Change>,
+        note: Box<Note>,
+    },
+}
+
+impl Change {
+    /// Adds an entry for the audit log, if there is one.
+    #[must_use]
+    pub fn with_note(self, note: Option<Box<Note>>) -> Change {
+        match note {
+            Some(note) => Change::Audited { change: Box::new(self), note },
+            None => self,
+        }
+    }
+
+    /// The node that this change removes.
+    #[must_use]
+    pub fn removed_node(&self) -> Option<NodeId> {
+        match self {
+            Change::Remove { node } => Some(*node),
+            Change::Audited { change, .. } => change.removed_node(),
+            Change::Add { .. } | Change::Voters(_) | Change::To(_) => None,
+        }
+    }
+}
+
+/// What follows when a guarded change has passed its check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeMode {
+    Apply,
+    DryRun,
+}
+
+/// A request that has no answer yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Waiting {
+    pub(super) ticket: Ticket,
+    pub(super) since_tick: u64,
+}

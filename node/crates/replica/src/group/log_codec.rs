@@ -1,0 +1,125 @@
+//! The forms of calls in the log. Those of operations on jobs are in [`Logged`], and their numbers count up from 0. All others have
+//! numbers that count down from 127.
+
+use std::fmt;
+
+use raftdeck_jobs::Logged;
+use raftdeck_state_machine::{Call, Feature, LogFormat, Operation as _};
+use raftdeck_users::audit::Note;
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{
+        DeserializeSeed, EnumAccess, IntoDeserializer as _, VariantAccess as _, Visitor, value::EnumAccessDeserializer,
+    },
+};
+
+use super::Op;
+
+/// The number of key operations in the log, where the numbers of job operations count up from 0. Also the first byte of a reply to
+/// one in a session, where those to job operations begin with their format version.
+pub(super) const KEYS: u8 = 127;
+
+/// The number of operations on users in the log.
+const USERS: u8 = 126;
+
+/// The number of operations on placement in the log.
+const PLACEMENT: u8 = 125;
+
+/// The number in the log of the operation that raises its format.
+const UPGRADE: u8 = 124;
+
+/// The numbers in the log of an operation with an entry for the audit log, and of such an entry alone.
+const AUDITED: u8 = 123;
+const RECORD: u8 = 122;
+
+/// The format that a node must read to apply a call.
+pub(super) fn format(call: &Call<Op>) -> LogFormat {
+    let of_op = match &call.op {
+        Op::Jobs(op) => Logged::of(op, call.user.as_deref()).format(),
+        Op::Keys(op) => LogFormat(op.format()),
+        Op::Users(op) => op.change.format(),
+        Op::Placement(op) => LogFormat(op.format()),
+        Op::Upgrade(format) => *format,
+        Op::Record(_) => Feature::Audit.since(),
+    };
+    if call.audit.is_some() { of_op.max(Feature::Audit.since()) } else { of_op }
+}
+
+pub(super) fn write<S: Serializer>(call: &Call<Op>, serializer: S) -> Result<S::Ok, S::Error> {
+    match &call.audit {
+        Some(note) => serializer.serialize_newtype_variant("Op", AUDITED.into(), "Audited", &(note, WithoutNote(call))),
+        None => WithoutNote(call).serialize(serializer),
+    }
+}
+
+struct WithoutNote<'a>(&'a Call<Op>);
+
+impl Serialize for WithoutNote<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match &self.0.op {
+            Op::Jobs(op) => Logged::of(op, self.0.user.as_deref()).serialize(serializer),
+            Op::Keys(op) => serializer.serialize_newtype_variant("Op", KEYS.into(), "Keys", op),
+            Op::Users(op) => serializer.serialize_newtype_variant("Op", USERS.into(), "Users", op),
+            Op::Placement(op) => serializer.serialize_newtype_variant("Op", PLACEMENT.into(), "Placement", op),
+            Op::Upgrade(format) => serializer.serialize_newtype_variant("Op", UPGRADE.into(), "Upgrade", format),
+            Op::Record(record) => serializer.serialize_newtype_variant("Op", RECORD.into(), "Record", record),
+        }
+    }
+}
+
+pub(super) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Op>, D::Error> {
+    deserializer.deserialize_enum("Op", &[], AnyCall)
+}
+
+#[derive(Deserialize)]
+struct Audited(Box<Note>, #[serde(deserialize_with = "read")] Call<Op>);
+
+struct AnyCall;
+
+impl<'de> Visitor<'de> for AnyCall {
+    type Value = Call<Op>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an operation")
+    }
+
+    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Call<Op>, A::Error> {
+        let (number, content): (u32, _) = data.variant()?;
+        Ok(match u8::try_from(number) {
+            Ok(KEYS) => Call::of(Op::Keys(content.newtype_variant()?)),
+            Ok(USERS) => Call::of(Op::Users(content.newtype_variant()?)),
+            Ok(PLACEMENT) => Call::of(Op::Placement(content.newtype_variant()?)),
+            Ok(RECORD) => Call::of(Op::Record(content.newtype_variant()?)),
+            Ok(UPGRADE) => {
+                let format: LogFormat = content.newtype_variant()?;
+                if format > LogFormat::NEWEST {
+                    return Err(serde::de::Error::custom("a log format of a newer release"));
+                }
+                Call::of(Op::Upgrade(format))
+            }
+            Ok(AUDITED) => {
+                let Audited(note, call) = content.newtype_variant()?;
+                Call { audit: Some(note), ..call }
+            }
+            _ => {
+                let call = raftdeck_jobs::Op::read(EnumAccessDeserializer::new(Numbered { number, content }))?;
+                Call { user: call.user, ..Call::of(call.op) }
+            }
+        })
+    }
+}
+
+/// A variant of an enum whose number was read already.
+struct Numbered<V> {
+    number: u32,
+    content: V,
+}
+
+impl<'de, V: serde::de::VariantAccess<'de>> EnumAccess<'de> for Numbered<V> {
+    type Error = V::Error;
+    type Variant = V;
+
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, V), V::Error> {
+        Ok((seed.deserialize(self.number.into_deserializer())?, self.content))
+    }
+}

@@ -1,0 +1,359 @@
+//! Log time: the time that a leader stamps into its entries.
+//!
+//! Delays, schedules and retries run by it, so no single clock may move it. Nodes send the readings of their wall clocks
+//! with their messages. Log time is the time that the clocks of a majority of the voters have reached, just as the
+//! commit index is what the logs of a majority have reached: a minority whose clocks are ahead cannot advance it.
+//!
+//! - A reading counts only while its node is heard. The clock of a dead node is unknown.
+//! - If the clocks of the majority step forwards, so does log time. The entry after the step says how much time has passed on
+//!   the leader's monotonic clock, and only that counts for leases ([`raftdeck_state_machine::Skipped`]). So does the first entry of
+//!   a leader: it vouches for the time since it got the entry before, or since it started.
+//! - If the clocks of the majority are behind log time, it continues by the time that elapses on the leader's monotonic
+//!   clock. So leases and delays end, whatever the wall clocks show.
+//! - Log time cannot be set back: entries would be older than those before them. If it is ahead, because the clocks of
+//!   a majority were, it leaves out one millisecond in ten until it is right. An hour takes ten hours, and meanwhile a
+//!   lease lasts a tenth longer, which no worker notices. So no command is needed, and none can do harm.
+//! - A node whose clock is off does not lead. A leader hands over to a voter whose clock is right. A follower lets the
+//!   others campaign first. If the group still has no leader after four election timeouts, it campaigns like any other
+//!   node, and leads until another one can: log time does not depend on its clock.
+//!
+//! A leader's clock is off if those of a majority agree with each other and not with it. A follower hears only the leader,
+//! and compares its clock with the leader's. When only two of three clocks are known, the one that is behind counts: a
+//! delay may end late, but not early.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use raftdeck_raft::{Membership, NodeId, Raft, RoleKind, Term};
+use raftdeck_state_machine::Command;
+
+/// The difference from which a clock is off. Synchronized clocks differ by milliseconds, and a busy machine delays a
+/// reading by tenths of a second. The shortest lease is 1 s.
+const OFF_MS: u64 = 2_000;
+
+/// How long a leader's clock is off before it acts. If all clocks are set back, it may learn of one a second after the
+/// others.
+const LEADER_WAITS_MS: u64 = 1_500;
+
+/// As above, for followers. It is longer because the leader's clock may be the one that is off: it then hands over first.
+const FOLLOWER_WAITS_MS: u64 = 4_000;
+
+/// Pause between two attempts to hand over. Nothing can be proposed during an attempt.
+const HAND_OVER_EVERY_MS: u64 = 10_000;
+
+/// Log time that is ahead leaves out one millisecond in so many.
+const SLOWED_BY: u64 = 10;
+
+/// A wall clock. A reading that was delayed shows too little and never too much, so the greatest one of the last one to
+/// two [`WallClock::PERIOD_MS`] counts. One that is [`OFF_MS`] lower counts at once: the clock may have been set right.
+#[derive(Clone, Copy, Debug)]
+struct WallClock {
+    /// The readings of this period and the one before it: the unix time, in milliseconds, at which the replica started.
+    newest: i64,
+    before: i64,
+    since_ms: u64,
+    /// The ticks since the last reading.
+    silent_ticks: u64,
+}
+
+impl WallClock {
+    const PERIOD_MS: u64 = 1_000;
+
+    fn new(started: i64, now_ms: u64) -> WallClock {
+        WallClock { newest: started, before: started, since_ms: now_ms, silent_ticks: 0 }
+    }
+
+    fn read(&mut self, started: i64, now_ms: u64) {
+        if started.saturating_add_unsigned(OFF_MS) <= self.started() {
+            *self = WallClock::new(started, now_ms);
+        } else if now_ms - self.since_ms >= Self::PERIOD_MS {
+            *self = WallClock { before: self.newest, ..WallClock::new(started, now_ms) };
+        } else {
+            (self.newest, self.silent_ticks) = (self.newest.max(started), 0);
+        }
+    }
+
+    fn started(&self) -> i64 {
+        self.newest.max(self.before)
+    }
+}
+
+/// The log time of a replica, and the clocks from which it follows. All times `now_ms` are milliseconds since the replica
+/// started.
+#[derive(Clone, Debug)]
+pub(super) struct LogTime {
+    /// The log time at `at_ms`.
+    log_ms: u64,
+    at_ms: u64,
+    /// The last command in the log was stamped at this time or earlier.
+    command_at_ms: u64,
+    /// The term and the stamp of the last command that this node proposed.
+    proposed: Option<(Term, u64)>,
+    clocks: BTreeMap<NodeId, WallClock>,
+    /// By how much this node's clock is ahead; 0 if it is not off.
+    off_by_ms: i64,
+    off_since_ms: Option<u64>,
+    hand_over_after_ms: u64,
+    /// Since its clock is off, this node has handed over although no majority agreed on the time.
+    has_yielded: bool,
+    leaderless_ticks: u64,
+    election_ticks_max: u64,
+}
+
+impl LogTime {
+    /// For a replica that starts now, with the log time of its state machine.
+    pub(super) fn new(log_ms: u64, election_ticks_max: u32) -> LogTime {
+        LogTime {
+            log_ms,
+            at_ms: 0,
+            command_at_ms: 0,
+            proposed: None,
+            clocks: BTreeMap::new(),
+            off_by_ms: 0,
+            off_since_ms: None,
+            hand_over_after_ms: 0,
+            has_yielded: false,
+            leaderless_ticks: 0,
+            election_ticks_max: election_ticks_max.into(),
+        }
+    }
+
+    /// The wall clock of a node showed this unix time.
+    pub(super) fn read(&mut self, node: NodeId, unix_ms: u64, now_ms: u64) {
+        let started = unix_ms.cast_signed().saturating_sub(now_ms.cast_signed());
+        self.clocks.entry(node).or_insert(WallClock::new(started, now_ms)).read(started, now_ms);
+    }
+
+    /// Ticks have passed. Forgets the clocks of the nodes that were not heard for an election timeout.
+    pub(super) fn count_ticks(&mut self, count: u64) {
+        self.leaderless_ticks += count; // `compare` resets it if there is a leader.
+        self.clocks.values_mut().for_each(|clock| clock.silent_ticks += count);
+        self.clocks.retain(|_, clock| clock.silent_ticks <= self.election_ticks_max);
+    }
+
+    /// Forgets the clocks of these nodes.
+    pub(super) fn forget(&mut self, is_unknown: impl Fn(NodeId) -> bool) {
+        self.clocks.retain(|node, _| !is_unknown(*node));
+    }
+
+    /// Commands of another node may have entered the log.
+    pub(super) fn received(&mut self, now_ms: u64) {
+        self.command_at_ms = now_ms;
+    }
+
+    /// This leader has appended commands, the last of them with this stamp.
+    pub(super) fn proposed(&mut self, term: Term, stamp_ms: u64, now_ms: u64) {
+        (self.proposed, self.command_at_ms) = (Some((term, stamp_ms)), now_ms);
+    }
+
+    /// Gives each of the commands that a leader is about to append the time that has passed since the one before, if their
+    /// stamps may differ by more. Without its term, the first one always gets it.
+    pub(super) fn add_elapsed<'a, O: raftdeck_state_machine::Operation>(
+        &self,
+        commands: impl Iterator<Item = &'a mut Command<O>>,
+        term: Option<Term>,
+        now_ms: u64,
+    ) {
+        let mut before_ms = self.proposed.filter(|(of, _)| Some(*of) == term).map(|(_, stamp_ms)| stamp_ms);
+        let mut elapsed_ms = now_ms - self.command_at_ms;
+        for command in commands {
+            let is_step = before_ms.is_none_or(|before_ms| command.stamp_ms > before_ms + elapsed_ms);
+            command.elapsed_ms = is_step.then_some(elapsed_ms);
+            (before_ms, elapsed_ms) = (Some(command.stamp_ms), 0);
+        }
+    }
+
+    fn clock_of(&self, node: NodeId) -> Option<i64> {
+        self.clocks.get(&node).map(WallClock::started)
+    }
+
+    /// The clock of the majority: the latest that so many clocks have reached. `None` if too few are known.
+    fn majority(&self, membership: &Membership) -> Option<i64> {
+        if membership.voters.is_empty() { None } else { membership.reached(|voter| self.clock_of(voter)) }
+    }
+
+    /// As [`LogTime::majority`], if a majority agrees on it.
+    fn agreed(&self, membership: &Membership) -> Option<i64> {
+        self.majority(membership).filter(|right| membership.majority_of(|voter| self.shows(voter, *right)))
+    }
+
+    fn shows(&self, node: NodeId, right: i64) -> bool {
+        self.clock_of(node).is_some_and(|clock| clock.abs_diff(right) < OFF_MS)
+    }
+
+    /// The log time now, if no clock has been set since the last call of [`LogTime::now`].
+    pub(super) fn estimate(&self, now_ms: u64) -> u64 {
+        self.log_ms + (now_ms - self.at_ms)
+    }
+
+    /// The log time now, for a leader to stamp.
+    pub(super) fn now(&mut self, membership: &Membership, now_ms: u64) -> u64 {
+        let running = self.estimate(now_ms);
+        let slowed = running - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
+        let right = self.majority(membership).map_or(running, |started| now_ms.saturating_add_signed(started));
+        (self.log_ms, self.at_ms) = (right.max(slowed), now_ms);
+        self.log_ms
+    }
+
+    /// Entries were applied, and the state machine has this log time. The time of a leader runs on, as it has stamped
+    /// these entries earlier.
+    pub(super) fn applied(&mut self, log_ms: u64, leads: bool, now_ms: u64) {
+        if !leads || self.estimate(now_ms) < log_ms {
+            (self.log_ms, self.at_ms) = (log_ms, now_ms);
+        }
+    }
+
+    /// Compares this node's clock with the others, at each tick.
+    pub(super) fn compare(&mut self, raft: &Raft, now_ms: u64) {
+        let leads = raft.role() == RoleKind::Leader;
+        let Some(leader) = raft.leader() else {
+            return; // The last comparison holds until there is a leader.
+        };
+        self.leaderless_ticks = 0;
+        if leads {
+            self.now(raft.membership(), now_ms); // The readings may have expired before the next entry.
+        }
+        let right = if leads { self.agreed(raft.membership()) } else { self.clock_of(leader) };
+        let (Some(right), Some(own)) = (right, self.clock_of(raft.id())) else { return };
+        let ahead_ms = own.saturating_sub(right);
+        if ahead_ms.unsigned_abs() < OFF_MS {
+            (self.off_by_ms, self.off_since_ms, self.has_yielded) = (0, None, false);
+            return;
+        }
+        let since_ms = *self.off_since_ms.get_or_insert(now_ms);
+        let waits_ms = if leads { LEADER_WAITS_MS } else { FOLLOWER_WAITS_MS };
+        // Readings differ by milliseconds, which is no news.
+        if now_ms - since_ms >= waits_ms && ahead_ms.abs_diff(self.off_by_ms) >= OFF_MS {
+            self.off_by_ms = ahead_ms;
+        }
+    }
+
+    /// By how much this node's clock is ahead, or behind if negative; 0 if it is right.
+    pub(super) fn off_by_ms(&self) -> i64 {
+        self.off_by_ms
+    }
+
+    /// Whether this node's clock differed from the others at the last comparison, even if only briefly.
+    pub(super) fn is_own_clock_suspect(&self) -> bool {
+        self.off_since_ms.is_some()
+    }
+
+    /// Whether the other nodes are to campaign first.
+    pub(super) fn lets_others_lead(&self) -> bool {
+        self.off_by_ms != 0 && self.leaderless_ticks < 4 * self.election_ticks_max
+    }
+
+    /// The node to which this leader is to hand over now, because its own clock is off.
+    pub(super) fn successor(&mut self, raft: &Raft, now_ms: u64) -> Option<NodeId> {
+        if self.off_by_ms == 0 || raft.role() != RoleKind::Leader || now_ms < self.hand_over_after_ms {
+            return None;
+        }
+        // Without a majority, the last comparison holds. Only once: two nodes may each take their own clock for wrong.
+        let compared = self.clock_of(raft.id()).filter(|_| !self.has_yielded);
+        let agreed = self.agreed(raft.membership());
+        let right = agreed.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;
+        let able = raft.followers().filter(|(node, view)| {
+            let is_in_contact = view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= self.election_ticks_max);
+            raft.may_lead(*node) && is_in_contact && self.shows(*node, right)
+        });
+        let (successor, _) = able.max_by_key(|(node, view)| (view.matched, Reverse(*node)))?;
+        self.hand_over_after_ms = now_ms + HAND_OVER_EVERY_MS;
+        self.has_yielded |= agreed.is_none();
+        Some(successor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: u64 = 3_600_000;
+    const NOON_MS: u64 = 1_700_000_000_000;
+
+    /// A group of three, seen from the first, whose log time was noon when it started.
+    struct Group(LogTime, Membership);
+
+    impl Group {
+        fn new() -> Group {
+            Group(LogTime::new(NOON_MS, 60), Membership::of([1, 2, 3].map(NodeId)))
+        }
+
+        /// Reads these clocks and returns the log time after noon.
+        fn at(&mut self, now_ms: u64, clocks: [Option<u64>; 3]) -> u64 {
+            for (node, clock) in (1..).map(NodeId).zip(clocks) {
+                if let Some(unix_ms) = clock {
+                    self.0.read(node, unix_ms, now_ms);
+                }
+            }
+            self.0.now(&self.1, now_ms) - NOON_MS
+        }
+    }
+
+    #[test]
+    fn a_minority_of_the_clocks_does_not_move_log_time() {
+        let mut group = Group::new();
+        let right = Some(NOON_MS + 50);
+        assert_eq!(group.at(50, [Some(NOON_MS + HOUR_MS), None, None]), 50, "only one clock is known");
+        assert_eq!(group.at(50, [None, right, None]), 50);
+        assert_eq!(group.at(50, [None, None, Some(0)]), 50);
+        let later = Some(NOON_MS + HOUR_MS);
+        assert_eq!(group.at(60, [None, later, None]), HOUR_MS, "two clocks are a majority");
+    }
+
+    #[test]
+    fn log_time_continues_when_the_clocks_are_behind() {
+        let mut group = Group::new();
+        let clocks = |now_ms| [Some(NOON_MS - HOUR_MS + now_ms); 3];
+        assert_eq!(group.at(0, clocks(0)), 0);
+        assert_eq!(group.at(10_000, clocks(10_000)), 9_000);
+        for now_ms in 10_001..=20_000 {
+            group.at(now_ms, clocks(now_ms));
+        }
+        assert_eq!(group.at(20_000, clocks(20_000)), 18_000, "the rate does not depend on the number of readings");
+        assert_eq!(group.at(11 * HOUR_MS, clocks(11 * HOUR_MS)), 10 * HOUR_MS, "log time agrees with the clocks again");
+    }
+
+    #[test]
+    fn a_delayed_reading_does_not_count() {
+        let mut group = Group::new();
+        let clocks = |shown_ms| [Some(NOON_MS + shown_ms); 3];
+        group.at(100, clocks(100));
+        // After a pause, messages arrive that were sent long ago, and then newer ones.
+        group.at(60_000, clocks(200));
+        group.at(60_000, clocks(60_000));
+        assert_eq!(group.0.clock_of(NodeId(2)), Some(NOON_MS.cast_signed()));
+        // A clock that was set back shows less all the time.
+        group.at(61_000, clocks(1_000));
+        group.at(62_000, clocks(2_000));
+        assert_eq!(group.0.clock_of(NodeId(2)), Some((NOON_MS - 60_000).cast_signed()));
+    }
+
+    #[test]
+    fn a_reading_expires_when_its_node_is_silent() {
+        let mut group = Group::new();
+        let (right, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
+        group.at(0, [right, right, ahead]);
+        for _ in 0..=60 {
+            group.0.count_ticks(1);
+            group.at(0, [right, right, None]);
+        }
+        assert_eq!(group.at(0, [right, ahead, None]), 0);
+    }
+
+    #[test]
+    fn clocks_that_are_ahead_one_after_the_other_are_no_majority() {
+        let mut group = Group::new();
+        let (right, ahead) = (Some(NOON_MS), Some(NOON_MS + HOUR_MS));
+        group.at(0, [right, right, ahead]);
+        group.at(0, [right, right, right]);
+        assert_eq!(group.at(0, [right, ahead, right]), 0);
+    }
+
+    #[test]
+    fn a_follower_takes_log_time_from_the_entries() {
+        let mut group = Group::new();
+        group.0.applied(NOON_MS + HOUR_MS, false, 1_000);
+        assert_eq!(group.at(3_000, [None; 3]), HOUR_MS + 2_000, "a new leader continues from the last entry");
+        group.0.applied(NOON_MS + HOUR_MS + 1_990, true, 3_000);
+        assert_eq!(group.at(3_000, [None; 3]), HOUR_MS + 2_000, "a leader ignores the stamps of its own entries");
+    }
+}

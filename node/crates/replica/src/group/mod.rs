@@ -1,0 +1,53 @@
+//! The replica of one Raft group, and what it does for clients, operators and its own log.
+//!
+//! Start at `replica`: inputs in, effects out. `state` is the service behind its log, with jobs, keys, users and placement.
+
+pub mod audited;
+pub mod bootstrap;
+mod compaction;
+mod comparison;
+mod disk_space;
+mod effects;
+mod formats;
+mod guard;
+mod input;
+mod log_codec;
+mod log_time;
+mod long_poll;
+mod membership;
+mod memory;
+mod outage;
+pub mod placement;
+pub mod progress;
+mod quorum_guard;
+mod reads;
+pub mod recovery;
+mod replica;
+mod state;
+#[cfg(test)]
+mod tests;
+
+/// The service behind the log.
+pub type Machine = raftdeck_state_machine::Machine<State>;
+/// One log entry.
+pub type Command = raftdeck_state_machine::Command<Op>;
+/// What must be written to the state database.
+pub type Changes = raftdeck_state_machine::Changes<State>;
+
+/// A request in the log.
+pub type Call = raftdeck_state_machine::Call<Op>;
+/// The reply to an operation, by default to one on jobs.
+pub type Applied<R = raftdeck_jobs::Reply> = effects::Applied<R>;
+pub type Outcome<R = raftdeck_jobs::Reply> = effects::Outcome<R>;
+
+pub use self::{
+    compaction::{LogCompaction, LogHold},
+    effects::{Details, Effects, Event, Full, Refused, low_disks},
+    formats::Support,
+    guard::Guard,
+    input::{Change, ChangeMode, Input, Ticket},
+    memory::MemoryUse,
+    replica::{Prediction, Replica},
+    state::{Op, Reply, State},
+};
+pub(crate) use replica::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};

@@ -1,0 +1,296 @@
+//! Continues a group that has lost its quorum from one node, as a new generation (`raftdeck_raft`, `origin`).
+//!
+//! 1. Group 1 records the generation, and places the group on nodes that answer. Every replica that learns of it stops.
+//! 2. The chosen node applies all of its log, leaves out the indexes and ids of the old generation, and leads alone.
+//! 3. The reconciler adds the other replicas. Each sets aside what it had, and gets a snapshot.
+//!
+//! Group 1 itself cannot take the first step, so its table changes in the second.
+
+use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
+use raftdeck_raft::{Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Write};
+use raftdeck_shared::cluster::ClusterSettings;
+use raftdeck_shared::identity::Role;
+use raftdeck_state_machine::{Call, Feature};
+use raftdeck_types::ordered::Collect as _;
+use raftdeck_users::Users;
+
+use super::{Command, Machine, Refused, Replica, Support};
+use crate::storage::Tail;
+
+/// Terms that are left out, because the lost replicas may have had elections without this one.
+const SKIPPED_TERMS: u64 = 1_000;
+
+/// Stores a replica as damaged together with the term of a later generation. Only its memory knows of that generation until the
+/// snapshot is installed, so after a restart it could elect a leader with replicas that were taken for lost.
+pub(super) fn without_superseded_vote(mut write: Write, raft: &Raft) -> Write {
+    let (until, last_term) = raft.log().last();
+    if raft.is_superseded() && write.hard.term > last_term {
+        write.hard.damage.get_or_insert(Damage { until, term: write.hard.term });
+    }
+    write
+}
+
+/// What the new generation begins with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The state of the node's replica, and all entries of its log.
+    Replica,
+    /// The files that the node has set aside.
+    SetAside,
+    Empty,
+}
+
+/// The request of an operator to the node that is to continue a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Order {
+    pub recovery: Recovery,
+    pub source: Source,
+    pub unix_ms: u64,
+    /// Only find out whether it can be done.
+    pub is_trial: bool,
+    /// The name in the caller's certificate, if the node's group 1 is empty and so has no users to check it against. Group 1 then
+    /// continues only if its recovered users accept that name as an admin. No other group can continue before group 1.
+    pub unchecked_user: Option<String>,
+    /// The cluster-wide settings in the file of the node.
+    pub file_settings: Option<ClusterSettings>,
+    /// The group's row in the node's table. The new generation begins with it, because a restart can take that table back to
+    /// before the recovery, and the reconciler would then complete a move that the recovery has cancelled.
+    pub row: Option<Group>,
+    /// All nodes know epochs, as the format of group 1 shows. The state of a group that begins empty has no format.
+    pub has_epochs: bool,
+    /// The longer log of a replica that has lost its state.
+    pub other_log: Option<Tail>,
+}
+
+impl Order {
+    /// Checks that a replica may execute this. `lineage` is that of the node's group 1.
+    ///
+    /// # Errors
+    /// It may not.
+    pub fn check(&self, replica: &Replica, lineage: &Lineage) -> Result<(), Refused> {
+        let (raft, &Recovery { group, generation, .. }) = (replica.raft(), &self.recovery);
+        let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
+        self.recovery.check_after(raft.origin().generation).map_err(|why| Refused::NotNow(why.to_string()))?;
+        if let Support::Older(node) = replica.support(Feature::Origin) {
+            return Err(Refused::OlderRelease(node));
+        }
+        // A leader with a corrupt record cannot make the snapshot that its majority needs. It has all that was committed.
+        let is_stuck_leader = raft.leader() == Some(raft.id())
+            && self.source == Source::Replica
+            && replica.progress().commit_stalled_ms().is_some();
+        match self.source {
+            _ if raft.is_second_copy() => refuse("is a second copy on this node"),
+            _ if raft.in_touch() && !is_stuck_leader => refuse("has a leader, and needs no recovery"),
+            _ if group != GroupId::FIRST && !self.is_trial && lineage.generation(group) != generation => {
+                refuse(&format!("is to have generation {}, not {generation}", lineage.generation(group)))
+            }
+            Source::Empty if group == GroupId::FIRST => refuse("cannot begin empty: restore a backup"),
+            Source::Replica if raft.lacks_state() => refuse("has lost its state on this node"),
+            Source::Replica if raft.log().last().0 == Index(0) => refuse("has no entries on this node"),
+            Source::Replica | Source::SetAside | Source::Empty => Ok(()),
+        }
+    }
+
+    fn check_user(&self, users: &Users) -> Result<(), Refused> {
+        let Some(name) = &self.unchecked_user else { return Ok(()) };
+        // Without a user of this name, the role in the certificate counts.
+        let Some((user, grant)) = users.get(name).zip(users.grant(name)) else { return Ok(()) };
+        if user.is_disabled || grant.is_limited() || !grant.roles.contains(&Role::Admin) {
+            return Err(Refused::NotNow(format!("in the data to recover, user {name} is disabled or is no admin")));
+        }
+        Ok(())
+    }
+
+    /// Makes a state the first of the new generation, and returns where its log begins. `end` is where the old one ends, and
+    /// `term` is the highest that this node has seen.
+    ///
+    /// # Errors
+    /// The state is of this generation already, its users refuse the caller, or the placement table refuses the node.
+    pub fn begin(
+        &self,
+        machine: &mut Machine,
+        end: &LogStart,
+        (term, storage): (Term, StorageId),
+    ) -> Result<LogStart, Refused> {
+        let Recovery { group, node, generation, .. } = self.recovery;
+        self.check_user(&machine.service().users)?;
+        let placement = &machine.service().placement;
+        let (before, has_table) = (placement.origin().generation, placement.table().is_some());
+        let mut ops = vec![Op::Found(Origin::new(generation, self.unix_ms, node))];
+        let mut checked = self.recovery.check_after(before);
+        if has_table {
+            ops.push(Op::Recover(self.recovery.clone()));
+            checked = checked.and(placement.clone().apply(&ops[1]));
+        }
+        checked.map_err(|why| Refused::NotNow(why.to_string()))?;
+        if group != GroupId::FIRST {
+            ops.extend(self.row.clone().map(Op::Follow));
+        }
+        ops.extend(self.file_settings.as_ref().and_then(|file| settings_kept(placement, file)));
+        apply(machine, ops);
+        let steps = u64::from(generation - before);
+        let skipped = steps * PER_GENERATION;
+        if self.has_epochs || machine.format().has(Feature::Epochs) {
+            machine.await_epoch(skipped);
+        } else {
+            machine.skip(skipped);
+        }
+
+        let mut membership = Membership { storages: [(node, storage)].into(), ..Membership::of([node]) };
+        if group == GroupId::FIRST {
+            // All nodes stay in the cluster. With a table, the reconciler gives them their votes.
+            let old = &end.membership;
+            let learner = |other| (other, Learner { promote: !has_table && old.is_voter(other), storage: None });
+            membership.learners = old.members().into_iter().filter(|other| *other != node).map(learner).collect_map();
+            membership.addresses.clone_from(&old.addresses);
+        }
+        Ok(LogStart {
+            index: Index(machine.applied()),
+            term: Term(term.max(end.term).0 + steps * SKIPPED_TERMS),
+            membership,
+        })
+    }
+}
+
+/// Prepares the state of one of several groups for a cluster that is restored from a backup. `indexes` are the last entries
+/// of all groups there: the copies were made one after the other, so only they tell the generation of each.
+pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
+    let mut ops = vec![Op::Clear];
+    ops.extend(config_reset(machine));
+    if let own @ 1.. = generation(machine.applied()) {
+        ops.push(Op::Found(Origin { generation: own, id: 1 })); // The same on all nodes.
+    }
+    if group == GroupId::FIRST {
+        ops.push(Op::Resume(GroupId::all(indexes.len()).zip(indexes.iter().copied().map(generation)).collect_map()));
+    }
+    apply(machine, ops);
+}
+
+/// The backup may come from a cluster that was held itself.
+pub(crate) fn set_hold(machine: &mut Machine, is_held: bool) {
+    if machine.service().placement.is_held() != is_held {
+        apply(machine, vec![Op::Hold(is_held)]);
+    }
+}
+
+/// Keeps a new cluster from calling the machines of the old one.
+pub(crate) fn forget_addresses(machine: &mut Machine) {
+    if !machine.service().placement.config().addresses.is_empty() {
+        apply(machine, vec![Op::Configure(ConfigChange::ForgetAddresses)]);
+    }
+}
+
+/// The only voter is a majority, so a file that the lost nodes had outvoted would take effect, and might delete jobs. The
+/// agreed settings then stay as after a `config apply`.
+fn settings_kept(placement: &raftdeck_placement::Placement, file: &ClusterSettings) -> Option<Op> {
+    let agreed = &placement.agreed().settings;
+    let differs = ClusterSettings::parse(agreed).ok()? != *file;
+    (differs && placement.config().version == 0).then(|| Op::Configure(ConfigChange::Settings(agreed.clone())))
+}
+
+pub(crate) fn keep_settings(machine: &mut Machine, file: &ClusterSettings) {
+    if let Some(op) = settings_kept(&machine.service().placement, file) {
+        apply(machine, vec![op]);
+    }
+}
+
+/// Lets the files of a restored cluster decide. The operator could not change stored settings before they delete old jobs.
+pub(crate) fn forget_config(machine: &mut Machine) {
+    if let Some(reset) = config_reset(machine) {
+        apply(machine, vec![reset]);
+    }
+}
+
+fn config_reset(machine: &Machine) -> Option<Op> {
+    let placement = &machine.service().placement;
+    let has_config = *placement.config() != StoredConfig::default() || placement.agreed().version > 0;
+    has_config.then_some(Op::Configure(ConfigChange::ForgetAll))
+}
+
+/// Lets a new state stand for a group of which a backup has nothing, and leaves out so many ids and revisions.
+pub fn begin_empty(machine: &mut Machine, skipped: u64) {
+    apply(machine, vec![Op::Found(Origin { generation: generation(skipped), id: 1 })]);
+    machine.skip(skipped);
+}
+
+fn generation(index: u64) -> u32 {
+    u32::try_from(index / PER_GENERATION).unwrap_or(u32::MAX)
+}
+
+/// Applies operations that cannot fail, as one entry.
+fn apply(machine: &mut Machine, ops: Vec<Op>) {
+    let calls = ops.into_iter().map(Call::of).collect();
+    let _ = machine.apply(machine.applied() + 1, &Command { stamp_ms: 0, elapsed_ms: None, calls });
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_placement::{Epoch, Move};
+    use raftdeck_raft::NodeId;
+
+    use super::*;
+    use crate::storage::new_machine;
+
+    fn order(generation: u32) -> Order {
+        Order {
+            recovery: Recovery { group: GroupId(2), node: NodeId(1), generation, silent: [].into() },
+            source: Source::Replica,
+            unix_ms: 1,
+            is_trial: false,
+            unchecked_user: None,
+            file_settings: None,
+            row: None,
+            has_epochs: true,
+            other_log: None,
+        }
+    }
+
+    /// Submits a job, and returns its id, the last token and the revision.
+    fn numbers_at(machine: &mut Machine, unix_ms: u64) -> [u64; 3] {
+        let submit = raftdeck_jobs::Op::Submit(raftdeck_jobs::Submit::of(vec![raftdeck_jobs::NewJob::default()]));
+        machine.apply(machine.applied() + 1, &Command::of(unix_ms, submit, None));
+        let state = machine.service();
+        let job = state.jobs.live().last().unwrap().id;
+        assert_eq!(job.group(), 2);
+        [job.0, state.jobs.token_at(machine.applied()).0, state.keys.revision().cast_unsigned()]
+    }
+
+    #[test]
+    fn numbers_rise_through_any_order_of_restores_and_recoveries() {
+        for seed in 0..50 {
+            let mut states = vec![new_machine(GroupId(2))];
+            let mut last = [0; 3];
+            for second in 0..12 {
+                let drawn = raftdeck_state_machine::digest(&(seed, second)) as usize;
+                let mut machine = states[drawn / 2 % states.len()].clone();
+                if drawn.is_multiple_of(2) {
+                    machine.await_epoch(crate::storage::restore::SKIPPED);
+                } else {
+                    let order = order(machine.service().placement.origin().generation + 1);
+                    order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
+                }
+                states.push(machine.clone());
+                let unix_ms = 1_800_000_000_000 + 1_000 * second;
+                let first = numbers_at(&mut machine, unix_ms);
+                assert!(first.iter().zip(last).all(|(new, old)| *new > old), "seed {seed}: {first:?} after {last:?}");
+                states.push(machine.clone());
+                last = numbers_at(&mut machine, unix_ms);
+            }
+        }
+    }
+
+    #[test]
+    fn a_recovered_group_no_longer_follows_the_move_that_was_under_way() {
+        let group = GroupId(2);
+        let node = NodeId(1);
+        let replicas = [1, 2, 3].map(NodeId).into();
+        let row = Group { replicas, leader: node, moving: None, is_pinned: false, epoch: Epoch(2) };
+        let moving = Some(Move { from: node, to: NodeId(4), abandoned: false });
+        let mut machine = new_machine(group);
+        apply(&mut machine, vec![Op::Follow(Group { moving, epoch: Epoch(1), ..row.clone() })]);
+
+        let order = Order { row: Some(row.clone()), ..order(1) };
+        order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();
+        assert_eq!(machine.service().placement.followed(), Some(&row));
+    }
+}

@@ -1,0 +1,823 @@
+//! A replica: the consensus core of one group and the state machine behind its log, under one owner.
+//!
+//! Like the core, it is a plain value. [`Replica::handle`] takes the inputs since the last call and returns what to
+//! write, send and answer. The [scheduler](crate::scheduler) owns it; nothing else
+//! touches core or machine, and there are no locks.
+//!
+//! `admission` decides which requests enter the log, and `proposals` makes entries of them.
+//!
+//! Invariants:
+//! - a message that vouches for the disk leaves only when the write it depends on is durable;
+//! - a request is answered when its entry is applied, and refused as *not done* only when an entry of another leader
+//!   was applied at its index. If this node no longer leads and learns neither soon, its outcome is unknown;
+//! - the state machine learns the time by the leader's stamps alone (`log_time`);
+//! - the state database only ever gets a state that the log on this disk can reproduce. So while that database is behind, an
+//!   entry is applied only when it is on this disk: otherwise a node that never catches up would never write its state;
+//! - a write of the state database has a bound: when the changes in memory have reached it, the next entry waits for that write.
+
+mod admission;
+mod checked;
+mod proposals;
+mod repeats;
+mod sharing;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use raftdeck_raft::{
+    Body, Cause, Config, Entry, EntryKind, Envelope, GroupId, Index, LogStart, MessageRefusal, NodeId, Observation,
+    Observed, Raft, Restart, RoleKind, SnapshotMeta, StateHash, Term, WriteSeq,
+};
+use raftdeck_state_machine::{Answer, Feature, LogFormat, Operation as _, Service, SessionCall};
+
+pub use self::admission::Prediction;
+pub(crate) use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
+use super::{
+    Call, Changes, Command, Guard, Machine, Op, Reply, bootstrap,
+    compaction::{LogCompaction, LogHold},
+    comparison::Comparison,
+    disk_space::DiskSpaces,
+    effects::{Applied, Details, Effects, Event, Refused},
+    formats::{Formats, Support},
+    input::{Input, Ticket, Waiting},
+    log_time::LogTime,
+    long_poll::LongPolls,
+    membership,
+    memory::{MemoryLimits, MemoryUse, OVERHEAD_SHARE},
+    outage::Outage,
+    progress::StallDetector,
+    quorum_guard::QuorumGuard,
+    reads::Reads,
+    recovery::without_superseded_vote,
+};
+
+/// The digest of a request decompresses its payloads, so a small entry can be much work. A step ends after this many such bytes.
+const STEP_EXPANDED_BYTES_MAX: usize = 16 << 20;
+
+/// Messages that may leave when write `after` is on disk.
+#[derive(Clone, Debug)]
+struct Held {
+    after: WriteSeq,
+    messages: Vec<Envelope>,
+}
+
+/// The requests that wait for an entry.
+#[derive(Clone, Debug)]
+struct Callers {
+    tickets: repeats::Tickets,
+    since_tick: u64,
+}
+
+/// The consensus core and the state machine of one group. See the head of this file.
+#[derive(Clone, Debug)]
+pub struct Replica {
+    group: GroupId,
+    raft: Raft,
+    machine: Machine,
+    /// Requests that wait for their entry to be applied. There may be several at one index, from different terms: a
+    /// leader may lose leadership and the end of its log, and be elected again.
+    waiting: BTreeMap<(Index, Term), Callers>,
+    originals: BTreeMap<SessionCall, repeats::Original>,
+    checked: checked::CheckedCommands,
+    /// Committed entries that wait for the next call, because this one has done a piece of work.
+    unapplied: VecDeque<Entry>,
+    /// The values that the first of them waits for.
+    awaited: Vec<u64>,
+    /// The bytes of the entries that were applied since the state database last took the changes.
+    untaken_bytes: usize,
+    /// False after the state database has failed a write or a load.
+    is_state_usable: bool,
+    /// The state that a snapshot or another replica has replaced.
+    replaced: Option<Box<Machine>>,
+    held: VecDeque<Held>,
+    durable: WriteSeq,
+    log_time: LogTime,
+    /// A tick entry of this leader that is not applied yet.
+    tick_in_flight: Option<Index>,
+    ticks: u64,
+    /// Ticks after losing leadership until pending requests are answered with [`Refused::Unknown`].
+    unknown_after_ticks: u64,
+    /// The longest election timeout.
+    election_ticks: u64,
+    /// The same for a leader that was deposed: the next leader may not hear it, and its callers should ask that one.
+    deposed_after_ticks: u64,
+    /// The tick at which this deposed leader answers them.
+    give_up_at_tick: Option<u64>,
+    /// The term in which this node led at the end of the last round.
+    led_in: Option<Term>,
+    /// Up to this tick, a loss of leadership is the end of a transfer.
+    handing_over_until_tick: u64,
+    outage: Outage,
+    progress: StallDetector,
+    reads: Reads,
+    changes: membership::Changes,
+    quorum_guard: QuorumGuard,
+    long_polls: LongPolls,
+    arrivals: sharing::Arrivals,
+    compaction: LogCompaction,
+    comparison: Comparison,
+    disk_spaces: DiskSpaces,
+    formats: Formats,
+    memory_limits: MemoryLimits,
+    guard: Guard,
+    /// See [`Replica::set_agreement`].
+    agreement: Vec<Op>,
+    /// See [`Replica::let_commits_of_jobs_wait`].
+    commits_of_jobs_wait: bool,
+}
+
+impl Replica {
+    /// A replica with the state found on its disk. `machine` has applied the log up to `found.applied`.
+    #[must_use]
+    pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine, compaction: LogCompaction) -> Self {
+        assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
+        let election_ticks = u64::from(config.election_ticks_max);
+        let unknown_after_ticks = 4 * election_ticks;
+        let deposed_after_ticks = u64::from(config.heartbeat_ticks);
+        let disk_spaces = DiskSpaces::new(config.election_ticks_max);
+        let log_time = LogTime::new(machine.now_ms(), config.election_ticks_max);
+        let mut raft = Raft::new(config, found);
+        raft.set_origin(machine.service().placement.origin());
+        Replica {
+            group,
+            raft,
+            machine,
+            waiting: BTreeMap::new(),
+            originals: BTreeMap::new(),
+            checked: checked::CheckedCommands::default(),
+            unapplied: VecDeque::new(),
+            awaited: Vec::new(),
+            untaken_bytes: 0,
+            is_state_usable: true,
+            replaced: None,
+            held: VecDeque::new(),
+            durable: WriteSeq(0),
+            log_time,
+            tick_in_flight: None,
+            ticks: 0,
+            unknown_after_ticks,
+            election_ticks,
+            deposed_after_ticks,
+            give_up_at_tick: None,
+            led_in: None,
+            handing_over_until_tick: 0,
+            outage: Outage::default(),
+            progress: StallDetector::new(election_ticks),
+            reads: Reads::default(),
+            changes: membership::Changes::default(),
+            quorum_guard: QuorumGuard::default(),
+            long_polls: LongPolls::default(),
+            arrivals: sharing::Arrivals::default(),
+            compaction,
+            comparison: Comparison::default(),
+            disk_spaces,
+            formats: Formats::default(),
+            memory_limits: MemoryLimits::default(),
+            guard: Guard::default(),
+            agreement: Vec::new(),
+            commits_of_jobs_wait: false,
+        }
+    }
+
+    /// Takes the place of another replica of this node. What the peers have said still holds.
+    pub fn take_over_from(&mut self, old: &mut Self) {
+        std::mem::swap(&mut self.formats, &mut old.formats);
+        std::mem::swap(&mut self.memory_limits, &mut old.memory_limits);
+        std::mem::swap(&mut self.disk_spaces, &mut old.disk_spaces);
+        self.replaced = Some(Box::new(std::mem::take(&mut old.machine)));
+    }
+
+    /// The newest format that a peer has said it reads. It is the oldest format until the peer connects.
+    #[must_use]
+    pub fn format_of(&self, peer: NodeId) -> LogFormat {
+        self.formats.of_peer(peer).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn progress(&self) -> &StallDetector {
+        &self.progress
+    }
+
+    /// Lets followers learn of a commit with the next append or heartbeat, if the entry only changes jobs. The leader answers all
+    /// requests for jobs, whereas followers serve watches and reads of keys, and check the rights of users.
+    pub(crate) fn let_commits_of_jobs_wait(&mut self) {
+        self.commits_of_jobs_wait = true;
+    }
+
+    /// Says what the log keeps for followers from now on.
+    pub fn keep_log(&mut self, hold: LogHold) {
+        self.compaction.hold = hold;
+    }
+
+    /// Records the newest format of log entries that a peer reads.
+    pub fn peer_reads(&mut self, peer: NodeId, format: LogFormat) {
+        self.formats.heard(peer, format);
+    }
+
+    /// Records how much memory a node, also this one, has for the state of this group.
+    pub fn set_memory_limit(&mut self, node: NodeId, bytes: u64) {
+        self.memory_limits.set(node, bytes);
+    }
+
+    #[must_use]
+    pub fn memory_use(&self) -> MemoryUse {
+        let (limit, node) = self.memory_limits.smallest(&self.raft);
+        let bytes = self.machine.service().memory_bytes()
+            + self.overhead_bytes(limit)
+            + self.compaction.counted_bytes(&self.raft);
+        MemoryUse { bytes, limit, node }
+    }
+
+    fn overhead_bytes(&self, limit: u64) -> u64 {
+        self.machine.overhead_bytes().min(limit / OVERHEAD_SHARE)
+    }
+
+    /// The memory that the state leaves.
+    fn free_bytes(&self) -> u64 {
+        let (limit, _) = self.memory_limits.smallest(&self.raft);
+        limit.saturating_sub(self.machine.service().memory_bytes() + self.overhead_bytes(limit))
+    }
+
+    /// Whether all nodes read entries with a feature.
+    #[must_use]
+    pub fn support(&self, feature: Feature) -> Support {
+        self.support_of_format(feature.since())
+    }
+
+    fn support_of_format(&self, format: LogFormat) -> Support {
+        let mut reached = self.machine.format();
+        // No entry announces format 4, but a recorded origin proves it.
+        if self.raft.origin().is_recorded() {
+            reached = reached.max(Feature::Origin.since());
+        }
+        self.formats.support(&self.raft, reached, format)
+    }
+
+    /// Handles inputs and returns what to do for all of them together.
+    ///
+    /// `now_ms` are the milliseconds since the replica was made, by a monotonic clock.
+    pub fn handle(&mut self, now_ms: u64, inputs: impl IntoIterator<Item = Input>) -> Effects {
+        self.handle_for(now_ms, inputs, |_| false)
+    }
+
+    /// As [`Replica::handle`], for clients that may leave. A long poll for which `is_gone` is true is dropped without an answer.
+    pub fn handle_for(
+        &mut self,
+        now_ms: u64,
+        inputs: impl IntoIterator<Item = Input>,
+        mut is_gone: impl FnMut(Ticket) -> bool,
+    ) -> Effects {
+        let mut effects = Effects::default();
+        let mut proposals = Vec::new();
+        let log_ms = self.machine.now_ms();
+        for input in inputs {
+            match input {
+                Input::Clock(node, unix_ms) => self.log_time.read(node, unix_ms, now_ms),
+                Input::DiskSpace(node, low) => self.disk_spaces.heard(node, low),
+                Input::SkippedTicks(count) => self.skip_ticks(count, &mut is_gone),
+                Input::Tick => {
+                    self.ticks += 1;
+                    self.compare_clocks(now_ms);
+                    self.raft.tick();
+                    self.progress.tick(&self.raft, now_ms);
+                    // Adding up the memory of all tables would be most of the cost of a tick.
+                    if self.compaction.excess_bytes(&self.raft) > 0 || self.raft.log().archive().count() > 0 {
+                        let free_bytes = self.free_bytes();
+                        self.compaction.trim_excess(&mut self.raft, free_bytes);
+                    }
+                    self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
+                    let (now, limit) = (self.ticks, self.unknown_after_ticks);
+                    let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
+                    self.give_up_waiting(|since_tick| is_deposed || now - since_tick > limit, &mut effects);
+                    let applied = Index(self.machine.applied());
+                    self.long_polls.sweep(1, &mut is_gone);
+                    self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
+                    if self.time_matters(now_ms, &proposals) {
+                        self.join(&mut proposals, now_ms, None, Call::of(Op::TICK));
+                    }
+                    self.propose_if_idle(&mut proposals, now_ms);
+                }
+                Input::Message(envelope) => self.receive(envelope, now_ms, &mut effects),
+                Input::Persisted(seq) => {
+                    self.durable = self.durable.max(seq);
+                    self.raft.persisted(seq);
+                }
+                Input::Connected(peer) => self.raft.tell_generation(peer),
+                Input::LinkLost(peer) => self.raft.link_lost(peer),
+                Input::PeerGone(peer) => {
+                    self.log_time.forget(|node| node == peer);
+                    self.raft.peer_gone(peer);
+                }
+                Input::Slept => {
+                    self.log_time.forget(|_| true);
+                    self.raft.slept();
+                }
+                Input::Read(ticket) => self.reads.begin(&mut self.raft, ticket, &mut effects.answers),
+                Input::Transfer(ticket, target) => {
+                    self.changes.transfer(&mut self.raft, ticket, target, &mut effects.answers);
+                }
+                Input::Change(ticket, change) => {
+                    let waiting = Waiting { ticket, since_tick: self.ticks };
+                    self.changes.begin(&mut self.raft, waiting, change, &mut effects.answers);
+                }
+                Input::GuardedChange(ticket, change, mode) => {
+                    let waiting = Waiting { ticket, since_tick: self.ticks };
+                    if let Err(refused) = self.quorum_guard.hold(&mut self.raft, waiting, change, mode, now_ms) {
+                        effects.answers.push((ticket, Err(refused)));
+                    }
+                }
+                Input::StatePersisted(index) => {
+                    let free_bytes = self.free_bytes();
+                    self.compaction.state_persisted(&mut self.raft, index, free_bytes);
+                }
+                Input::Compact(ticket) => {
+                    self.compaction.compact_now(&mut self.raft, ticket, &mut effects.answers);
+                }
+                Input::ArchiveLost(last) => self.raft.archive_after(last),
+                Input::PreferSnapshot => self.raft.prefer_snapshot(),
+                Input::SnapshotTaken(meta) => self.raft.snapshot_taken(meta),
+                Input::SnapshotLost(id) => self.raft.snapshot_lost(id),
+                Input::ChunkRead(to, chunk) => self.raft.chunk_read(to, chunk),
+                Input::ChunkStored(id, bytes) => self.raft.chunk_stored(id, bytes),
+                Input::SnapshotInstalled(meta, machine) => {
+                    self.log_time.received(now_ms);
+                    self.snapshot_installed(meta, *machine, &mut effects);
+                }
+                Input::SnapshotRefused(id) => self.raft.snapshot_refused(id),
+                Input::Request(ticket, call) => self.request(ticket, call, 0, &mut proposals, now_ms, &mut effects),
+                Input::Wait(ticket, call, ticks) => {
+                    // A long poll takes the place of any earlier one of its session.
+                    if let Some(session) = call.session {
+                        for earlier in self.long_polls.remove(session) {
+                            effects.replies.push((earlier, Err(Refused::Unknown)));
+                        }
+                        // A client that stops repeats its call with the shortest wait.
+                        if ticks <= 1 {
+                            self.long_polls.end_proposed(session);
+                        }
+                    }
+                    self.request(ticket, call, ticks, &mut proposals, now_ms, &mut effects);
+                }
+            }
+        }
+        self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now_ms, &mut effects.answers);
+        self.record_change(&mut proposals, now_ms);
+        self.share_jobs(&mut proposals, now_ms);
+        let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
+        let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
+        for (ticket, call) in woken {
+            self.join(&mut proposals, now_ms, Some(ticket), call);
+        }
+        self.propose(proposals, now_ms, &mut effects);
+        self.execute(&mut effects);
+        if self.machine.now_ms() > log_ms {
+            self.log_time.applied(self.machine.now_ms(), self.raft.role() == RoleKind::Leader, now_ms);
+        }
+        effects
+    }
+
+    fn skip_ticks(&mut self, count: u64, is_gone: &mut impl FnMut(Ticket) -> bool) {
+        self.log_time.count_ticks(count);
+        self.progress.count_ticks(count);
+        self.long_polls.sweep(count, is_gone);
+        for _ in 0..count {
+            self.ticks += 1;
+            self.raft.tick();
+            self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
+        }
+    }
+
+    /// How many ticks from now a request or the state machine needs a tick; `None` if neither is waiting for a time. This does
+    /// not include the timers of the core.
+    #[must_use]
+    pub fn ticks_until_due(&self, now_ms: u64, tick_ms: u64) -> Option<u64> {
+        if self.raft.role() != RoleKind::Leader {
+            // A former leader gives up its requests at a tick.
+            return (self.unanswered() > 0).then_some(1);
+        }
+        if self.log_time.is_own_clock_suspect() {
+            return Some(1); // This leader may have to hand over.
+        }
+        let of_long_polls = self.long_polls.first_end().map(|tick| tick.saturating_sub(self.ticks));
+        let log_ms = self.log_time.estimate(now_ms);
+        let of_machine = self.tick_due_ms().map(|due_ms| due_ms.saturating_sub(log_ms).div_ceil(tick_ms));
+        of_long_polls.into_iter().chain(of_machine).min()
+    }
+
+    /// Whether this release can apply an entry.
+    #[must_use]
+    pub fn can_read(entry: &Entry) -> bool {
+        match &entry.kind {
+            EntryKind::Command(bytes) => Command::decode(bytes).is_ok(),
+            EntryKind::Noop | EntryKind::Membership(_) => true,
+        }
+    }
+
+    /// Passes a message to the core, unless it brings an entry that this program cannot read: once it is committed, the
+    /// node could not go on.
+    fn receive(&mut self, envelope: Envelope, now_ms: u64, effects: &mut Effects) {
+        let entries = if let Body::Append(append) = &envelope.body { &append.entries[..] } else { &[] };
+        if entries.iter().any(|entry| matches!(entry.kind, EntryKind::Command(_))) {
+            self.log_time.received(now_ms);
+        }
+        if let Some(entry) = entries.iter().find(|entry| !self.checked.check(entry)) {
+            return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
+        }
+        if bootstrap::is_unchartered(self.group, &self.raft, &envelope) {
+            return;
+        }
+        // A replica gives up its state only for one with the same origin, or for a later generation.
+        let own = self.raft.origin();
+        let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
+        let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body).filter(|_| is_related));
+        let is_from_leader = matches!(envelope.body, Body::Append(_) | Body::Heartbeat { .. });
+        self.raft.receive(envelope);
+        if is_from_leader && self.raft.leader() == Some(sender.0) {
+            self.outage.record_leader_contact(now_ms);
+        }
+        if let Some(said) = state
+            && self.comparison.heard(sender, said, &mut self.raft, &self.machine)
+        {
+            effects.diverged = Some(said.index);
+        }
+    }
+
+    /// Lets another node lead if this node's clock is off.
+    fn compare_clocks(&mut self, now_ms: u64) {
+        self.log_time.count_ticks(1);
+        self.log_time.compare(&self.raft, now_ms);
+        self.raft.let_others_campaign(self.log_time.lets_others_lead());
+        if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {
+            self.changes.hand_over(&mut self.raft, successor);
+        }
+    }
+
+    /// Refuses requests.
+    fn refuse(&mut self, tickets: impl IntoIterator<Item = Ticket>, why: &Refused, effects: &mut Effects) {
+        for ticket in tickets {
+            self.long_polls.ended(ticket);
+            effects.replies.push((ticket, Err(why.clone())));
+        }
+    }
+
+    /// Takes the core's output: applies committed entries, and releases the messages whose write is on disk.
+    fn execute(&mut self, effects: &mut Effects) {
+        let output = self.raft.take_output();
+        effects.write = output.write.map(|write| without_superseded_vote(write, &self.raft));
+        effects.send = output.send_now;
+        effects.send_archived = output.send_archived;
+        effects.snapshots = output.snapshots;
+        let is_cut_off = output.observations.iter().any(|observed| {
+            matches!(observed.what, Observation::Became { role: RoleKind::Follower, cause: Cause::MajoritySilent })
+        });
+        for observed in &output.observations {
+            match observed.what {
+                Observation::MessageRefused { from, why: MessageRefusal::Contradiction(index), .. } => {
+                    self.comparison.contradicted(from, index);
+                }
+                // A busy target may campaign after the transfer has timed out.
+                Observation::TransferStarted { .. } => {
+                    self.handing_over_until_tick = self.ticks + self.unknown_after_ticks / 2;
+                }
+                _ => {}
+            }
+        }
+        effects.events = output.observations.into_iter().map(|observed| self.core_event(observed)).collect();
+        if !output.send_durable.is_empty() {
+            self.held.push_back(Held { after: output.after, messages: output.send_durable });
+        }
+        while let Some(ready) = self.held.pop_front_if(|held| held.after <= self.durable) {
+            effects.send.extend(ready.messages);
+        }
+        self.unapplied.extend(output.committed);
+        let pieces = self.machine.service().pieces_done();
+        let mut expanded_bytes = 0;
+        while self.machine.service().pieces_done() == pieces
+            && expanded_bytes < STEP_EXPANDED_BYTES_MAX
+            && self.has_unapplied()
+            && let Some(entry) = self.unapplied.pop_front()
+        {
+            let command = self.checked.take(&entry);
+            self.awaited = command.as_ref().map(|command| self.machine.absent(command)).unwrap_or_default();
+            if self.awaited.is_empty() {
+                expanded_bytes += command.as_ref().map_or(0, expanded_size);
+                self.apply(&entry, command.as_ref(), effects);
+            } else {
+                self.unapplied.push_front(entry);
+            }
+        }
+        if !self.raft.origin().is_recorded() {
+            self.raft.set_origin(self.machine.service().placement.origin());
+        }
+        let applied = Index(self.machine.applied());
+        self.reads.answer(output.reads, applied, self.ticks, &mut effects.answers);
+        if let Some(outcome) = output.transferred {
+            self.changes.transfer_ended(outcome, self.raft.commit(), &mut effects.answers);
+        }
+        if self.raft.role() != RoleKind::Leader {
+            self.tick_in_flight = None;
+            self.long_polls.none_in_flight();
+            self.originals.clear();
+        }
+        if is_cut_off {
+            self.give_up_waiting(|_| true, effects);
+        }
+        self.note_deposition();
+    }
+
+    /// A leader that was deposed waits one heartbeat for the outcomes of its entries. One that handed over waits longer: its
+    /// successor has all of them, and commits them.
+    fn note_deposition(&mut self) {
+        let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
+        if std::mem::replace(&mut self.led_in, leads_in).is_some_and(|term| Some(term) != leads_in) {
+            let has_handed_over = self.ticks < std::mem::take(&mut self.handing_over_until_tick);
+            self.give_up_at_tick = (!has_handed_over).then_some(self.ticks + self.deposed_after_ticks);
+        }
+    }
+
+    fn core_event(&self, observed: Observed) -> Event {
+        let log = self.raft.log();
+        let details = match observed.what {
+            Observation::MembershipChanged { index, .. } => {
+                // The entry may have left the log since.
+                Details::Membership(Box::new(log.membership_at(index.max(log.start().index)).clone()))
+            }
+            Observation::Committed { index } if self.raft.role() == RoleKind::Leader => {
+                let own = (self.raft.id(), log.durable());
+                let ends = self.raft.followers().map(|(node, view)| (node, view.matched)).chain([own]);
+                let is_voter = |node| self.raft.membership().is_voter(node);
+                Details::OnDisk(
+                    ends.filter(|(node, end)| *end >= index && is_voter(*node)).map(|(node, _)| node).collect(),
+                )
+            }
+            _ => Details::None,
+        };
+        Event::Core(observed, details)
+    }
+
+    fn apply(&mut self, entry: &Entry, command: Option<&Command>, effects: &mut Effects) {
+        let index = entry.index;
+        self.untaken_bytes += entry.weight_bytes();
+        if self.tick_in_flight == Some(index) {
+            self.tick_in_flight = None;
+        }
+        self.long_polls.applied(index);
+        let mut answers = match command {
+            None => {
+                self.machine.apply_nothing(index.0);
+                Vec::new()
+            }
+            Some(command) => self.apply_command(index, command, effects),
+        };
+        while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= index) {
+            let ((place, term), Callers { tickets, .. }) = first.remove_entry();
+            assert_eq!(place, index, "a request was left behind at {place}");
+            if term != entry.term {
+                self.refuse(tickets.into_all(), &Refused::Superseded, effects);
+                continue;
+            }
+            for (place, ticket) in tickets.repeats {
+                let Answer { index, reply } = answers[place].clone();
+                effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
+            }
+            for (ticket, Answer { index, reply }) in tickets.first.into_iter().zip(std::mem::take(&mut answers)) {
+                let Some(ticket) = ticket else { continue };
+                if !self.long_polls.waits_on(ticket, &reply, self.ticks) {
+                    effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
+                }
+            }
+        }
+        self.changes.answer(entry, &mut effects.answers);
+        self.comparison.applied(index, &mut self.raft, &self.machine);
+    }
+
+    /// The answer to each call of a command.
+    fn apply_command(&mut self, index: Index, command: &Command, effects: &mut Effects) -> Vec<Answer<Reply>> {
+        self.forget_originals(command);
+        let revision = self.machine.service().keys.revision();
+        let applied = self.machine.apply(index.0, command);
+        // A tick counts as an operation on jobs, but it can also delete the keys of an expired lease.
+        let has_changed_keys = self.machine.service().keys.revision() != revision;
+        if self.commits_of_jobs_wait
+            && !has_changed_keys
+            && command.calls.iter().all(|call| call.op.as_jobs().is_some())
+        {
+            self.raft.commit_can_wait(index);
+        }
+        let term = self.raft.term();
+        effects.events.extend(applied.events.into_iter().map(|what| Event::Applied { term, index, what }));
+        applied.answers
+    }
+
+    /// Answers requests with [`Refused::Unknown`] when they have waited too long after this node lost leadership: it
+    /// may never learn whether entries of its earlier term were committed. Requests of the present term wait for as
+    /// long as it leads. If it lost leadership because it hears no majority, the wait is pointless: its clients should
+    /// ask the new leader at once.
+    fn give_up_waiting(&mut self, is_too_long: impl Fn(u64) -> bool + Copy, effects: &mut Effects) {
+        let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
+        let given_up = self
+            .waiting
+            .extract_if(.., |(_, term), callers| Some(*term) != leads_in && is_too_long(callers.since_tick));
+        let tickets: Vec<_> = given_up.flat_map(|(_, callers)| callers.tickets.into_all()).collect();
+        self.refuse(tickets, &Refused::Unknown, effects);
+        self.changes.give_up(leads_in, is_too_long, &mut effects.answers);
+        if leads_in.is_none() {
+            // A leader applies every index that it has confirmed.
+            self.reads.give_up(is_too_long, &mut effects.answers);
+        }
+    }
+
+    /// Replaces log and state with a snapshot. Whether it contains the requests that waited for earlier entries is
+    /// unknown.
+    fn snapshot_installed(&mut self, meta: SnapshotMeta, mut machine: Machine, effects: &mut Effects) {
+        let index = meta.start.index;
+        assert_eq!(Index(machine.applied()), index, "a snapshot that holds another state than it says");
+        self.raft.snapshot_installed(meta);
+        machine.take_settings(self.machine.service());
+        self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
+        self.unapplied.clear();
+        self.awaited.clear();
+        self.is_state_usable = true;
+        self.untaken_bytes = 0;
+        self.raft.set_origin(self.machine.service().placement.origin());
+        let passed = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
+        let tickets: Vec<_> = passed.flat_map(|(_, callers)| callers.tickets.into_all()).collect();
+        self.refuse(tickets, &Refused::Unknown, effects);
+        self.changes.skip(index, &mut effects.answers);
+        self.compaction.persisted = index;
+    }
+
+    /// Whether committed entries wait for the next call of [`Replica::handle`], which needs no input for that.
+    #[must_use]
+    pub fn has_unapplied(&self) -> bool {
+        let may_apply = |entry: &Entry| entry.index <= self.raft.log().durable() || !self.is_state_behind();
+        self.unapplied.front().is_some_and(may_apply)
+            && self.awaited.is_empty()
+            && self.next_write_bytes() <= 2 * self.compaction.behind_bytes
+    }
+
+    /// Whether so much waits for the state database that further entries should wait for it.
+    #[must_use]
+    pub fn is_state_behind(&self) -> bool {
+        self.next_write_bytes() > self.compaction.behind_bytes
+    }
+
+    /// Whether more committed entries wait for the state database than one further write can take.
+    #[must_use]
+    pub fn has_apply_backlog(&self) -> bool {
+        if !self.is_state_behind() {
+            return false;
+        }
+        let mut waiting_bytes = 0;
+        for entry in &self.unapplied {
+            if waiting_bytes > 2 * self.compaction.behind_bytes {
+                return true;
+            }
+            waiting_bytes += entry.weight_bytes();
+        }
+        false
+    }
+
+    /// Whether a bulk action may take its next step. It stays well below the size at which backpressure would hold the requests of others.
+    #[must_use]
+    pub fn has_room_for_bulk_step(&self) -> bool {
+        const WRITE_BYTES_MAX: u64 = 6 << 20;
+        self.machine.service().changed_bytes() <= WRITE_BYTES_MAX.min(self.compaction.behind_bytes as u64 / 2)
+    }
+
+    /// About the size of the next write of the state database. A small entry may change large records.
+    pub(crate) fn next_write_bytes(&self) -> usize {
+        if self.is_state_usable { self.untaken_bytes.max(self.machine.service().changed_bytes() as usize) } else { 0 }
+    }
+
+    #[must_use]
+    pub fn is_state_usable(&self) -> bool {
+        self.is_state_usable
+    }
+
+    /// Until a snapshot replaces the state database, the replica works from its log and its memory alone.
+    pub fn set_state_unusable(&mut self) {
+        self.is_state_usable = false;
+    }
+
+    /// The values that must be read from the state database before the next entry is applied.
+    #[must_use]
+    pub fn awaited(&self) -> &[u64] {
+        &self.awaited
+    }
+
+    /// Takes what was read for these `places`. Returns false if the entry still lacks one of them: the state database is damaged.
+    #[must_use]
+    pub fn take_awaited(&mut self, places: &[u64], values: &[(u64, Bytes)]) -> bool {
+        self.machine.load_values(values, u64::MAX);
+        let Some(Entry { kind: EntryKind::Command(bytes), .. }) =
+            self.unapplied.front().filter(|_| self.awaited == places)
+        else {
+            return true;
+        };
+        self.awaited = self.machine.absent(&Command::decode(bytes).expect("it was decoded before"));
+        self.awaited.is_empty()
+    }
+
+    /// Keeps values that were read for a client, in the place of older ones.
+    pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
+        self.machine.load_values(values, self.warm_bytes());
+    }
+
+    /// Nothing leaves memory while an entry waits for values, because it also needs some that are here.
+    fn warm_bytes(&self) -> u64 {
+        if self.awaited.is_empty() { self.compaction.warm_bytes } else { u64::MAX }
+    }
+
+    /// Takes the state that was replaced. To free a large one takes longer than a step may.
+    pub fn take_replaced(&mut self) -> Option<Box<Machine>> {
+        self.replaced.take()
+    }
+
+    /// Whether there may be something for a long poll that waits.
+    #[must_use]
+    pub fn can_wake(&self) -> bool {
+        self.long_polls.can_wake(self.machine.service())
+    }
+
+    /// How many calls are in the log and have no answer yet.
+    #[must_use]
+    pub fn calls_in_log(&self) -> usize {
+        self.waiting.values().map(|callers| callers.tickets.first.len() + callers.tickets.repeats.len()).sum()
+    }
+
+    /// How many requests have no answer yet.
+    #[must_use]
+    pub fn unanswered(&self) -> usize {
+        self.calls_in_log()
+            + self.long_polls.count()
+            + self.reads.unanswered()
+            + self.changes.unanswered()
+            + self.quorum_guard.unanswered()
+    }
+
+    /// Takes the changes that the state database does not have yet, and where a log that continues from them begins.
+    /// `None` if there are none, or if their entries are not in the log on disk yet.
+    pub fn take_changes(&mut self, persisted: Index) -> Option<(Changes, LogStart)> {
+        let (applied, log) = (Index(self.machine.applied()), self.raft.log());
+        if applied <= persisted || log.durable() < applied {
+            return None;
+        }
+        let start = log.start_at(applied).expect("what is applied and not persisted is in the log");
+        self.untaken_bytes = 0;
+        Some((self.machine.take_changes(), start))
+    }
+
+    /// Records that these changes are in the state database.
+    pub fn persisted(&mut self, changes: &Changes) {
+        self.machine.persisted(changes);
+        self.machine.evict(changes, self.compaction.warm_bytes);
+        self.keep_values(&[]);
+    }
+
+    /// The followers whose state differs from this leader's, and the entry as of which.
+    #[must_use]
+    pub fn differing(&self) -> &BTreeMap<NodeId, Index> {
+        self.comparison.differing()
+    }
+
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
+    #[must_use]
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    pub(crate) fn raft_mut(&mut self) -> &mut Raft {
+        &mut self.raft
+    }
+
+    /// By how many milliseconds this node's clock is ahead, or behind if negative; 0 if it is right. A node whose clock
+    /// is off does not lead if another can.
+    #[must_use]
+    pub fn clock_off_by_ms(&self) -> i64 {
+        self.log_time.off_by_ms()
+    }
+
+    #[must_use]
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+}
+
+/// The original size of the compressed payloads in a command.
+fn expanded_size(command: &Command) -> usize {
+    let new_jobs = command.calls.iter().filter_map(|call| call.op.as_jobs()).flat_map(raftdeck_jobs::Op::new_jobs);
+    new_jobs.filter(|job| job.payload.is_compressed()).map(|job| job.payload.len()).sum()
+}
+
+/// What a message says about the state machine of its sender.
+fn said_state(body: &Body) -> Option<StateHash> {
+    match body {
+        Body::Heartbeat { state, .. } | Body::HeartbeatReply { state, .. } => *state,
+        _ => None,
+    }
+}

@@ -1,0 +1,250 @@
+//! The one check that decides whether a request enters the log. Every protocol passes it, and so does a prediction.
+
+use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
+use raftdeck_state_machine::{At, Feature, LogFormat, Operation as _, SESSION_TTL_MS, SessionCall};
+use serde::{Deserialize, Serialize};
+
+use super::{Replica, proposals::Proposal, sharing::can_share};
+use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, Reply, Support, Ticket, log_codec};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Admitted {
+    ToLog,
+    /// It is a claim that would get no job, and needs no entry.
+    GetsNothing,
+}
+
+/// What would become of a call in a group. A call for several groups goes to them in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Prediction {
+    /// Its session has run it there, or is running it.
+    Done,
+    Refused,
+    Ready,
+    /// It is a claim, and would get no job.
+    Idle,
+}
+
+/// The format that all nodes must have confirmed before a call of `format` enters the log.
+///
+/// A node that is down may be older, and could then not catch up. Some calls of the formats up to 5 were released without
+/// waiting for such a node, and must go on working while it is down.
+fn format_to_confirm(call: &Call, format: LogFormat) -> Option<LogFormat> {
+    if call.audit.is_some() {
+        return Some(format);
+    }
+    match (&call.op, format.0) {
+        (_, 6..) | (Op::Users(_) | Op::Placement(_) | Op::Record(_), 5) => Some(format),
+        (Op::Jobs(_), 4 | 5) => Some(LogFormat(4)),
+        _ => None,
+    }
+}
+
+impl Replica {
+    pub fn set_guard(&mut self, guard: Guard) {
+        self.guard = guard;
+    }
+
+    /// Proposes a request, answers it at once, or lets a claim wait for up to `wait_ticks`.
+    pub(super) fn request(
+        &mut self,
+        ticket: Ticket,
+        mut call: Call,
+        wait_ticks: u64,
+        proposals: &mut Vec<Proposal>,
+        now_ms: u64,
+        effects: &mut Effects,
+    ) {
+        if self.follow_original(ticket, &call, proposals, now_ms, effects) {
+            return;
+        }
+        let until_tick = self.ticks + wait_ticks;
+        match self.admit(&mut call, proposals) {
+            Err(refused) => effects.replies.push((ticket, Err(refused))),
+            Ok(Admitted::GetsNothing) if wait_ticks > 0 => self.long_polls.wait(ticket, call, until_tick),
+            Ok(Admitted::GetsNothing) => {
+                let index = Index(self.machine.applied());
+                effects.replies.push((ticket, Ok(Applied { index, reply: Reply::NO_JOBS })));
+            }
+            Ok(Admitted::ToLog) if wait_ticks > 0 && can_share(&call) => self.arrivals.add(ticket, call, until_tick),
+            Ok(Admitted::ToLog) => {
+                if wait_ticks > 0 {
+                    self.long_polls.proposed(ticket, call.clone(), until_tick);
+                }
+                self.join(proposals, now_ms, Some(ticket), call);
+            }
+        }
+    }
+
+    /// Says what would become of a call if it were requested now. `unix_ms` is the wall clock.
+    #[must_use]
+    pub fn predict(&self, mut call: Call, unix_ms: u64) -> Prediction {
+        let machine = &self.machine;
+        if let Some(session) = call.session {
+            if machine.has_run(session) || self.long_polls.in_flight().any(|poll| poll.session == call.session) {
+                return Prediction::Done;
+            }
+            if !machine.is_new_call(session) {
+                return Prediction::Refused;
+            }
+        }
+        let admitted = self.admit(&mut call, &[]);
+        if call.op.as_claim().is_some() {
+            return if admitted == Ok(Admitted::ToLog) { Prediction::Ready } else { Prediction::Idle };
+        }
+        let would_expire = call.session.is_some_and(|call| self.is_idle_for(call, SESSION_TTL_MS, unix_ms));
+        if admitted.is_err() || would_expire || self.has_conflict(&call.op) {
+            Prediction::Refused
+        } else {
+            Prediction::Ready
+        }
+    }
+
+    /// Whether the session of a call has been idle for this long. It ends only with the next entry, and an idle group writes none.
+    pub(super) fn is_idle_for(&self, call: SessionCall, duration_ms: u64, unix_ms: u64) -> bool {
+        let unlogged_ms = unix_ms.saturating_sub(self.machine.now_ms());
+        self.machine.idle_ms(call.session).is_some_and(|idle_ms| idle_ms + unlogged_ms >= duration_ms)
+    }
+
+    /// Whether the state machine would refuse a submit.
+    fn has_conflict(&self, op: &Op) -> bool {
+        let Op::Jobs(op @ raftdeck_jobs::Op::Submit(submit)) = op else { return false };
+        let state = self.machine.service();
+        let at = At { index: self.machine.applied(), now_ms: self.machine.now_ms() };
+        state.jobs.conflict(submit, at).or_else(|| state.fenced(op, at)).is_some()
+    }
+
+    /// Checks a call, and brings it into a form that all members read. `proposals` are about to enter the log before it.
+    fn admit(&self, call: &mut Call, proposals: &[Proposal]) -> Result<Admitted, Refused> {
+        if self.raft.role() != RoleKind::Leader {
+            return Err(Refused::NotLeader { leader: self.raft.leader() });
+        }
+        // Such a leader may have been replaced. If it answered "no jobs", a worker would never look for the new one.
+        if !self.raft.in_touch() {
+            return Err(Refused::NoMajority);
+        }
+        self.check_leases(call)?;
+        self.fit_to_members(call)?;
+        // Applying a call again returns its first answer, and needs neither room nor a handler.
+        if call.session.is_some_and(|session| !self.machine.is_new_call(session)) {
+            return Ok(Admitted::ToLog);
+        }
+        self.check_handlers(&call.op)?;
+        self.check_room(call, proposals)?;
+
+        let Some(claim) = call.op.as_claim() else { return Ok(Admitted::ToLog) };
+        let in_flight = self.long_polls.in_flight().chain(proposals.iter().flat_map(|proposal| &proposal.polls));
+        let claims = in_flight.clone().filter_map(|poll| poll.op.as_claim());
+        let state = self.machine.service();
+        let gets_nothing = (state.placement.is_held() || claim.would_get_nothing(&state.jobs, claims))
+            && !call.session.is_some_and(|session| self.may_be_in_flight(session, in_flight));
+        Ok(if gets_nothing { Admitted::GetsNothing } else { Admitted::ToLog })
+    }
+
+    /// A token follows from the log index of its claim. Once that entry is applied, the lease is either live, with a known owner, or over for
+    /// good. Before that its owner is unknown, and a user could have guessed the token.
+    fn check_leases(&self, call: &Call) -> Result<(), Refused> {
+        let (Some(op), Some(user)) = (call.op.as_jobs(), &call.user) else { return Ok(()) };
+        let machine = &self.machine;
+        for lease in op.leases() {
+            if lease.token.0 > machine.last_token() {
+                return Err(Refused::AskAgain(format!("no lease has the token {} yet", lease.token.0)));
+            }
+            if machine.service().jobs.is_foreign(lease, user) {
+                return Err(Refused::ForeignLease { job: lease.job.0 });
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves out what an older member cannot read, or refuses the call if it would then do something else.
+    fn fit_to_members(&self, call: &mut Call) -> Result<(), Refused> {
+        if let Op::Jobs(op) = &mut call.op {
+            op.downgrade(|feature| self.support(feature).is_all());
+        }
+        if call.user.is_some() && !self.support(Feature::Shares).is_all() {
+            call.user = None;
+        }
+        let format = log_codec::format(call);
+        if let Support::Older(node) = self.support_of_format(format) {
+            return Err(Refused::OlderRelease(node));
+        }
+        if let Some(required) = format_to_confirm(call, format)
+            && let Support::Unconfirmed(node) = self.support_of_format(required)
+        {
+            return Err(Refused::OlderRelease(node));
+        }
+        Ok(())
+    }
+
+    fn check_handlers(&self, op: &Op) -> Result<(), Refused> {
+        let Op::Jobs(op) = op else { return Ok(()) };
+        match self.guard.check_handlers(&self.machine.service().jobs, op) {
+            Err(_) if !self.has_applied_own_term() => {
+                Err(Refused::AskAgain("the new leader does not know all handlers yet".into()))
+            }
+            checked => checked,
+        }
+    }
+
+    /// What Celery's results may take.
+    #[must_use]
+    pub fn celery_limit(&self) -> raftdeck_keys::CeleryUse {
+        let (memory_bytes, _) = self.memory_limits.smallest(&self.raft);
+        self.guard.celery_quota(memory_bytes).for_results()
+    }
+
+    fn check_room(&self, call: &Call, proposals: &[Proposal]) -> Result<(), Refused> {
+        let state = self.machine.service();
+        if let Some(refused) = self.disk_spaces.refusal(&self.raft, call.op.free_space_percent()) {
+            return Err(refused);
+        }
+        if let Some(used) = self.lacks_memory(&call.op, || proposals.iter().map(|p| p.weight_bytes as u64).sum()) {
+            return Err(Refused::NoMemory(used, state.largest_holder()));
+        }
+        let (memory_bytes, _) = self.memory_limits.smallest(&self.raft);
+        let full = match &call.op {
+            Op::Jobs(op) => state.jobs.limit_reached(op, call.user.as_deref(), memory_bytes).map(Full::Jobs),
+            Op::Keys(op) => self.guard.full_for(&state.keys, op, memory_bytes),
+            Op::Users(_) | Op::Placement(_) | Op::Upgrade(_) | Op::Record(_) => None,
+        };
+        full.map_or(Ok(()), |full| Err(Refused::Full(full)))
+    }
+
+    /// The memory in use, if there is none for this operation. `proposed` bytes are about to enter the log.
+    #[must_use]
+    pub fn lacks_memory(&self, op: &Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
+        let (limit, node) = self.memory_limits.smallest(&self.raft);
+        let overhead = self.overhead_bytes(limit);
+        let state = overhead + self.machine.service().memory_before(op, limit - overhead)?;
+        let unapplied = self.raft.log().range(Index(self.machine.applied()).next(), self.raft.commit());
+        let coming = self.raft.uncommitted_bytes() + unapplied.iter().map(Entry::weight_bytes).sum::<usize>();
+        let log = self.compaction.counted_bytes(&self.raft) + coming as u64 + proposed();
+        (state + log >= limit).then(|| MemoryUse {
+            bytes: self.machine.service().memory_bytes() + overhead + log,
+            limit,
+            node,
+        })
+    }
+
+    /// A voter that is low on disk space, if this leader refuses new work because no majority has room.
+    #[must_use]
+    pub fn lacks_disk_space(&self) -> Option<NodeId> {
+        match self.disk_spaces.refusal(&self.raft, 100)? {
+            Refused::LowDisks(disks) => disks.first().map(|(node, _)| *node),
+            _ => None,
+        }
+    }
+
+    /// Whether this long poll may already be in the log and not applied yet. It may then still get something, and must
+    /// not be answered with nothing. A leader knows all long polls of its own term; of earlier terms it knows only that
+    /// they are applied once an entry of its own is.
+    fn may_be_in_flight<'a>(&self, call: SessionCall, mut in_flight: impl Iterator<Item = &'a Call>) -> bool {
+        !self.has_applied_own_term() || in_flight.any(|poll| poll.session == Some(call))
+    }
+
+    /// A leader then has applied all that earlier leaders have committed.
+    pub(crate) fn has_applied_own_term(&self) -> bool {
+        self.raft.log().term_at(Index(self.machine.applied())) == Some(self.raft.term())
+    }
+}

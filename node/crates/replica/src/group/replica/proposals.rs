@@ -1,0 +1,224 @@
+//! How requests become log entries: which of them share one, and what the leader adds.
+
+use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
+use raftdeck_state_machine::{Feature, LogFormat, Operation as _, Service};
+use raftdeck_types::ordered::Collect as _;
+use raftdeck_users::audit;
+
+use super::{
+    Callers, Replica,
+    repeats::{Original, Tickets, repeatable},
+};
+use crate::group::{
+    Call, Command, Op,
+    effects::{Effects, Refused},
+    input::Ticket,
+};
+
+/// Most calls that share an entry, and the bytes after which it takes no more. An entry is sent and stored whole.
+pub(crate) const COMMAND_CALLS_MAX: usize = 256;
+/// See [`COMMAND_CALLS_MAX`].
+pub(crate) const COMMAND_FULL_BYTES: usize = 64 << 10;
+
+/// An entry that is about to be proposed.
+#[derive(Clone, Debug)]
+pub(super) struct Proposal {
+    pub(super) command: Command,
+    pub(super) weight_bytes: usize,
+    pub(super) tickets: Tickets,
+    /// The long polls among the calls.
+    pub(super) polls: Vec<Call>,
+}
+
+impl Proposal {
+    fn new(stamp_ms: u64) -> Self {
+        let command = Command { stamp_ms, elapsed_ms: None, calls: Vec::new() };
+        Self { command, weight_bytes: 0, tickets: Tickets::default(), polls: Vec::new() }
+    }
+
+    /// Adds a call, for which [`Proposal::takes`] must hold.
+    fn add(&mut self, call: Call, ticket: Option<Ticket>) {
+        self.weight_bytes += call.op.weight_bytes() + call.audit.as_ref().map_or(0, |note| note.request.len());
+        if call.op.as_claim().is_some() {
+            self.polls.push(call.clone());
+        }
+        self.command.calls.push(call);
+        self.tickets.first.push(ticket);
+    }
+
+    fn takes(&self, op: &Op) -> bool {
+        let is_full = self.command.calls.len() >= COMMAND_CALLS_MAX || self.weight_bytes >= COMMAND_FULL_BYTES;
+        !is_full && self.command.takes(op)
+    }
+
+    fn is_tick(&self) -> bool {
+        // A tick is alone in its entry.
+        self.command.calls.first().is_some_and(|call| call.op == Op::TICK)
+    }
+}
+
+/// Adds an operation of the leader to the first proposal that may contain it. Without one, the next round tries again.
+fn add_unasked(proposals: &mut [Proposal], op: Op) {
+    if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
+        proposal.add(Call::of(op), None);
+    }
+}
+
+impl Replica {
+    /// Whether to propose a tick: it would change something, or a comparison needs more entries, and none is in flight.
+    pub(super) fn time_matters(&mut self, now_ms: u64, proposals: &[Proposal]) -> bool {
+        self.raft.role() == RoleKind::Leader
+            && self.tick_in_flight.is_none()
+            && !proposals.iter().any(Proposal::is_tick)
+            && self.tick_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms))
+    }
+
+    /// The log time from which the log needs a tick entry.
+    pub(super) fn tick_due_ms(&self) -> Option<u64> {
+        if self.comparison.is_behind(Index(self.machine.applied())) || self.machine.awaits_epoch() {
+            return Some(0);
+        }
+        self.machine.service().next_due_ms()
+    }
+
+    /// The time stamp of an entry that is proposed now.
+    pub(super) fn stamp_ms(&mut self, now_ms: u64) -> u64 {
+        self.log_time.now(self.raft.membership(), now_ms).max(self.machine.now_ms())
+    }
+
+    /// Adds a call to the last proposal, or to a new one if the last is full or must not contain it.
+    pub(super) fn join(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64, ticket: Option<Ticket>, call: Call) {
+        if proposals.last().is_none_or(|last| !last.takes(&call.op)) {
+            proposals.push(Proposal::new(self.stamp_ms(now_ms)));
+        }
+        if let Some(session) = repeatable(&call) {
+            self.originals.insert(session, Original::Proposed);
+        }
+        proposals.last_mut().expect("there is one now").add(call, ticket);
+    }
+
+    /// Proposes the entry for the audit log of a membership change that this round has appended.
+    pub(super) fn record_change(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+        if let Some(note) = self.changes.take_note() {
+            let record = Op::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
+            self.join(proposals, now_ms, None, Call::of(record));
+        }
+    }
+
+    /// Whether operations can carry their entries for the audit log. Only a leader knows that before the log has the format.
+    #[must_use]
+    pub fn replicates_audit(&self) -> bool {
+        self.machine.format().has(Feature::Audit)
+            || (self.raft.role() == RoleKind::Leader && self.support(Feature::Audit).is_all())
+    }
+
+    pub(in crate::group) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
+        self.formats.nodes = nodes.collect_set();
+    }
+
+    /// Records the origin of the log with the first operation of a client, as soon as all members can read that.
+    fn add_origin(&self, proposals: &mut [Proposal]) {
+        let origin = self.raft.origin();
+        if origin.is_recorded() || !self.support(Feature::Origin).is_all() {
+            return;
+        }
+        let stamp_ms = proposals[0].command.stamp_ms;
+        add_unasked(
+            proposals,
+            raftdeck_placement::Op::Found(Origin::new(origin.generation, stamp_ms, self.raft.id())).into(),
+        );
+    }
+
+    /// Lets the next entry carry these operations, which follow from the cluster files.
+    pub(crate) fn set_agreement(&mut self, ops: Vec<raftdeck_placement::Op>) {
+        self.agreement = ops.into_iter().map(Op::from).collect();
+    }
+
+    /// Raises the format of the log, as soon as all nodes have said that they read it.
+    fn upgrade(&self) -> Option<Op> {
+        let is_due = self.machine.format() < LogFormat::NEWEST && self.support_of_format(LogFormat::NEWEST).is_all();
+        is_due.then_some(Op::Upgrade(LogFormat::NEWEST))
+    }
+
+    fn add_format_and_settings(&mut self, proposals: &mut [Proposal]) {
+        let fits = |op: &mut Op| proposals.iter().any(|proposal| proposal.command.takes(op));
+        let agreement = Vec::from_iter(self.agreement.extract_if(.., fits));
+        for op in self.upgrade().into_iter().chain(agreement) {
+            add_unasked(proposals, op);
+        }
+    }
+
+    /// Begins an entry for the new format or settings, if no client brings one. A log that was never used waits for its first client.
+    pub(super) fn propose_if_idle(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+        let is_idle = proposals.is_empty() && self.raft.log().last().0 == Index(self.machine.applied());
+        if self.raft.role() != RoleKind::Leader || !is_idle || (self.agreement.is_empty() && self.upgrade().is_none()) {
+            return;
+        }
+        let state = self.machine.service();
+        if self.machine.format().has(Feature::StoredConfig)
+            || state.jobs.total_counts().total() > 0
+            || state.placement.table().is_some()
+        {
+            proposals.push(Proposal::new(self.stamp_ms(now_ms)));
+        }
+    }
+
+    /// Begins the first proposals of a term with the time for which there was no leader.
+    fn add_outage(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
+        if self.raft.role() != RoleKind::Leader {
+            return;
+        }
+        let (term, election_ms) = (self.raft.term(), self.election_ticks * now_ms / self.ticks.max(1));
+        self.outage.leads(term, now_ms, election_ms);
+        if let Some(first) = proposals.first()
+            && let Some(ms) = self.outage.end(term, now_ms, election_ms)
+            && self.support(Feature::SteadyTime).is_all()
+            && self.machine.service().keys.lease_count() > 0
+        {
+            let op = raftdeck_keys::Op::Outage { ms }.sent_by(&raftdeck_keys::Sender::Node);
+            let mut proposal = Proposal::new(first.command.stamp_ms);
+            proposal.add(Call::of(op), None);
+            proposals.insert(0, proposal);
+        }
+    }
+
+    pub(super) fn propose(&mut self, mut proposals: Vec<Proposal>, now_ms: u64, effects: &mut Effects) {
+        self.add_outage(&mut proposals, now_ms);
+        let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
+        self.add_origin(&mut proposals);
+        self.add_format_and_settings(&mut proposals);
+        if self.support(Feature::SteadyTime).is_all() {
+            // If the log has no such command yet, this is the first.
+            let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
+            self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
+        }
+        let refused = match self.raft.propose(proposals.iter().map(|p| p.command.encode()).collect()) {
+            Ok((term, first)) => {
+                self.log_time.proposed(term, stamp_ms, now_ms);
+                for (index, proposal) in (first.0..).map(Index).zip(proposals) {
+                    if proposal.is_tick() {
+                        self.tick_in_flight = Some(index);
+                    }
+                    let Proposal { command, tickets, polls, .. } = proposal;
+                    for session in command.calls.iter().filter_map(repeatable) {
+                        self.originals.insert(session, Original::Logged(index));
+                    }
+                    if tickets.first.iter().any(Option::is_some) {
+                        self.waiting.insert((index, term), Callers { tickets, since_tick: self.ticks });
+                    }
+                    if !polls.is_empty() {
+                        self.long_polls.entered(index, polls);
+                    }
+                }
+                return;
+            }
+            Err(ProposeError::NotLeader { leader }) => Refused::NotLeader { leader },
+            Err(ProposeError::TooManyUncommitted { limit_bytes }) => Refused::Overloaded { limit_bytes },
+            Err(ProposeError::Transferring { target }) => Refused::Transferring { target },
+        };
+        for proposal in proposals {
+            self.forget_originals(&proposal.command);
+            self.refuse(proposal.tickets.into_all(), &refused, effects);
+        }
+    }
+}

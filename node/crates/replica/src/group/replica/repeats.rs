@@ -1,0 +1,93 @@
+//! A call that its client sends again shares the outcome of its original, instead of entering the log a second time. Clients repeat
+//! calls when the cluster is slow, which is when it can least afford the copies.
+//!
+//! This only saves work. A repeat that is not recognized here, as after a change of leader, enters the log, and its session answers it.
+
+use raftdeck_raft::{EntryKind, Index, RoleKind};
+use raftdeck_state_machine::{Answer, Operation as _, SESSION_TTL_MS, SessionCall};
+
+use super::{Replica, proposals::Proposal};
+use crate::group::{Applied, Call, Command, Effects, Ticket};
+
+/// Where a call is that this leader has admitted and not applied yet.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Original {
+    Proposed,
+    Logged(Index),
+}
+
+/// The requests that wait for the calls of one entry.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Tickets {
+    /// One for each call, in their order.
+    pub(super) first: Vec<Option<Ticket>>,
+    /// Each has the place of its original.
+    pub(super) repeats: Vec<(usize, Ticket)>,
+}
+
+impl Tickets {
+    pub(super) fn into_all(self) -> impl Iterator<Item = Ticket> {
+        self.first.into_iter().flatten().chain(self.repeats.into_iter().map(|(_, ticket)| ticket))
+    }
+}
+
+/// The number of a call whose answer stays the same. That of a claim does not: its leases may have ended.
+pub(super) fn repeatable(call: &Call) -> Option<SessionCall> {
+    if call.op.as_jobs().is_some() && call.op.as_claim().is_none() { call.session } else { None }
+}
+
+fn place_of_original(command: &Command, repeat: &Call) -> Option<usize> {
+    let is_original =
+        |call: &Call| call.session == repeat.session && call.op.request_digest() == repeat.op.request_digest();
+    command.calls.iter().position(is_original)
+}
+
+impl Replica {
+    /// Answers a repeated call, or lets it wait for its original. Returns false if it has none.
+    pub(super) fn follow_original(
+        &mut self,
+        ticket: Ticket,
+        call: &Call,
+        proposals: &mut [Proposal],
+        now_ms: u64,
+        effects: &mut Effects,
+    ) -> bool {
+        if self.raft.role() != RoleKind::Leader || !self.raft.in_touch() {
+            return false;
+        }
+        let Some(session) = repeatable(call) else { return false };
+        if let Some(Answer { index, reply }) = self.machine.kept_answer(session, &call.op) {
+            // Only an entry renews a session, or ends it.
+            let stamp_ms = self.stamp_ms(now_ms);
+            if self.is_idle_for(session, SESSION_TTL_MS / 2, stamp_ms) {
+                return false;
+            }
+            effects.replies.push((ticket, Ok(Applied { index: Index(index), reply })));
+            return true;
+        }
+        let found = match self.originals.get(&session).copied() {
+            None => None,
+            Some(Original::Proposed) => proposals
+                .iter_mut()
+                .find_map(|proposal| Some((place_of_original(&proposal.command, call)?, &mut proposal.tickets))),
+            Some(Original::Logged(index)) => self.logged_original(index, call),
+        };
+        let Some((place, tickets)) = found else { return false };
+        tickets.repeats.push((place, ticket));
+        true
+    }
+
+    fn logged_original(&mut self, index: Index, repeat: &Call) -> Option<(usize, &mut Tickets)> {
+        let callers = self.waiting.get_mut(&(index, self.raft.term()))?;
+        let EntryKind::Command(bytes) = &self.raft.log().range(index, index).first()?.kind else { return None };
+        let place = place_of_original(&Command::decode(bytes).ok()?, repeat)?;
+        Some((place, &mut callers.tickets))
+    }
+
+    /// Forgets the calls of a command that was applied or refused.
+    pub(super) fn forget_originals(&mut self, command: &Command) {
+        for session in command.calls.iter().filter_map(repeatable) {
+            self.originals.remove(&session);
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Summarizes locks, keys, leases and watches for the console. The work is bounded, because the replica waits meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use raftdeck_keys::{KeyValue, Keys, LeaseRef, Span, lock_limit};
+use raftdeck_shared::{
+    plain::escaped,
+    wire::{FindKeysRequest, KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
+};
+use raftdeck_types::ordered::{Collect as _, Order as _};
+
+/// Most rows of each list.
+const ROWS_MAX: usize = 100;
+
+/// Most keys, leases or watches that are looked at.
+pub const LOOKED_AT_MAX: usize = 5_000;
+
+/// Most bytes that are shown of a key, and of a value.
+const KEY_BYTES_MAX: usize = 120;
+const VALUE_BYTES_MAX: usize = 40;
+
+/// Most bytes of a key or a value that are searched.
+const SEARCHED_BYTES_MAX: usize = 400;
+
+/// Most bytes of a key or a value that a row has unchanged.
+const WHOLE_BYTES_MAX: usize = 4096;
+
+/// Most bytes of values that are read from disk for one summary or search.
+const READ_BYTES_MAX: usize = 1 << 20;
+
+/// The places of the absent values that a search from a key on, or else a summary, would show.
+#[must_use]
+pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
+    if keys.absent_bytes() == 0 {
+        return Vec::new();
+    }
+    let of_locks = places(keys).unwrap_or_default();
+    let maximum = if search_from.is_some() { LOOKED_AT_MAX } else { ROWS_MAX + of_locks.len() };
+    let others = keys.all_from(search_from.unwrap_or_default()).take(LOOKED_AT_MAX).filter_map(|(_, key)| key);
+    let absent = others.take(maximum).chain(of_locks.iter().take(ROWS_MAX).map(|place| &place.key));
+    let (mut found, mut bytes) = (Vec::new(), 0);
+    for key in absent.filter(|key| key.is_absent()) {
+        if bytes < READ_BYTES_MAX {
+            bytes += key.value_bytes();
+            found.extend(keys.stored_as(key).map(|(place, _)| place));
+        }
+    }
+    found
+}
+
+/// Summarizes a store. Its node has so many `watchers`, and the first of them watch `watched`.
+#[must_use]
+pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u64) -> KeysSummary {
+    let places = places(keys);
+    let locks_unknown = places.is_none();
+    let places = places.unwrap_or_default();
+    let locks: Vec<_> =
+        in_queues(&places).take(ROWS_MAX).map(|(ahead, place)| lock_row(place, ahead, now_ms)).collect();
+    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect_set();
+    let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !of_locks.contains(&key.key));
+    let others: Vec<_> = others.take(ROWS_MAX).map(key_row).collect();
+    let leases: Vec<_> = keys.lease_refs().take(ROWS_MAX).map(|lease| lease_row(lease, now_ms)).collect();
+    let watches = watch_rows(watched);
+    KeysSummary {
+        revision: keys.revision(),
+        compacted: keys.compacted(),
+        key_count: keys.len() as u64,
+        more_locks: (places.len() - locks.len()) as u64,
+        more_keys: (keys.len() - places.len() - others.len()) as u64,
+        more_leases: (keys.lease_count() - leases.len()) as u64,
+        more_watchers: watchers as u64 - watches.iter().map(|row| row.watchers).sum::<u64>(),
+        locks,
+        locks_unknown,
+        keys: others,
+        leases,
+        watches,
+        next: Bytes::new(),
+        guarded: false,
+    }
+}
+
+/// Finds the locks, keys and leases that have all words. `more_locks` and `more_leases` also count what was not looked at.
+#[must_use]
+pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSummary {
+    let words = Vec::from_iter(request.words.iter().map(|word| word.to_lowercase()));
+    let has_words = |texts: &[&str]| {
+        let text = texts.join(" ").to_lowercase();
+        words.iter().all(|word| text.contains(word))
+    };
+    let whole = |bytes: &Bytes| (bytes.len() <= WHOLE_BYTES_MAX).then(|| bytes.clone());
+    let mut found = KeysSummary { revision: keys.revision(), compacted: keys.compacted(), ..KeysSummary::default() };
+    let places = places(keys);
+    (found.key_count, found.locks_unknown) = (keys.len() as u64, places.is_none());
+    let places = places.unwrap_or_default();
+    let locks = in_queues(&places).map(|(ahead, place)| LockRow {
+        whole_key: whole(&place.key.key).unwrap_or_default(),
+        ..lock_row(place, ahead, now_ms)
+    });
+    let mut locks = locks.filter(|row| has_words(&[&row.lock, &row.client, &format!("{:x}", row.lease)]));
+    found.locks = locks.by_ref().take(ROWS_MAX).collect();
+    found.more_locks = locks.count() as u64;
+
+    let rows = keys.lease_refs().take(LOOKED_AT_MAX).map(|lease| lease_row(lease, now_ms));
+    let (mut looked_at, is_wanted) = (0, |row: &LeaseRow| has_words(&[&format!("{:x}", row.lease), &row.first_key]));
+    found.leases = rows.inspect(|_| looked_at += 1).filter(is_wanted).take(ROWS_MAX).collect();
+    found.more_leases = (keys.lease_count() - looked_at) as u64;
+
+    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect_set();
+    let mut looked_at = 0;
+    for (name, key) in keys.all_from(request.from.clone()).take_while(|_| !request.without_keys) {
+        // The next call reads an absent value.
+        let is_unread = looked_at > 0 && key.is_some_and(KeyValue::is_absent);
+        if looked_at >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX || is_unread {
+            found.next = name.clone();
+            break;
+        }
+        looked_at += 1;
+        let Some(key) = key.filter(|_| !of_locks.contains(name)) else { continue };
+        let texts = [name, &key.value].map(|bytes| excerpt(bytes, SEARCHED_BYTES_MAX));
+        // A long key counts as several.
+        looked_at += (texts[0].len() + texts[1].len()) / KEY_BYTES_MAX;
+        if has_words(&[&texts[0], &texts[1]]) {
+            let (whole_key, whole_value) =
+                (whole(name).unwrap_or_default(), whole(&key.value).filter(|_| !key.is_absent()));
+            found.keys.push(KeyRow { whole_key, whole_value, ..key_row(key) });
+        }
+    }
+    found
+}
+
+/// Each place with the number of those ahead of it.
+fn in_queues<'a>(places: &'a [Place<'a>]) -> impl Iterator<Item = (usize, &'a Place<'a>)> {
+    places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate())
+}
+
+/// A place in the queue of a lock.
+struct Place<'a> {
+    lock: &'a [u8],
+    key: KeyValue,
+    lease: LeaseRef<'a>,
+}
+
+/// The places in all queues, in their order. `None` if there are too many keys to search, or an operation has changed only some of
+/// them yet: a part could show the wrong holder.
+fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
+    if keys.in_flight().is_some() {
+        return None;
+    }
+    let (mut places, mut left) = (Vec::new(), LOOKED_AT_MAX);
+    for lease in keys.lease_refs() {
+        left = left.checked_sub(lease.keys.len().max(1))?;
+        let suffix = format!("/{:x}", lease.id.0);
+        places.extend(lease.keys.iter().filter_map(|key| {
+            let lock = key.strip_suffix(suffix.as_bytes())?;
+            Some(Place { lock, key: keys.find(Span::one(key.clone())).keys.pop()?, lease })
+        }));
+    }
+    places.order_by_key(|place| (place.lock, place.key.created));
+    Some(places)
+}
+
+fn lock_row(Place { lock, key, lease }: &Place<'_>, ahead: usize, now_ms: u64) -> LockRow {
+    LockRow {
+        lock: excerpt(lock, KEY_BYTES_MAX),
+        holds: ahead < lock_limit(&key.value),
+        token: key.created,
+        client: value_text(key),
+        lease: lease.id.0,
+        left_s: left_s(*lease, now_ms),
+        whole_key: Bytes::new(),
+    }
+}
+
+fn key_row(key: &KeyValue) -> KeyRow {
+    let (value, modified, lease) = (value_text(key), key.modified, key.lease.0);
+    KeyRow { key: excerpt(&key.key, KEY_BYTES_MAX), value, modified, lease, ..KeyRow::default() }
+}
+
+fn value_text(key: &KeyValue) -> String {
+    if key.is_absent() { format!("({} bytes)", key.absent_bytes) } else { excerpt(&key.value, VALUE_BYTES_MAX) }
+}
+
+fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {
+    LeaseRow {
+        lease: lease.id.0,
+        ttl_s: lease.ttl_s,
+        left_s: left_s(lease, now_ms),
+        key_count: lease.keys.len() as u64,
+        first_key: lease.keys.first().map(|key| excerpt(key, KEY_BYTES_MAX)).unwrap_or_default(),
+    }
+}
+
+fn left_s(lease: LeaseRef<'_>, now_ms: u64) -> u64 {
+    lease.ends_ms.saturating_sub(now_ms).div_ceil(1000).min(lease.ttl_s.unsigned_abs())
+}
+
+fn watch_rows(watched: &[Span]) -> Vec<WatchRow> {
+    let mut counts = BTreeMap::new();
+    for span in watched {
+        *counts.entry((&span.key, &span.end)).or_default() += 1;
+    }
+    let row = |((key, end), watchers)| WatchRow { span: describe_span(key, end), watchers };
+    counts.into_iter().take(ROWS_MAX).map(row).collect()
+}
+
+fn describe_span(key: &Bytes, end: &Bytes) -> String {
+    let first = excerpt(key, KEY_BYTES_MAX);
+    match (&key[..], &end[..]) {
+        (_, []) => first,
+        ([] | [0], [0]) => "*".into(),
+        (_, [0]) => format!("{first}.."),
+        _ if key.len() <= KEY_BYTES_MAX && Span::prefix(key.clone()).end == end => format!("{first}*"),
+        _ => format!("{first}..{}", excerpt(end, KEY_BYTES_MAX)),
+    }
+}
+
+fn excerpt(bytes: &[u8], maximum: usize) -> String {
+    if bytes.len() > maximum { escaped(&bytes[..maximum]) + "~" } else { escaped(bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_keys::{Action, LeaseId, Op, Put};
+    use raftdeck_state_machine::At;
+
+    use super::*;
+
+    fn put(keys: &mut Keys, key: &str, value: &str, lease: i64) {
+        let (at, lease) = (At { index: 1, now_ms: 0 }, LeaseId(lease));
+        keys.apply(&Op::Grant { lease, ttl_s: 10 }, at);
+        let put = Put { key: key.to_owned().into(), value: value.to_owned().into(), lease, ..Put::default() };
+        keys.apply(&Op::Do(Action::Put(put)), at).outcome.unwrap();
+    }
+
+    #[test]
+    fn the_oldest_keys_of_a_lock_hold_it_up_to_its_limit() {
+        let mut keys = Keys::default();
+        for lease in [0xc, 0xa, 0xb] {
+            put(&mut keys, &format!("one/{lease:x}"), &raftdeck_keys::lock_value("x", 1), lease);
+            put(&mut keys, &format!("two/{lease:x}"), &raftdeck_keys::lock_value("x", 2), lease);
+        }
+        put(&mut keys, "services/web", "", 0xa);
+        let summary = summarize_keys(&keys, &[], 0, 2_500);
+        let rows: Vec<_> = summary.locks.iter().map(|row| (row.lock.as_str(), row.token, row.holds)).collect();
+        assert_eq!(rows[..3], [("one", 2, true), ("one", 4, false), ("one", 6, false)]);
+        assert_eq!(rows[3..], [("two", 3, true), ("two", 5, true), ("two", 7, false)]);
+        assert_eq!((summary.keys.len(), summary.more_keys, summary.leases[0].left_s), (1, 0, 8));
+    }
+
+    #[test]
+    fn a_large_store_has_a_small_summary_that_names_no_holder() {
+        let mut keys = Keys::default();
+        for lease in 1..=5_001 {
+            put(&mut keys, &format!("\x1b/{lease:x}"), &"v".repeat(99), lease);
+        }
+        let summary = summarize_keys(&keys, &[Span::prefix("a/"), Span::prefix("a/")], 9, 0);
+        assert!(summary.locks_unknown && summary.locks.is_empty());
+        assert_eq!((summary.more_keys, summary.more_leases, summary.more_watchers), (4_901, 4_901, 7));
+        assert_eq!((summary.keys[0].key.as_str(), summary.keys[0].value.len()), (r"\u{1b}/1", VALUE_BYTES_MAX + 1));
+        assert_eq!(summary.watches, [WatchRow { span: "a/*".into(), watchers: 2 }]);
+    }
+}

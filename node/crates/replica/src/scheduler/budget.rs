@@ -1,0 +1,173 @@
+//! Divides the memory budget of a node.
+//!
+//! | part | share |
+//! |---|---|
+//! | the program, connections, messages | 64 MB, or a quarter of a small budget |
+//! | logs | 3/32: twice what they keep, and what is not committed yet |
+//! | pages of the state databases | 1/32 |
+//! | jobs and keys | 7/16 of the rest |
+//!
+//! Jobs and keys get less than half of the rest because a replica holds two states while it installs a snapshot, and because a
+//! full group may pass its limit by a sixteenth. `group::memory` enforces the limit.
+
+use raftdeck_placement::Table;
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_shared::{cluster::ClusterFile, wire::MB};
+
+use crate::storage::STATE_CACHE_BYTES_MAX;
+
+const BINARY_BYTES: u64 = 64 * MB;
+
+/// Room for two of the largest entries, so that one can be sent while the other is written.
+const UNCOMMITTED_BYTES_MIN: u64 = 8 << 20;
+
+const HELD_BYTES_MIN: u64 = 4 << 20;
+const HELD_BYTES_MAX: u64 = 64 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Budget {
+    pub bytes: u64,
+    /// For the jobs and keys of all groups.
+    pub state_bytes: u64,
+    /// What all logs keep.
+    log_bytes: u64,
+    /// The most that the store of keys may take.
+    store_bytes: u64,
+    groups: u64,
+    /// The replicas that a node has when they are spread evenly.
+    pub replicas: u64,
+}
+
+impl Budget {
+    pub fn new(bytes: u64, ClusterFile { groups, nodes, log, keys, .. }: &ClusterFile) -> Budget {
+        let rest = bytes - BINARY_BYTES.min(bytes / 4) - bytes / 8;
+        Budget {
+            bytes,
+            state_bytes: rest / 16 * 7,
+            log_bytes: (log.keep_bytes as u64).min(bytes / 32),
+            store_bytes: keys.store_bytes(),
+            groups: groups.count as u64,
+            replicas: (groups.count * groups.replicas).div_ceil(nodes.len().max(1)).clamp(1, groups.count) as u64,
+        }
+    }
+
+    /// The part of a group in the `state_bytes` of any node. Every node has group 1 with the keys, beside its share of the others,
+    /// or the `held` ones if those are more.
+    pub fn share(&self, group: GroupId, state_bytes: u64, held: usize) -> u64 {
+        let keys = (state_bytes / 4).min(self.store_bytes + self.store_bytes / 4);
+        match self.groups {
+            1 => state_bytes,
+            _ if group == GroupId::FIRST => keys,
+            _ => (state_bytes - keys) / self.replicas_with_jobs().max(held as u64),
+        }
+    }
+
+    /// The limit of a group in the memory of a member, as the node `own` sees it. The limit is smaller while that member holds more
+    /// replicas. `others` has what the other groups with queues take on `own`.
+    pub(super) fn limit_by_table(
+        &self,
+        table: &Table,
+        (group, own): (GroupId, NodeId),
+        (member, state_bytes): (NodeId, u64),
+        others: &[(GroupId, u64)],
+    ) -> u64 {
+        let held = table.groups().values().skip(1).filter(|row| row.uses(member)).count();
+        let share = self.share(group, state_bytes, held);
+        if group == GroupId::FIRST {
+            return share;
+        }
+        let settled = |group| Some(&table.groups().get(&group).filter(|row| row.moving.is_none())?.replicas);
+        let members = settled(group).filter(|members| members.contains(&own));
+        with_loans(share, others.iter().map(|(other, bytes)| (*bytes, members.is_some() && settled(*other) == members)))
+    }
+
+    /// The replicas with jobs that a node has when they are spread evenly. Of several groups, the first has none.
+    pub fn replicas_with_jobs(&self) -> u64 {
+        self.replicas.min(self.groups - 1).max(1)
+    }
+
+    /// What the log of one replica keeps.
+    pub fn log_bytes(&self) -> usize {
+        (self.log_bytes / self.replicas) as usize
+    }
+
+    /// The size at which the log of one replica is compacted.
+    pub fn log_bytes_max(&self) -> usize {
+        2 * self.log_bytes()
+    }
+
+    /// The same for all replicas of a node together.
+    pub fn all_logs_bytes_max(&self) -> u64 {
+        2 * self.log_bytes
+    }
+
+    pub fn uncommitted_bytes(&self) -> usize {
+        (self.bytes / 32 / self.replicas).max(UNCOMMITTED_BYTES_MIN) as usize
+    }
+
+    /// The requests that backpressure may hold for one replica. They count among the messages.
+    pub(super) fn held_bytes(&self) -> usize {
+        (self.bytes / 8 / self.replicas).clamp(HELD_BYTES_MIN, HELD_BYTES_MAX) as usize
+    }
+
+    pub fn cache_bytes(&self) -> u64 {
+        (self.bytes / 32 / self.replicas).min(STATE_CACHE_BYTES_MAX)
+    }
+}
+
+/// The limit of a group with queues: its share, and what the others leave of theirs. Each keeps a quarter for itself.
+///
+/// `others` has what each takes, and whether it lends. Only groups with the same members do, because then every leader sees all that is
+/// borrowed.
+fn with_loans(share: u64, others: impl Iterator<Item = (u64, bool)>) -> u64 {
+    let kept = share / 4;
+    let (shares, taken) = others.fold((share, 0), |(shares, taken), (bytes, lends)| {
+        (shares + share, taken + bytes.max(if lends { kept } else { share }))
+    });
+    shares.saturating_sub(taken).max(kept)
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::cluster::{GroupSettings, NodeEntry};
+
+    use super::*;
+
+    fn budget(bytes: u64, count: usize, nodes: usize) -> Budget {
+        let address = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
+        let (nodes, groups) = (vec![NodeEntry::new(1, address, address); nodes], GroupSettings::default());
+        Budget::new(bytes, &ClusterFile { nodes, groups: GroupSettings { count, ..groups }, ..ClusterFile::default() })
+    }
+
+    #[test]
+    fn two_states_fit_beside_logs_and_caches() {
+        for bytes in [128 << 20, 512 << 20, 2 << 30, 1 << 40] {
+            for (groups, nodes) in [(1, 1), (1, 5), (2, 3), (16, 3), (16, 8), (64, 63)] {
+                let budget = budget(bytes, groups, nodes);
+                let share = |group| budget.share(GroupId(group), budget.state_bytes, 0);
+                let states = share(1) + share(2) * budget.replicas.min(budget.groups - 1);
+                let others = budget.replicas * (3 * budget.log_bytes() as u64 + budget.cache_bytes());
+                assert!(2 * (states + states / 16) + others + BINARY_BYTES.min(bytes / 4) <= bytes, "{budget:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_group_gets_what_others_leave() {
+        assert_eq!(with_loans(100, [(0, true), (40, true)].into_iter()), 235);
+        assert_eq!(with_loans(100, [(235, true), (40, true)].into_iter()), 25, "a full neighbour stops no queue");
+        assert_eq!(with_loans(100, [(0, false), (0, true)].into_iter()), 175);
+        assert_eq!(with_loans(100, [(150, false), (0, true)].into_iter()), 125, "one that is moving keeps its loan");
+    }
+
+    #[test]
+    fn the_manual_has_the_limits_of_usual_budgets() {
+        let manual =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/operations/capacity.md"))
+                .unwrap();
+        for (name, bytes) in [("256 MiB", 256 << 20), ("512 MiB", 512 << 20), ("2 GiB", 2 << 30), ("8 GiB", 8 << 30)] {
+            let row = format!("| {name} | {} MB |", budget(bytes, 1, 3).state_bytes / MB);
+            assert!(manual.contains(&row), "{row}");
+        }
+    }
+}

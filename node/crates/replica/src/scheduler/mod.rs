@@ -1,0 +1,540 @@
+//! The scheduler of one group on one node: it decides what happens when, around the [`Replica`].
+//!
+//! It is a plain value without a clock, a disk or a network. Its *host* is the driver of the server, or the simulator. A host
+//! tells it what has happened, calls [`Scheduler::run`], and performs the [`Output`]:
+//!
+//! ```text
+//! request, input, tick, finished ──> run ──> tasks for the disk, messages, responses, events
+//!                          ^                   │
+//!                          └───────────────────┘
+//! ```
+//!
+//! | part | decides |
+//! |---|---|
+//! | `admission` | which requests wait: for a batch, for a leader, or under backpressure |
+//! | `state_writes` | when the state database is written |
+//! | `retention` | which settings enter the log, and when finished jobs are deleted |
+//! | `sending`, `thawing`, `receiving` | snapshots and backups, and what is kept for them |
+//! | `archive_reads` | when old entries are read for a follower |
+//! | `space` | what may take the last disk space |
+//! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
+//! | `resync`, `replacement` | whether a replica may be given up, and the order of the steps that replace it |
+//! | `handover` | when a leader with a bad disk or slow links lets another node lead |
+//! | `distance` | whether another voter has much faster links to a majority |
+//! | `sleep` | how long the host may sleep if nothing happens |
+//! | `budget` | the share of this group in the memory of each node |
+//!
+//! Invariants:
+//! - at most one task of each kind is in flight. Writes of the log that wait meanwhile become one transaction;
+//! - the state database is not written between the end of a snapshot's transfer and its installation, nor after a write of it
+//!   has failed: in both cases, the changes in memory no longer continue it;
+//! - a replica that is being replaced handles no input, and the first step begins only when the disk is idle;
+//! - what is kept for a follower or a backup has a bound. At the bound that party is given up, and no client is refused.
+
+mod admission;
+mod api_reach;
+mod archive_reads;
+mod budget;
+mod context;
+mod distance;
+mod handover;
+mod message;
+mod receiving;
+mod repair;
+mod replacement;
+mod request;
+mod resync;
+mod retention;
+mod run;
+mod scrubbing;
+mod sending;
+mod settings;
+mod sleep;
+mod space;
+mod state_writes;
+mod thawing;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raftdeck_placement::{Reconciler, Table};
+use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, Write};
+use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
+use raftdeck_state_machine::{Feature, LogFormat};
+
+use self::{
+    admission::Admission,
+    archive_reads::ArchiveReads,
+    context::Context,
+    handover::Handover,
+    message::Message,
+    receiving::Receiving,
+    repair::Repairs,
+    replacement::{Reason, Replacement},
+    resync::{Grants, Resync},
+    retention::Retention,
+    scrubbing::Scrubbing,
+    sending::Sending,
+    space::Floor,
+    state_writes::StateWrites,
+};
+pub use self::{
+    budget::Budget,
+    context::Output,
+    repair::give_back,
+    request::{Answer, Control, Proposal, Request, Response},
+    settings::{Pacing, Settings},
+    space::SnapshotGate,
+};
+use crate::{
+    config::ConfigSources,
+    group::{Guard, Input, Machine, Refused, Replica, Ticket, bootstrap::Standing, placement},
+    storage::{
+        StorageError,
+        tasks::{Access, Done, FileDone, LogDone, StateDone},
+    },
+};
+
+/// See the head of this file.
+#[derive(Debug)]
+pub struct Scheduler {
+    cx: Context,
+    /// The time at which the replica was made. Its own clock begins there.
+    replica_since_ms: u64,
+    /// The last round may have left jobs for claims that wait.
+    may_wake: bool,
+    has_ticked: bool,
+    in_flight: InFlight,
+    /// Writes of the log that wait for the one in flight.
+    log_writes: Vec<Write>,
+    /// The memory that each node has for the jobs and keys of all its replicas.
+    node_memory: BTreeMap<NodeId, u64>,
+    admission: Admission,
+    state_writes: StateWrites,
+    retention: Retention,
+    sending: Sending,
+    receiving: Receiving,
+    archive_reads: ArchiveReads,
+    floor: Floor,
+    scrubbing: Scrubbing,
+    repairs: Repairs,
+    resync: Resync,
+    grants: Grants,
+    handover: Handover,
+    reconciler: Reconciler,
+    /// Why the replica is to be replaced, until that can begin.
+    to_replace: Option<Reason>,
+    replacement: Option<Replacement>,
+}
+
+/// The kinds of tasks that the host is performing.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct InFlight {
+    log: bool,
+    state: bool,
+    file: bool,
+}
+
+/// The state of the storage of a replica, for its operator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Health {
+    /// Records for which no peer has sent a good copy yet.
+    pub corrupt_records: usize,
+    /// Records that were rewritten from such a copy.
+    pub repaired_records: u64,
+    /// The state database is corrupt beyond single records.
+    pub is_corrupt: bool,
+    /// It stores no entries for now: it needs a snapshot, or disk space.
+    pub is_held_up: bool,
+    /// The size of a snapshot that this follower needs, and has no room for.
+    pub lacks_room_for: Option<u64>,
+    /// A follower of this leader that answers, and has not stored the snapshot that it was offered.
+    pub stuck_follower: Option<NodeId>,
+    /// The jobs that `keep_finished_mb` has recently deleted although they did not complete, or have their own retention.
+    pub jobs_deleted_early: u64,
+}
+
+/// What the host tells the scheduler. None of this has an effect before the next [`Scheduler::run`].
+impl Scheduler {
+    /// Begins with what was found on the disk. The times that the host passes count from now, by a monotonic clock.
+    #[must_use]
+    pub fn new(settings: Settings, found: Restart, machine: Machine, disk: DiskSpace) -> Scheduler {
+        let mut scheduler = Scheduler::with_context(Context::new(settings, found, machine, disk));
+        scheduler.set_node_memory(scheduler.cx.settings.raft.id, scheduler.cx.settings.budget.state_bytes);
+        scheduler
+    }
+
+    fn with_context(cx: Context) -> Scheduler {
+        Scheduler {
+            replica_since_ms: cx.now_ms,
+            may_wake: false,
+            has_ticked: false,
+            in_flight: InFlight::default(),
+            log_writes: Vec::new(),
+            node_memory: BTreeMap::new(),
+            admission: Admission::default(),
+            state_writes: StateWrites::default(),
+            retention: Retention::default(),
+            sending: Sending::default(),
+            receiving: Receiving::default(),
+            archive_reads: ArchiveReads::default(),
+            floor: Floor::default(),
+            scrubbing: Scrubbing::default(),
+            repairs: Repairs::default(),
+            resync: Resync::default(),
+            grants: Grants::default(),
+            handover: Handover::default(),
+            reconciler: cx.settings.reconciler(),
+            to_replace: None,
+            replacement: None,
+            cx,
+        }
+    }
+
+    /// Takes a request. Its response has the same ticket.
+    ///
+    /// # Errors
+    /// The request is refused at once, and gets no other response.
+    pub fn request(&mut self, ticket: Ticket, request: Request) -> Result<(), Refused> {
+        match request {
+            Request::Op(proposal) => self.admission.add_operation(ticket, proposal),
+            Request::Control(control) => self.admission.add_control(ticket, control),
+            Request::Backup => self.sending.add_backup(&self.cx, ticket),
+            Request::Repair(record) => self.repairs.add_waiter(&mut self.cx, ticket, &record),
+            Request::Recover(_) if self.to_replace.is_some() => {
+                Err(Refused::AskAgain("the replica is being replaced".into()))
+            }
+            Request::Recover(order) => {
+                self.to_replace = Some(Reason::Recover(ticket, order));
+                Ok(())
+            }
+        }
+    }
+
+    /// Takes a message of a peer, or another event of the network or of a clock.
+    pub fn input(&mut self, input: Input) {
+        // To its peers, a replica that is being replaced is down.
+        if self.replacement.is_some() && matches!(input, Input::Message(_) | Input::Clock(..)) {
+            return;
+        }
+        if let Input::Message(envelope) = &input {
+            match &envelope.body {
+                Body::Repair(bytes) => return self.hear(envelope, bytes),
+                Body::Append(append) if append.prev.0 == Index(0) && self.gets_no_snapshot_from(envelope.from) => {
+                    self.to_replace.get_or_insert(Reason::OlderLeader);
+                }
+                Body::Append(append) if self.floor.declines(&mut self.cx, append) => return,
+                Body::Appended { .. } | Body::Rejected(Rejection { wants_snapshot: None, .. }) => {
+                    self.sending.has_answered(envelope.from);
+                }
+                Body::SnapshotOffer(meta) => self.receiving.note_origin(meta.id(), envelope.origin),
+                // Its snapshot is gone, and it can store one now.
+                Body::SnapshotWanted { .. } if !self.sending.is_frozen() => self.sending.has_answered(envelope.from),
+                _ => {}
+            }
+        }
+        self.cx.inputs.push(input);
+    }
+
+    /// One or more ticks have passed. `unix_ms` is the wall clock. With `has_slept`, the process has not run for an election timeout.
+    pub fn tick(&mut self, count: u64, has_slept: bool, unix_ms: u64, disk: DiskSpace) {
+        self.cx.disk = disk;
+        if self.replacement.is_some() {
+            return;
+        }
+        self.has_ticked = true;
+        self.handover.count_ticks(count, self.is_state_busy());
+        let node = self.cx.raft().id();
+        let readings = [Input::Clock(node, unix_ms), Input::DiskSpace(node, disk.is_low().then_some(disk))];
+        let skipped = (count > 1).then(|| Input::SkippedTicks(count - 1));
+        let ticks = has_slept.then_some(Input::Slept).into_iter().chain(readings).chain(skipped).chain([Input::Tick]);
+        // The ticks have passed before the other inputs arrived.
+        self.cx.inputs.splice(..0, ticks);
+    }
+
+    /// The host has not reached the api port of this leader.
+    pub fn forward_failed(&mut self, leader: NodeId) {
+        self.cx.send(leader, &Message::ForwardFailed);
+    }
+
+    /// A peer has connected. `state_bytes` is its memory for jobs and keys; 0 if it does not say.
+    pub fn hello(&mut self, peer: NodeId, format: LogFormat, state_bytes: u64) {
+        self.cx.replica.peer_reads(peer, format);
+        // A node from before a recovery must learn of it before its first election timeout.
+        if self.cx.raft().was_recovered() {
+            self.cx.inputs.push(Input::Connected(peer));
+        }
+        self.sending.has_answered(peer);
+        if state_bytes > 0 {
+            self.set_node_memory(peer, state_bytes);
+        }
+    }
+
+    /// The handlers or the limits of keys have changed.
+    pub fn set_guard(&mut self, guard: Guard) {
+        self.cx.replica.set_guard(guard.clone());
+        self.cx.settings.guard = guard;
+    }
+
+    /// A file, the settings in the log of group 1 or the report of a peer has changed.
+    pub fn set_config(&mut self, config: ConfigSources) {
+        self.cx.settings.config = Some(config);
+        self.retention.config_changed();
+    }
+
+    /// A task has ended. After one on the state database, the host must call [`Scheduler::run`] before anyone reads the replica:
+    /// the database may be another one by now.
+    pub fn finished(&mut self, now_ms: u64, done: Done) {
+        self.cx.now_ms = now_ms;
+        let in_flight = match done {
+            Done::Log(_) => &mut self.in_flight.log,
+            Done::State(_) => &mut self.in_flight.state,
+            Done::File(_) => &mut self.in_flight.file,
+        };
+        assert!(std::mem::take(in_flight), "a task has ended that was not in flight");
+        if let Some(replacement) = self.replacement.as_mut().filter(|replacement| replacement.has_begun()) {
+            return replacement.finished(&mut self.cx, done);
+        }
+        match done {
+            Done::Log(LogDone::Appended(seq)) => self.cx.inputs.push(Input::Persisted(seq)),
+            Done::Log(LogDone::Read(entries)) => self.archive_reads.read(&mut self.cx, entries),
+            Done::Log(LogDone::Deleted(_)) => unreachable!("only a replacement deletes the log"),
+            Done::State(done) => self.state_task_finished(done),
+            Done::File(done) => self.file_task_finished(done),
+        }
+    }
+
+    /// With several groups, takes a step towards the placement table. The host calls this about ten times a second, between two
+    /// runs. `others` has the memory that each other group with queues takes on this node.
+    pub fn follow_table(&mut self, now_ms: u64, table: &Table, standing: &Standing, others: &[(GroupId, u64)]) {
+        if self.is_replacing() || !self.cx.inputs.is_empty() {
+            return;
+        }
+        let is_disk_idle = self.is_disk_idle();
+        let Context { replica, settings, inputs, .. } = &mut self.cx;
+        for (&node, &bytes) in &self.node_memory {
+            let limit =
+                settings.budget.limit_by_table(table, (settings.group, settings.raft.id), (node, bytes), others);
+            replica.set_memory_limit(node, limit);
+        }
+        standing.tell(replica, table);
+        let step =
+            placement::next_input(&mut self.reconciler, replica, table, now_ms - self.replica_since_ms, Ticket::OWN);
+        if is_disk_idle && placement::has_moved_away(replica, table) {
+            self.begin_replacement(Reason::MovedAway);
+        } else {
+            inputs.extend(step);
+        }
+    }
+
+    /// Keeps values of keys that were read for a client, in the place of older ones.
+    pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
+        self.cx.replica.keep_values(values);
+    }
+
+    /// A leader of release 0.4.0 or earlier answers a request for a snapshot with its first entry, if it still has that.
+    fn gets_no_snapshot_from(&self, peer: NodeId) -> bool {
+        let raft = self.cx.raft();
+        raft.lacks_state()
+            && raft.leader() == Some(peer)
+            && !self.cx.replica.format_of(peer).has(Feature::LoggedRetention)
+    }
+
+    fn set_node_memory(&mut self, node: NodeId, bytes: u64) {
+        if self.node_memory.insert(node, bytes) != Some(bytes) {
+            let share = self.cx.settings.budget.share(self.cx.settings.group, bytes, 0);
+            self.cx.replica.set_memory_limit(node, share);
+        }
+    }
+
+    fn hear(&mut self, envelope: &Envelope, bytes: &[u8]) {
+        // Ids and indexes mean the same only in logs with the same origin.
+        if envelope.origin != self.cx.raft().origin() {
+            return;
+        }
+        let Some(message) = Message::decode(bytes) else { return };
+        let peer = envelope.from;
+        match message {
+            Message::CopyWanted(record) => self.repairs.copy_wanted(peer, record),
+            Message::Copy(record, copy) => self.repairs.copy_received(peer, record, copy),
+            Message::ResyncWanted { asked_ms } => {
+                // A leader with corruption of its own could not resync the follower, and may need that follower's copies.
+                if !self.resync.is_corrupt() && self.repairs.is_empty() {
+                    self.grants.wanted(&mut self.cx, &mut self.sending, peer, asked_ms);
+                }
+            }
+            Message::Ping { sent_ms, wants_comparison } => {
+                self.handover.distance.ping_received(&mut self.cx, peer, sent_ms, wants_comparison);
+            }
+            Message::Pong { sent_ms, is_near_majority } => {
+                self.handover.distance.pong_received(&self.cx, peer, sent_ms, is_near_majority);
+            }
+            Message::SizeWanted => {
+                // The size is known from the first write on.
+                if let snapshot_bytes @ 1.. = self.cx.state_size.used_bytes {
+                    self.cx.send(peer, &Message::Size { snapshot_bytes });
+                }
+            }
+            // A database that is still shrinking may make the room by itself.
+            Message::Size { .. } if self.state_writes.is_shrinking => {}
+            Message::Size { snapshot_bytes } => self.floor.compare_sizes(&mut self.cx, snapshot_bytes),
+            Message::ForwardFailed => {
+                self.handover.api_reach.complaint_received(peer, self.cx.raft().membership(), self.cx.now_ms);
+            }
+            Message::Unfit => self.handover.peer_is_unfit(&self.cx, peer),
+            Message::ResyncGranted { asked_ms } => self.resync.granted(envelope.term, asked_ms),
+        }
+    }
+
+    fn state_task_finished(&mut self, done: StateDone) {
+        let cx = &mut self.cx;
+        self.handover.state_task_finished();
+        match done {
+            StateDone::Written { changes, has_more, size, wal_bytes, expired, rules } => {
+                cx.state_size = size;
+                self.state_writes.written(cx, changes.as_deref(), has_more, !expired.expiries.is_empty());
+                self.retention.found(expired, rules);
+                self.sending.limit_wal(cx, wal_bytes);
+            }
+            StateDone::Loaded { places, values } => {
+                if !cx.replica.take_awaited(&places, &values) {
+                    self.found_corruption(
+                        StorageError::Corrupt("the state database lacks the value of a key".into()),
+                        Access::Load,
+                    );
+                }
+            }
+            StateDone::Scrubbed(scrubbed) => {
+                self.scrubbing.advance(cx, scrubbed.next, scrubbed.bytes);
+                self.repairs.add_all(cx, scrubbed.corrupt);
+            }
+            StateDone::CopyRead { peer, record, copy: Some(copy) } => cx.send(peer, &Message::Copy(record, copy)),
+            StateDone::Checked { record, peer, verdict } => self.repairs.checked(cx, &record, peer, verdict),
+            StateDone::Frozen { bytes } => self.sending.frozen(bytes),
+            StateDone::Installed => {
+                self.receiving.installed(cx);
+                self.forget_database();
+            }
+            StateDone::Rewritten if !cx.replica.is_state_usable() => {
+                _ = self.to_replace.get_or_insert(Reason::Rewritten);
+            }
+            StateDone::Rewritten => {
+                self.resync.rewritten();
+                self.scrubbing = Scrubbing::default();
+            }
+            StateDone::Corrupt(error, access) => self.found_corruption(error, access),
+            StateDone::CopyRead { copy: None, .. } | StateDone::Ended => {}
+            StateDone::Recovered(_) => unreachable!("only a replacement recovers a group"),
+        }
+    }
+
+    fn file_task_finished(&mut self, done: FileDone) {
+        let cx = &mut self.cx;
+        match done {
+            FileDone::Sealed(sealed) => self.sending.sealed(cx, sealed),
+            // A file that was thawed meanwhile only looks corrupt.
+            FileDone::NotSealed { .. } if !self.sending.is_sealing() => {}
+            FileDone::NotSealed { error, corrupt } => {
+                let is_structural = corrupt.is_empty() && error.is_corruption();
+                let may_be_repaired = self.repairs.add_all(cx, corrupt);
+                if self.sending.not_sealed(cx, &error) && !may_be_repaired {
+                    self.handover.step_aside(cx, "it cannot make a snapshot");
+                }
+                if is_structural {
+                    self.resync.note_corruption(error);
+                }
+            }
+            FileDone::ChunkRead { to, id, chunk } => self.sending.chunk_read(cx, to, id, chunk),
+            FileDone::Begun { meta, stored, state_bytes } => self.receiving.begun(cx, meta, stored, state_bytes),
+            FileDone::Stored { id, stored } => self.receiving.stored(cx, id, stored),
+            FileDone::Checkpointed => self.sending.checkpointed(),
+            FileDone::Discarded => {}
+            FileDone::RoomMade => self.receiving.room_made(cx),
+            FileDone::Verified { meta, machine } => self.receiving.verified(cx, meta, machine),
+        }
+    }
+
+    /// Takes the smallest step that can end it: one record from a peer, then the own log, and only then a resync.
+    fn found_corruption(&mut self, error: StorageError, access: Access) {
+        match (error, access) {
+            (StorageError::CorruptRecord(record, _), Access::Load) => self.repairs.add_blocking(&mut self.cx, record),
+            (StorageError::CorruptRecord(record, _), Access::Background) => {
+                self.repairs.add_all(&mut self.cx, [record]);
+            }
+            (error, Access::Background) => self.resync.note_corruption(error),
+            (error, Access::Write | Access::Load) => {
+                self.cx.replica.set_state_unusable();
+                self.resync.note_corruption(error);
+            }
+        }
+    }
+
+    /// The state database is another file now.
+    fn forget_database(&mut self) {
+        self.sending.forget_database(&mut self.cx);
+        self.repairs.forget_database(&mut self.cx);
+        self.scrubbing = Scrubbing::default();
+        self.resync = Resync::default();
+    }
+}
+
+/// What the host may ask.
+impl Scheduler {
+    /// Whether the host must call [`Scheduler::run`] again without waiting for an event.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        if self.replacement.is_some() {
+            return self.is_disk_idle();
+        }
+        !self.cx.inputs.is_empty()
+            || self.may_wake
+            || self.cx.replica.has_unapplied()
+            || self.admission.has_due(&self.cx, self.holds_new_data())
+    }
+
+    #[must_use]
+    pub fn replica(&self) -> &Replica {
+        &self.cx.replica
+    }
+
+    /// The state database has everything up to this entry.
+    #[must_use]
+    pub fn persisted(&self) -> Index {
+        self.cx.persisted
+    }
+
+    /// The rules by which this replica would choose expired jobs as a leader.
+    #[must_use]
+    pub fn retention_rules(&self) -> &JobSettings {
+        &self.cx.retention_rules
+    }
+
+    /// What the replica will handle in the next run, beside requests.
+    #[must_use]
+    pub fn inputs(&self) -> &[Input] {
+        &self.cx.inputs
+    }
+
+    #[must_use]
+    pub fn is_disk_idle(&self) -> bool {
+        self.in_flight == InFlight::default() && self.log_writes.is_empty()
+    }
+
+    #[must_use]
+    pub fn is_replacing(&self) -> bool {
+        self.to_replace.is_some() || self.replacement.is_some()
+    }
+
+    #[must_use]
+    pub fn health(&self) -> Health {
+        Health {
+            corrupt_records: self.repairs.len(),
+            repaired_records: self.repairs.repaired,
+            is_corrupt: self.resync.is_corrupt(),
+            is_held_up: self.receiving.is_active() || self.floor.is_declining(&self.cx),
+            lacks_room_for: self.receiving.lacks_room_for(&self.cx),
+            stuck_follower: self.sending.stuck_follower(&self.cx),
+            jobs_deleted_early: self.retention.jobs_deleted_early(self.cx.now_ms),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Brings the settings of the files into the log, and with them the finished jobs that they no longer keep.
+//!
+//! After each write, the state database of the leader says which jobs have expired, and the leader proposes their deletion. No replica
+//! deletes a job without that entry, so all keep the same ones.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use raftdeck_jobs::{Op, Trim};
+use raftdeck_raft::{GroupId, Index};
+use raftdeck_shared::{cluster::JobSettings, wire::MB};
+use raftdeck_state_machine::{Feature, LogFormat};
+use tracing::warn;
+
+use super::context::Context;
+use crate::{
+    group::{Call, Input, Ticket},
+    storage::Expired,
+};
+
+/// The pause before a proposal is made again, in case the first was lost.
+pub(super) const REPEAT_AFTER_MS: u64 = 1_000;
+
+/// How long jobs that were deleted early are reported after the last of them.
+const REPORT_MS: u64 = 3_600_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Retention {
+    /// What the rules and the agreement were last made from; `None` after the configuration has changed.
+    basis: Option<Basis>,
+    agree_again_ms: Option<u64>,
+    /// What the last write has found, and by which rules.
+    expired: Option<(Expired, Arc<JobSettings>)>,
+    early: EarlyDeletions,
+}
+
+/// See [`Expired::early_seqs`].
+#[derive(Debug, Default)]
+struct EarlyDeletions {
+    jobs: u64,
+    last_ms: u64,
+    /// The jobs of the last proposal. Each search finds them again until they are deleted.
+    last_seqs: BTreeSet<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Basis {
+    format: LogFormat,
+    is_held: bool,
+    may_agree: bool,
+    may_record_files: bool,
+    membership: Index,
+}
+
+impl Retention {
+    pub(super) fn config_changed(&mut self) {
+        self.basis = None;
+    }
+
+    pub(super) fn found(&mut self, expired: Expired, rules: Arc<JobSettings>) {
+        self.expired = (!expired.expiries.is_empty()).then_some((expired, rules));
+    }
+
+    pub(super) fn jobs_deleted_early(&self, now_ms: u64) -> u64 {
+        if now_ms - self.early.last_ms < REPORT_MS { self.early.jobs } else { 0 }
+    }
+
+    fn count_early(&mut self, seqs: BTreeSet<u64>, now_ms: u64) {
+        let new_jobs = seqs.difference(&self.early.last_seqs).count() as u64;
+        if new_jobs > 0 {
+            warn!("jobs.keep_finished_mb deletes {new_jobs} jobs that did not complete, or have their own retention");
+            let jobs = self.jobs_deleted_early(now_ms) + new_jobs;
+            self.early = EarlyDeletions { jobs, last_ms: now_ms, last_seqs: seqs };
+        }
+    }
+
+    /// Comes before each round. Returns whether the rules have changed.
+    pub(super) fn follow(&mut self, cx: &mut Context) -> bool {
+        let has_changed = self.follow_config(cx);
+        if let Some((Expired { expiries, early_seqs }, rules)) = self.expired.take()
+            && rules == cx.retention_rules
+        {
+            self.count_early(early_seqs, cx.now_ms);
+            cx.inputs.push(Input::Request(Ticket::OWN, Call::of(Op::Trim(Trim { before_ms: 0, expiries }))));
+        }
+        has_changed
+    }
+
+    fn follow_config(&mut self, cx: &mut Context) -> bool {
+        let Some(config) = &cx.settings.config else { return false };
+        let basis = Basis {
+            format: cx.replica.machine().format(),
+            is_held: cx.replica.machine().service().placement.is_held(),
+            may_agree: cx.settings.group == GroupId::FIRST
+                && cx.leads_with_all_entries()
+                && cx.replica.support(Feature::LoggedRetention).is_all(),
+            may_record_files: cx.replica.support(Feature::RecordedFiles).is_all(),
+            membership: cx.raft().log().membership_index(),
+        };
+        if self.basis.replace(basis) == Some(basis) && self.agree_again_ms.is_none_or(|at_ms| cx.now_ms < at_ms) {
+            return false;
+        }
+        let mut ops = Vec::new();
+        if basis.may_agree {
+            let agreement = config.agreement(cx.raft().id(), cx.raft().membership());
+            ops.extend(agreement.settings.map(|settings| raftdeck_placement::Op::Agree(settings.to_toml())));
+            if basis.may_record_files {
+                ops.extend(agreement.files.map(raftdeck_placement::Op::RecordFiles));
+            }
+        }
+        self.agree_again_ms = (!ops.is_empty()).then_some(cx.now_ms + REPEAT_AFTER_MS);
+        cx.replica.set_agreement(ops);
+
+        let before = std::mem::replace(&mut cx.retention_rules, Arc::new(config.retention_of(cx.replica.machine())));
+        before != cx.retention_rules
+    }
+}
+
+/// The disk space for the finished jobs of this group. An upgraded group has no bound until an operator sets one.
+pub(super) fn finished_bytes_max(cx: &Context) -> Option<u64> {
+    let machine = cx.replica.machine();
+    let of_node = match cx.retention_rules.keep_finished_mb {
+        Some(mb) if machine.format().has(Feature::RetentionBytes) => mb.checked_mul(MB)?,
+        None if machine.began_with(Feature::RetentionBytes) => cx.settings.config.as_ref()?.default_finished_bytes()?,
+        Some(_) | None => return None,
+    };
+    Some(of_node / cx.settings.budget.replicas_with_jobs())
+}

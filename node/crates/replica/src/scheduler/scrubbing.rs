@@ -1,0 +1,43 @@
+//! Spreads the steps of [`scrub`](crate::storage::scrub) over time, at the rate of the settings.
+
+use raftdeck_raft::Index;
+use raftdeck_state_machine::Feature;
+
+use super::context::Context;
+use crate::storage::{scrub::Cursor, tasks::StateTask};
+
+/// A step is short, because reads for clients wait for it.
+const STEP_BYTES: u64 = 256 << 10;
+
+/// The pause between two passes, so that a small database is not read all the time.
+const PASS_PAUSE_MS: u64 = 10_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Scrubbing {
+    cursor: Cursor,
+    due_ms: u64,
+}
+
+impl Scrubbing {
+    /// When the next step is due; `None` if scrubbing is off, or the database is empty.
+    pub(super) fn next_due_ms(&self, cx: &Context) -> Option<u64> {
+        (cx.settings.pacing.scrub_bytes_per_s > 0 && cx.persisted > Index(0)).then_some(self.due_ms)
+    }
+
+    pub(super) fn next_task(&mut self, cx: &Context) -> Option<StateTask> {
+        if cx.now_ms < self.next_due_ms(cx)? {
+            return None;
+        }
+        // If the step fails, the next pass begins after the usual pause.
+        self.due_ms = cx.now_ms + PASS_PAUSE_MS;
+        let moves_payloads = cx.replica.machine().format().has(Feature::PayloadRows) && cx.replica.is_state_usable();
+        Some(StateTask::Scrub { from: std::mem::take(&mut self.cursor), bytes_max: STEP_BYTES, moves_payloads })
+    }
+
+    /// A step has read so many bytes. `next` is `None` at the end of a pass.
+    pub(super) fn advance(&mut self, cx: &Context, next: Option<Cursor>, bytes: u64) {
+        let pause_ms = bytes * 1_000 / cx.settings.pacing.scrub_bytes_per_s;
+        self.due_ms = cx.now_ms + pause_ms + if next.is_some() { 0 } else { PASS_PAUSE_MS };
+        self.cursor = next.unwrap_or_default();
+    }
+}

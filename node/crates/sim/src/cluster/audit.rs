@@ -1,0 +1,43 @@
+//! The audit log in a simulation: which operations carry a note, and the invariant that none is applied without its entry.
+
+use std::collections::BTreeSet;
+
+use raftdeck_raft::{Entry, EntryKind, NodeId};
+use raftdeck_replica::group::{Command, Op, Replica};
+use raftdeck_users::audit::{Note, Trail};
+
+use crate::Violation;
+
+pub(super) fn note(op: &Op, replica: &Replica) -> Option<Box<Note>> {
+    use raftdeck_jobs::Op::{Cancel, ChangeJob, Delete, PauseQueue, Purge, SendEvent, SetLimits};
+    let trail = match op {
+        Op::Jobs(PauseQueue(_) | Purge(_) | SetLimits(_)) => Trail::Administration,
+        Op::Jobs(Cancel(_) | ChangeJob(_) | Delete(_)) => Trail::Routine,
+        Op::Jobs(SendEvent(_)) => Trail::Applications,
+        _ => return None,
+    };
+    replica.replicates_audit().then(|| Box::new(Note { trail, request: op.to_string().into(), records_refusal: true }))
+}
+
+/// The indexes of the committed operations that must be in the audit log.
+#[derive(Debug, Default)]
+pub(super) struct Expected(BTreeSet<u64>);
+
+impl Expected {
+    pub(super) fn committed(&mut self, entry: &Entry) {
+        let EntryKind::Command(bytes) = &entry.kind else { return };
+        let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
+        // A call of a session may have run before.
+        if calls.any(|call| call.audit.is_some() && call.session.is_none()) {
+            self.0.insert(entry.index.0);
+        }
+    }
+
+    pub(super) fn check(&self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
+        let machine = replica.machine();
+        match self.0.range(..=machine.applied()).next_back() {
+            Some(&index) if machine.service().audit.last_index() < index => Err(Violation::NotAudited { node, index }),
+            _ => Ok(()),
+        }
+    }
+}

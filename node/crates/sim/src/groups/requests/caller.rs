@@ -1,0 +1,92 @@
+//! A client with a token, and the users by which a simulated node judges it.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard},
+};
+
+use raftdeck_jobs::Name;
+use raftdeck_replica::group::Machine;
+use raftdeck_shared::query::Query;
+use raftdeck_users::{Denial, Forwarded, Grant, Proof, Users};
+use tonic::Status;
+
+/// No token expires here, so any time will do.
+const NOW_MS: u64 = 0;
+
+/// The hash of a user's token.
+pub(super) fn token_of(user: &str) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash[..user.len()].copy_from_slice(user.as_bytes());
+    hash
+}
+
+/// The users in one node's replica of group 1, with its last applied entry.
+#[derive(Clone, Default)]
+pub(super) struct KnownUsers(Arc<Mutex<(Users, u64)>>);
+
+#[derive(Clone)]
+pub(super) struct Caller {
+    known: KnownUsers,
+    name: &'static str,
+    grant: Grant,
+    users_index: u64,
+    /// The node that it has called has found other rights.
+    is_outdated: bool,
+}
+
+impl KnownUsers {
+    fn lock(&self) -> MutexGuard<'_, (Users, u64)> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    pub(super) fn publish(&self, machine: &Machine) {
+        *self.lock() = (machine.service().users.clone(), machine.applied());
+    }
+
+    pub(super) fn authenticate(&self, name: &'static str) -> Result<Caller, Status> {
+        let (users, index) = &*self.lock();
+        let grant = users.authenticate(name, Proof::Token(token_of(name)), NOW_MS).map_err(denied)?;
+        Ok(Caller { known: self.clone(), name, grant, users_index: *index, is_outdated: false })
+    }
+
+    /// Takes the caller of another node.
+    pub(super) fn review(&self, Caller { name, grant, users_index, .. }: Caller) -> Result<Caller, Status> {
+        let (users, index) = &*self.lock();
+        let forwarded = Forwarded { user: name.into(), proof: Some(Proof::Token(token_of(name))), grant, users_index };
+        let grant = users.review(&forwarded, *index, NOW_MS).map_err(denied)?;
+        Ok(Caller { known: self.clone(), name, is_outdated: grant != forwarded.grant, grant, users_index: *index })
+    }
+}
+
+fn denied(denial: Denial) -> Status {
+    match denial {
+        Denial::Behind => Status::failed_precondition("the leader has older users"),
+        Denial::Disabled | Denial::InvalidToken => Status::unauthenticated(format!("{denial:?}")),
+    }
+}
+
+impl raftdeck_cross_group::Caller for Caller {
+    fn check_current(&self) -> Result<(), Status> {
+        let (users, _) = &*self.known.lock();
+        if self.is_outdated || !users.confirms(self.name, Proof::Token(token_of(self.name)), &self.grant, NOW_MS) {
+            return Err(Status::permission_denied("the permissions have changed"));
+        }
+        Ok(())
+    }
+
+    fn queues(&self) -> Option<&BTreeSet<Name>> {
+        (!self.grant.queues.is_empty()).then_some(&self.grant.queues)
+    }
+
+    fn confine(&self, query: Query) -> Result<Query, Status> {
+        let named = query.queues();
+        if let Some(queue) = named.iter().find(|queue| !self.may_use(queue)) {
+            return Err(Status::permission_denied(format!("{} may not use {queue}", self.name)));
+        }
+        Ok(match self.queues() {
+            Some(own) if named.is_empty() => query.in_queues(own.iter().map(Name::as_str)),
+            _ => query,
+        })
+    }
+}

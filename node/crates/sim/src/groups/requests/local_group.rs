@@ -1,0 +1,115 @@
+//! A simulated replica, as the algorithms on its node see it.
+
+use std::sync::{Mutex, MutexGuard};
+
+use raftdeck_cross_group::LocalGroup;
+use raftdeck_raft::{GroupId, NodeId, RoleKind};
+use raftdeck_replica::{
+    group::{self, Applied, Refused, Replica},
+    scheduler::{Proposal, Scheduler},
+    storage::{StateStore, StorageError},
+};
+use raftdeck_shared::cluster::JobSettings;
+use tokio_rusqlite::rusqlite::Connection;
+use tonic::Status;
+
+use super::runtime::Runtime;
+use crate::cluster::Steer;
+
+pub(super) struct Group {
+    runtime: Runtime,
+    node: NodeId,
+    id: GroupId,
+    published: Mutex<Published>,
+}
+
+/// What a node reads without asking its replica.
+#[derive(Default)]
+struct Published {
+    led_term: Option<u64>,
+    retention: JobSettings,
+}
+
+impl Group {
+    pub(super) fn new(runtime: Runtime, node: NodeId, id: GroupId) -> Group {
+        Group { runtime, node, id, published: Mutex::default() }
+    }
+
+    fn published(&self) -> MutexGuard<'_, Published> {
+        self.published.lock().expect("no holder panics")
+    }
+
+    pub(super) fn publish(&self, scheduler: &Scheduler) {
+        let raft = scheduler.replica().raft();
+        let led_term = (raft.role() == RoleKind::Leader).then_some(raft.term().0);
+        *self.published() = Published { led_term, retention: scheduler.retention_rules().clone() };
+    }
+
+    async fn request(&self, proposal: Proposal<group::Op>) -> Result<Applied<group::Reply>, Status> {
+        let Group { node, id, .. } = *self;
+        let sent = self.runtime.with(move |world| {
+            let ticket = world.group(id).propose_for_program(node, proposal);
+            world.checked(ticket)
+        });
+        let ticket = sent.await.ok_or_else(stopping)?;
+        self.runtime.until(move |world| world.group(id).take_outcome(ticket)).await.map_err(|refused| match refused {
+            Refused::Unknown => Status::unknown(refused.to_string()),
+            _ => Status::failed_precondition(refused.to_string()),
+        })
+    }
+}
+
+impl LocalGroup for Group {
+    fn id(&self) -> GroupId {
+        self.id
+    }
+
+    fn led_term(&self) -> Option<u64> {
+        self.published().led_term
+    }
+
+    fn redirect(&self) -> Status {
+        Status::failed_precondition(format!("{} does not lead", self.node))
+    }
+
+    fn retention(&self) -> JobSettings {
+        self.published().retention.clone()
+    }
+
+    async fn read_barrier(&self, _min_index: u64) -> Result<(), Status> {
+        let Group { node, id, .. } = *self;
+        let sent = self.runtime.with(move |world| {
+            let ticket = world.group(id).steer(node, Steer::Read);
+            world.checked(ticket)
+        });
+        let ticket = sent.await.ok_or_else(stopping)?;
+        let is_confirmed = self.runtime.until(move |world| world.reads.remove(&(id, ticket))).await;
+        if is_confirmed { Ok(()) } else { Err(self.redirect()) }
+    }
+
+    async fn query<T: Send + 'static>(&self, read: impl FnOnce(&Replica) -> T + Send + 'static) -> Result<T, Status> {
+        let Group { node, id, .. } = *self;
+        self.runtime.with(move |world| world.group(id).replica(node).map(read)).await.ok_or_else(stopping)
+    }
+
+    async fn read_state_db<T: Send + 'static>(
+        &self,
+        read: impl FnMut(&Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, Status> {
+        let Group { node, id, .. } = *self;
+        let outcome = self.runtime.with(move |world| world.group(id).read_state(node, read)).await;
+        outcome.ok_or_else(stopping)?.map_err(|error| Status::data_loss(error.to_string()))
+    }
+
+    async fn propose(&self, Proposal { op, session, wait, user, audit }: Proposal) -> Result<Applied, Status> {
+        Ok(self.request(Proposal { op: op.into(), session, wait, user, audit }).await?.of_jobs())
+    }
+
+    async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, Status> {
+        self.request(Proposal::of(op)).await
+    }
+}
+
+pub(super) fn stopping() -> Status {
+    Status::unknown("the node has ended")
+}

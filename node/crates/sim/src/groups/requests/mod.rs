@@ -1,0 +1,89 @@
+//! Requests that span groups, served by the server's own code in [`raftdeck_cross_group`]. Each of the `stories` asks a new cluster for
+//! something, with faults, and checks its invariants.
+
+mod caller;
+mod client;
+mod local_group;
+mod process;
+pub(crate) mod removals;
+mod runtime;
+mod stories;
+mod world;
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+
+use self::{client::Client, process::Processes, runtime::Executor, world::World};
+use super::{across::Across, controller::Controllers, nodes::Nodes};
+use crate::{
+    cluster::{Options, event::ClusterEvent, transcript},
+    outcome::{Outcome, SwarmOptions},
+    violation::Violation,
+};
+
+/// The time for all stories. They take about a fifth of it.
+const RUN_MS_MAX: u64 = 400_000;
+
+/// Adds such a run to the outcome of a seed.
+pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
+    let ended = catch_unwind(AssertUnwindSafe(|| tell_stories(options, outcome)));
+    outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
+}
+
+fn new_world(seed: u64) -> Result<World, Violation> {
+    let mut rng = StdRng::seed_from_u64(!seed);
+    let groups = rng.random_range(3..=4);
+    let count = if rng.random_bool(0.8) { 3 } else { 5 };
+    // With slow disks, an entry takes longer than a read.
+    let disk_us = 50..=rng.random_range(200..40_000);
+    let options =
+        || Options { disk_us: disk_us.clone(), is_state_instant: false, ..Options::calm(count, rng.random()) };
+    let mut nodes = Nodes::new(count, groups, (count as usize, 1), options);
+    nodes.first().ids().into_iter().try_for_each(|node| nodes.add(node))?;
+    Ok(World::new(nodes, rng))
+}
+
+fn tell_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Violation> {
+    let mut world = new_world(outcome.seed)?;
+    let mut controllers = Controllers::default();
+    let mut couriers = Across::new(outcome.seed);
+    let processes = Arc::new(Processes::default());
+    let mut executor = Executor::default();
+    let runtime = executor.runtime.clone();
+    let client = Client { runtime, processes: Arc::clone(&processes), group_count: world.nodes.groups.len() };
+    let mut told = executor.runtime.spawn(None, stories::tell_all(client));
+    let mut last_reached = "the start";
+    while world.nodes.now_ms() < RUN_MS_MAX {
+        world.step_faults()?;
+        world.nodes.step()?;
+        world.follow_configs();
+        controllers.step(&mut world.nodes, &mut world.rng)?;
+        couriers.step(&mut world.nodes.groups)?;
+        for at in 0..world.nodes.groups.len() {
+            for (at_us, event) in world.nodes.groups[at].take_events() {
+                if let Some(line) = options.transcript.then(|| transcript::line(&event)).flatten() {
+                    outcome.transcript.push(format!("{:>10.1} g{} {line}", at_us as f64 / 1000.0, at + 1));
+                }
+                couriers.happened(&world.nodes.groups, at, &event)?;
+                if let ClusterEvent::Steered(ticket, answer) = event {
+                    world.reads.insert((world.nodes.groups[at].group(), ticket), matches!(answer, Some(Ok(_))));
+                }
+            }
+        }
+        processes.follow(&world.nodes, &executor.runtime);
+        executor.run(&mut world);
+        for reached in world.reached.drain(..) {
+            *outcome.counts.reached.entry(reached).or_default() += 1;
+            last_reached = reached;
+        }
+        world.violation.take().map_or(Ok(()), Err)?;
+        if let Ok(ended) = told.try_recv() {
+            return ended;
+        }
+    }
+    Err(Violation::NotServed(format!("requests over groups have made no progress after {last_reached}")))
+}

@@ -1,0 +1,241 @@
+//! A simulated node as the [`Host`] of the server's algorithms.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, Weak},
+    time::Duration,
+};
+
+use raftdeck_cross_group::{
+    Host, LocalGroup as _, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, VolatileState, at_leader, is_not_done,
+    serve, timeout, unexpected,
+};
+use raftdeck_jobs::{Claim, JobId, Op, Reply, SessionCall, SessionId};
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_replica::{group::Prediction, scheduler::Proposal};
+use raftdeck_shared::{
+    client::Revived,
+    wire::{self, call::Request},
+};
+use raftdeck_users::audit::Outcome;
+use tonic::Status;
+
+use super::{
+    caller::{Caller, KnownUsers},
+    local_group::{Group, stopping},
+    runtime::Runtime,
+    world::World,
+};
+use crate::{cluster::EPOCH_MS, groups::nodes::Nodes};
+
+/// The processes that are up.
+#[derive(Default)]
+pub(super) struct Processes(Mutex<BTreeMap<NodeId, Process>>);
+
+#[derive(Clone)]
+pub(super) struct Process {
+    node: NodeId,
+    runtime: Runtime,
+    peers: Weak<Processes>,
+    groups: Arc<[Group]>,
+    volatile_state: Arc<VolatileState>,
+    pub(super) users: KnownUsers,
+}
+
+impl Processes {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Process>> {
+        self.0.lock().expect("no holder panics")
+    }
+
+    /// Starts and ends processes with their nodes, and shows them the state of their replicas.
+    pub(super) fn follow(self: &Arc<Self>, nodes: &Nodes, runtime: &Runtime) {
+        let mut processes = self.lock();
+        for node in nodes.first().ids() {
+            let Some(first) = nodes.first().replica(node) else {
+                processes.remove(&node);
+                continue;
+            };
+            let process = processes.entry(node).or_insert_with(|| Process {
+                node,
+                runtime: runtime.clone(),
+                peers: Arc::downgrade(self),
+                groups: GroupId::all(nodes.groups.len()).map(|id| Group::new(runtime.clone(), node, id)).collect(),
+                volatile_state: Arc::default(),
+                users: KnownUsers::default(),
+            });
+            process.users.publish(first.machine());
+            for (group, cluster) in process.groups.iter().zip(&nodes.groups) {
+                cluster.scheduler(node).inspect(|scheduler| group.publish(scheduler));
+            }
+        }
+    }
+
+    /// Runs a request on a node.
+    pub(super) async fn run<T: Send + 'static, Work: Pending<T> + 'static>(
+        &self,
+        node: NodeId,
+        work: impl FnOnce(Process) -> Work,
+    ) -> Result<T, Status> {
+        let process = self.lock().get(&node).cloned().ok_or_else(|| Status::failed_precondition("the node is down"))?;
+        let outcome = process.runtime.clone().spawn(Some(node), work(process));
+        outcome.await.map_err(|_| stopping())?
+    }
+}
+
+impl Process {
+    async fn travel(&self) -> Result<(), Status> {
+        match self.runtime.with(World::travel_ms).await {
+            None => return Err(Status::unavailable("the connection has broken")),
+            Some(0) => {}
+            Some(ms) => self.runtime.sleep(ms).await,
+        }
+        Ok(())
+    }
+
+    /// Looks for the leader of a group, and lets it do `work`. As in the server, silence counts as "not done".
+    async fn forward<T: Send + 'static, Work: Pending<T> + 'static>(
+        &self,
+        group: GroupId,
+        time: Duration,
+        work: impl Fn(Process) -> Work + Send + Sync,
+    ) -> Result<T, PeerError> {
+        let node = self.node;
+        let peers = self.peers.upgrade().expect("the processes outlast their tasks");
+        let attempts = async {
+            loop {
+                let leader = self.runtime.until(move |world| world.leader_for(node, group)).await;
+                self.travel().await?;
+                let outcome = peers.run(leader, &work).await;
+                self.travel().await?;
+                if !outcome.as_ref().is_err_and(is_not_done) {
+                    return outcome;
+                }
+                self.runtime.sleep(0).await;
+            }
+        };
+        let silent = || Status::failed_precondition(format!("group {} has not answered", group.0));
+        Ok(timeout(self, time, attempts).await.ok_or_else(silent)??)
+    }
+
+    async fn prediction(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<Prediction, Status> {
+        let group = self.group(group)?;
+        group.must_lead()?;
+        self.users.review(caller)?;
+        group.read_barrier(0).await?;
+        let unix_ms = self.unix_ms();
+        group.query(move |replica| replica.predict(claim.into_call(), unix_ms)).await
+    }
+
+    async fn claim_here(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<wire::ClaimReply, Status> {
+        self.users.review(caller)?;
+        let applied = self.group(group)?.propose(claim).await?;
+        let Reply::Claimed(jobs) = applied.reply else { return Err(unexpected(&applied.reply)) };
+        let jobs = jobs.iter().map(|job| wire::ClaimedJob { id: job.id.0, ..Default::default() }).collect();
+        Ok(wire::ClaimReply { jobs, index: applied.index.0 })
+    }
+}
+
+fn proposal_of(request: &wire::ClaimRequest) -> Proposal {
+    let claim = Claim {
+        worker: request.worker.as_str().into(),
+        queues: request.queues.iter().map(Into::into).collect(),
+        handlers: request.handlers.iter().map(Into::into).collect(),
+        max_jobs: request.max_jobs,
+        lease_ms: request.lease_ms,
+        round_robin: request.round_robin,
+    };
+    let session = request.session.map(|call| SessionCall { session: SessionId(call.id), seq: call.seq });
+    Proposal { session, ..Proposal::of(Op::Claim(claim)) }
+}
+
+impl Host for Process {
+    type Group = Group;
+    type Caller = Caller;
+
+    fn group_count(&self) -> usize {
+        self.groups.len()
+    }
+
+    fn group(&self, group: GroupId) -> Result<&Group, Status> {
+        Ok(&self.groups[group.position()])
+    }
+
+    fn volatile_state(&self) -> &VolatileState {
+        &self.volatile_state
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_millis(self.runtime.now_ms())
+    }
+
+    fn unix_ms(&self) -> u64 {
+        EPOCH_MS + self.runtime.now_ms()
+    }
+
+    fn limit(&self, default: Duration) -> Duration {
+        default
+    }
+
+    async fn sleep(&self, time: Duration) {
+        self.runtime.sleep(time.as_millis() as u64).await;
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        drop(self.runtime.spawn(Some(self.node), work));
+    }
+
+    fn transmit<R: PeerRequest>(
+        &self,
+        group: GroupId,
+        caller: Option<&Caller>,
+        request: &R,
+        timeout: Duration,
+    ) -> impl Pending<R::Reply, PeerError> {
+        self.forward(group, timeout, move |leader| {
+            let caller = caller.map(|caller| leader.users.review(caller.clone())).transpose();
+            let request = request.clone();
+            async move { serve(&leader, group, caller?.as_ref(), request).await }
+        })
+    }
+
+    async fn claim(
+        &self,
+        group: GroupId,
+        caller: &Caller,
+        claim: &wire::ClaimRequest,
+    ) -> Result<wire::ClaimReply, PeerError> {
+        self.forward(group, 2 * OTHER_GROUP_MAX, |leader| leader.claim_here(group, caller.clone(), proposal_of(claim)))
+            .await
+    }
+
+    async fn predict(
+        &self,
+        group: GroupId,
+        caller: &Caller,
+        call: &Request,
+        timeout: Duration,
+    ) -> Result<Prediction, PeerError> {
+        let Request::Claim(claim) = call else { unreachable!("the algorithms predict only claims") };
+        let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(claim));
+        at_leader(self, group, timeout, work(self.clone()), |left| self.forward(group, left, work)).await
+    }
+
+    /// Looks once, as if the wait had ended. The algorithm asks again.
+    async fn await_jobs(
+        &self,
+        group: GroupId,
+        caller: &Caller,
+        request: wire::AwaitJobsRequest,
+    ) -> Result<bool, PeerError> {
+        let claim = request.claim.unwrap_or_default();
+        let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(&claim));
+        Ok(self.forward(group, OTHER_GROUP_MAX, work).await? == Prediction::Ready)
+    }
+
+    async fn retry_unindexed(&self, _: &Caller, _: &[JobId]) -> Result<Revived, Status> {
+        unreachable!("all groups have the newest format")
+    }
+
+    /// The requests of these runs have no audit log.
+    async fn audit(&self, _: GroupId, _: &Caller, _: wire::OperatorRequest, _: Outcome) {}
+}

@@ -1,0 +1,71 @@
+//! Certificates are recorded under faults, between changes of the user with their name.
+
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group;
+use raftdeck_users::{Certificate, CertificateKind, Change, Denial, Grant, Op, Proof, Role, Users};
+
+use crate::{
+    groups::requests::{
+        client::{Client, check},
+        world::World,
+    },
+    violation::Violation,
+};
+
+const HOLDER: &str = "holder";
+
+pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+    let mut recorded = Vec::new();
+    for _ in 0..4 {
+        let role = Role::ALL[client.draw(Role::ALL.len()).await];
+        let kind = match client.draw(4).await {
+            0 => CertificateKind::Etcd,
+            1 => CertificateKind::Client { role, issuer: 1 },
+            _ => CertificateKind::Client { role, issuer: 2 },
+        };
+        recorded.push(Certificate { kind, expires_ms: u64::MAX - client.draw(3).await as u64 });
+    }
+    let (change, expected) = match client.draw(3).await {
+        0 => (Change::Disable, Err(Denial::Disabled)),
+        1 => (Change::set(Grant::of(Role::Viewer)), Ok(Grant::of(Role::Viewer))),
+        _ => (Change::Remove, Ok(Grant::of(Role::Admin))),
+    };
+    let mut changes = Vec::from_iter(recorded.iter().copied().map(Change::RecordCertificate));
+    changes.insert(client.draw(recorded.len() + 1).await, change);
+
+    let commit_all = async {
+        let mut index = 0;
+        for change in changes {
+            index = client.commit(GroupId::FIRST, group::Op::Users(Box::new(Op { user: HOLDER.into(), change }))).await;
+        }
+        index
+    };
+    let index = client.with_faults(commit_all).await;
+
+    for users in client.runtime.until(move |world| users_of_each_node(world, index)).await {
+        for certificate in &recorded {
+            let is_listed = users.certificates().unexpired(0).any(|(name, listed)| {
+                name == HOLDER && listed.kind == certificate.kind && listed.expires_ms >= certificate.expires_ms
+            });
+            check(is_listed, "a recorded certificate stays listed", certificate)?;
+        }
+        let found = users.authenticate(HOLDER, Proof::Certificate(Role::Admin), 0);
+        check(found == expected, "recording a certificate changes no right", (&found, &expected))?;
+    }
+    client.reached("certificates-recorded").await;
+    Ok(())
+}
+
+/// Returns `None` until each node has applied the entry.
+fn users_of_each_node(world: &mut World, index: u64) -> Option<Vec<Users>> {
+    let first = world.nodes.first();
+    let mut all = Vec::new();
+    for node in first.ids() {
+        let machine = first.replica(node)?.machine();
+        if machine.applied() < index {
+            return None;
+        }
+        all.push(machine.service().users.clone());
+    }
+    Some(all)
+}

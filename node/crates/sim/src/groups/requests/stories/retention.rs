@@ -1,0 +1,111 @@
+//! The cluster files differ, and are edited. All replicas keep exactly the finished jobs that the settings in the log keep.
+
+use raftdeck_cross_group::retention::trim;
+use raftdeck_jobs::JobId;
+use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_shared::cluster::{JobSettings, QueueSettings, RetentionScope};
+use raftdeck_types::ordered::Collect as _;
+
+use crate::{
+    groups::requests::{
+        client::{Client, REST_MS, check},
+        process::Process,
+        world::World,
+    },
+    violation::Violation,
+};
+
+const KEEP_FEW: usize = 3;
+
+/// So many rounds, with a pause after each, give all replicas the time to delete.
+const ROUNDS: usize = 7;
+
+pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+    let queues = client.queues("finished");
+    let archives = client.queues("archive");
+    let scope = [RetentionScope::Cluster, RetentionScope::Group][client.draw(2).await];
+    let own_rule = QueueSettings { keep_finished: Some(1_000), keep_finished_days: None };
+    let many = JobSettings {
+        keep_finished_per: Some(scope),
+        queues: archives.iter().map(|queue| (queue.clone(), own_rule)).collect_map(),
+        ..JobSettings::default()
+    };
+    let few = JobSettings { keep_finished: KEEP_FEW as u64, ..many.clone() };
+    edit(client, &many, |_| true).await;
+    let archived = finish(client, &archives, 1).await;
+    let finished = finish(client, &queues, KEEP_FEW + 1).await;
+
+    let odd = client.any_node().await;
+    edit(client, &few, move |node| node == odd).await;
+    client.with_faults(let_delete(client)).await;
+    expect(client, &finished, &finished, "the file of a minority deletes no job").await?;
+
+    edit(client, &few, |_| true).await;
+    client.with_faults(let_delete(client)).await;
+    let_delete(client).await;
+    let kept = if scope == RetentionScope::Cluster { KEEP_FEW } else { KEEP_FEW * queues.len() };
+    expect(client, &finished, &finished[finished.len() - kept..], "each replica keeps the newest jobs").await?;
+    expect(client, &archived, &archived, "the general rule deletes no job of a queue with its own").await?;
+
+    let stale = client.leader(client.group_of(&queues[0])).await;
+    client.runtime.with(move |world| world.leave_behind(stale, [GroupId::FIRST])).await;
+    edit(client, &many, move |node| node != stale).await;
+    client.runtime.sleep(2 * REST_MS).await;
+    let later = finish(client, &queues, KEEP_FEW + 1).await;
+    let_delete(client).await;
+    client.reached("differing-files").await;
+    expect(client, &later, &later, "a leader that lacks the newest settings deletes no job").await?;
+    client.runtime.with(World::heal).await;
+    client.runtime.sleep(REST_MS).await;
+    Ok(())
+}
+
+pub(super) async fn edit(client: &Client, settings: &JobSettings, is_edited: impl Fn(NodeId) -> bool + Send + 'static) {
+    let settings = settings.clone();
+    let edit = move |world: &mut World| {
+        world.edit_files(world.nodes.first().ids().into_iter().filter(|node| is_edited(*node)), &settings);
+    };
+    client.runtime.with(edit).await;
+}
+
+/// Finishes so many jobs in each queue, in turns. Returns them in that order.
+pub(super) async fn finish(client: &Client, queues: &[String], count: usize) -> Vec<JobId> {
+    let mut finished = Vec::new();
+    for _ in 0..count {
+        for job in client.submit_to_each(queues).await {
+            client.cancel(job).await;
+            finished.push(job);
+        }
+    }
+    finished
+}
+
+pub(super) async fn let_delete(client: &Client) {
+    for _ in 0..ROUNDS {
+        let round = |host: Process| async move { trim(&host).await };
+        // A round that fails is made up for by the next.
+        let _ = client.processes.run(client.leader(GroupId::FIRST).await, round).await;
+        client.runtime.sleep(500).await;
+    }
+}
+
+/// Checks which of these jobs each node has in its state databases.
+pub(super) async fn expect(
+    client: &Client,
+    jobs: &[JobId],
+    kept: &[JobId],
+    invariant: &'static str,
+) -> Result<(), Violation> {
+    let jobs = jobs.to_vec();
+    let kept = kept.iter().copied().collect_set();
+    let compare = move |world: &mut World| {
+        for node in world.nodes.first().ids() {
+            let is_stored =
+                |job: &JobId| matches!(world.group(GroupId(job.group())).stored_job(node, *job), Ok(Some(_)));
+            let stored = jobs.iter().copied().filter(is_stored).collect_set();
+            check(stored == kept, invariant, format_args!("{node} has {stored:?}, expected {kept:?}"))?;
+        }
+        Ok(())
+    };
+    client.runtime.with(compare).await
+}

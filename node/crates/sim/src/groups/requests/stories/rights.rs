@@ -1,0 +1,74 @@
+//! Users change while one node does not learn of it.
+
+use futures_util::future::join;
+use raftdeck_jobs::JobState;
+use raftdeck_raft::GroupId;
+use raftdeck_shared::wire::BulkRequest;
+use raftdeck_users::{Change, Token};
+use tonic::Code;
+
+use crate::{
+    groups::requests::{
+        caller::token_of,
+        client::{Client, REST_MS, check, claim_of, grant},
+        world::World,
+    },
+    violation::Violation,
+};
+
+const REVOKED: &str = "revoked";
+const NARROWED: &str = "narrowed";
+const NEW: &str = "new";
+
+pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
+    through_a_stale_node(client).await?;
+    at_a_stale_leader(client).await
+}
+
+fn cancel_all() -> BulkRequest {
+    BulkRequest { action: "cancel".into(), query: "state:available".into(), ..Default::default() }
+}
+
+async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
+    let queues = client.queues("guarded");
+    let jobs = client.submit_to_each(&queues).await;
+    client.add_user(REVOKED, &queues, None).await;
+    client.add_user(NARROWED, &queues, None).await;
+
+    let stale = client.any_node().await;
+    client.runtime.with(move |world| world.leave_behind(stale, GroupId::all(world.nodes.groups.len()))).await;
+    client.runtime.sleep(REST_MS).await;
+    let revocation = match client.draw(3).await {
+        0 => Change::Disable,
+        1 => Change::Remove,
+        _ => Change::RevokeToken { id: Token { hash: token_of(REVOKED), expires_ms: 0 }.id() },
+    };
+    client.change_user(REVOKED, revocation, Some(stale)).await;
+    client.change_user(NARROWED, grant(&client.queues("other")), Some(stale)).await;
+
+    for user in [REVOKED, NARROWED] {
+        let outcome = client.bulk(stale, user, cancel_all()).await;
+        check(outcome.is_err(), "a leader refuses what was checked against older rights", (user, outcome))?;
+    }
+    let outcome = client.claim(stale, REVOKED, claim_of(&queues)).await;
+    let is_told = outcome.as_ref().is_err_and(|status| status.code() == Code::Unauthenticated);
+    check(is_told, "a revoked worker is told so", outcome)?;
+    client.runtime.with(World::heal).await;
+    client.runtime.sleep(REST_MS).await;
+    client.reached("revocation-through-stale-node").await;
+    client.expect(&jobs, JobState::Available, "no revoked user acts").await
+}
+
+async fn at_a_stale_leader(client: &Client) -> Result<(), Violation> {
+    let queues = client.queues("granted");
+    let stale = client.leader(client.group_of(&queues[0])).await;
+    client.runtime.with(move |world| world.leave_behind(stale, [GroupId::FIRST])).await;
+    client.runtime.sleep(REST_MS).await;
+    client.add_user(NEW, &queues, Some(stale)).await;
+    let heal_later = async {
+        client.runtime.sleep(300).await;
+        client.runtime.with(World::heal).await;
+    };
+    let (outcome, ()) = join(client.bulk(client.leader(GroupId::FIRST).await, NEW, cancel_all()), heal_later).await;
+    check(outcome.is_ok(), "a leader that is behind refuses no valid user", outcome)
+}

@@ -1,0 +1,296 @@
+//! A client for options of jobs, limits of queues, registered workers, users and schedules.
+//!
+//! It has a queue of its own, and chooses its requests by the state of the node that it asks. It checks that state against the
+//! invariants in [`Features::check`]. The other clients settle the jobs that it claims.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
+};
+
+use raftdeck_jobs::{
+    ChangeJob, ChangeSchedule, Claim, Condition, Free, FreeCursor, Heartbeat, HistoryKind, Holding, IfExists, IfFailed,
+    Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply,
+    ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, Unique, Until,
+};
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Applied, Machine, Ticket};
+use raftdeck_state_machine::SessionOwner;
+use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
+
+use super::{LEASE_MS_MAX, operator::each_second};
+use crate::{
+    cluster::{Cluster, ask::UNDECLARED},
+    violation::Violation,
+};
+
+/// The queue and the handler of its jobs.
+const OWN: &str = "featured";
+const EVENT: &str = "go";
+const LABEL: &str = "gpu";
+const USERS: [&str; 2] = ["ann", "bob"];
+
+/// The highest limit that it sets for the running jobs of its queue.
+const RUNNING_MAX: u32 = 4;
+
+/// The highest share of jobs that it sets. Only the first user submits, and only once it has a share.
+const SHARE_MAX: u64 = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct Features {
+    asked: BTreeMap<Ticket, (Op, Option<&'static str>)>,
+    /// The numbers of its present worker and its present schedule.
+    worker: u32,
+    schedule: u32,
+    /// The workers that were told to be quiet, with the entry that did it. None is woken.
+    quiet: BTreeMap<Name, u64>,
+    /// The entry that paused the present schedule.
+    paused: Option<u64>,
+    /// The last entry in which the event happened.
+    happened: u64,
+    /// The job that each job waits for.
+    parents: BTreeMap<JobId, JobId>,
+}
+
+impl Features {
+    pub(super) fn successor(&self) -> Features {
+        Features { worker: self.worker + 2, schedule: self.schedule + 1, ..Features::default() }
+    }
+
+    /// Checks a node, and sends it a request.
+    pub(super) fn ask(
+        &mut self,
+        cluster: &mut Cluster,
+        node: NodeId,
+        rng: &mut StdRng,
+    ) -> Result<Option<(Ticket, Op)>, Violation> {
+        let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(None) };
+        self.check(machine)
+            .map_err(|(invariant, job)| Violation::Feature { invariant, evidence: format!("job {job} on {node}") })?;
+        let (op, user) = self.draw(&machine.service().jobs, rng);
+        let ticket = match user {
+            Some(user) => cluster.request_as(node, user, op.clone())?,
+            None => cluster.request(node, op.clone())?,
+        };
+        self.asked.insert(ticket, (op.clone(), user));
+        Ok(Some((ticket, op)))
+    }
+
+    fn draw(&mut self, jobs: &Jobs, rng: &mut StdRng) -> (Op, Option<&'static str>) {
+        let worker = Name::from(format!("w{}", self.worker));
+        let own = || jobs.live().filter(|job| job.queue == OWN);
+        let of_ann = own().filter_map(|job| {
+            let lease = job.lease.as_ref().filter(|lease| lease.worker.starts_with(USERS[0]))?;
+            Some(Lease { job: job.id, token: lease.token })
+        });
+        let round_robin = rng.random_bool(0.5);
+        let claim = |worker| {
+            let (queues, handlers) = (vec![OWN.into()], vec![OWN.into()]);
+            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500, round_robin })
+        };
+        let is_limited = jobs.queue_limits(OWN) != QueueLimits::default();
+        let op = match (if is_limited { rng.random_range(0..26) } else { 0 }, own().choose(rng)) {
+            (0, _) => {
+                let limits = QueueLimits { running: Some(rng.random_range(2..=RUNNING_MAX)), ..QueueLimits::default() };
+                Op::SetLimits(SetLimits { queue: OWN.into(), limits })
+            }
+            (1..3, Some(job)) => {
+                let usual = if job.state == JobState::Suspended { JobChange::Unsuspend } else { JobChange::Suspend };
+                Op::ChangeJob(ChangeJob {
+                    job: job.id,
+                    change: if rng.random_bool(0.3) { JobChange::Terminate } else { usual },
+                })
+            }
+            (1..9, parent) => Op::Submit(submit(parent.as_deref(), rng)),
+            // The worker before may be quiet by now.
+            (9..12, _) => claim(format!("w{}", self.worker.saturating_sub(rng.random_range(0..2))).into()),
+            (12, _) => return (claim(worker), Some(USERS[0])),
+            (13, _) => {
+                let heartbeat = Heartbeat { leases: of_ann.take(1).collect(), lease_ms: LEASE_MS_MAX };
+                return (Op::Heartbeat(heartbeat), USERS.into_iter().choose(rng));
+            }
+            (14, _) => return (Op::OPEN_SESSION, USERS.into_iter().choose(rng)),
+            (15, _) => Op::SendEvent(SendEvent { event: EVENT.into() }),
+            (16..18, _) if jobs.workers().any(|(name, ..)| name == worker) => {
+                self.worker += 1;
+                Op::Quiet(Quiet { worker, quiet: true })
+            }
+            (16..18, _) => {
+                let (handlers, labels) = (vec![format!("{UNDECLARED}-known").into()], [(LABEL.into(), 1)].into());
+                Op::Register(Register { worker, handlers, labels, stopping: false })
+            }
+            (18, _) => {
+                let handler =
+                    format!("{UNDECLARED}-{}", if rng.random_bool(0.5) { "known" } else { "mistyped" }).into();
+                Op::Submit(Submit::of(vec![NewJob { handler, queue: UNDECLARED.into(), ..NewJob::default() }]))
+            }
+            (22..25, parent) if jobs.share(USERS[0]).jobs.is_some() => {
+                return (Op::Submit(submit(parent.as_deref(), rng)), Some(USERS[0]));
+            }
+            (25, _) if rng.random_bool(0.7) => {
+                let from =
+                    if rng.random_bool(0.2) { FreeCursor::default() } else { FreeCursor::JobsBefore(JobId(u64::MAX)) };
+                Op::Free(Free { user: USERS[0].into(), terminates_jobs: true, from })
+            }
+            (22..26, _) => {
+                let share = Share { memory_bytes: None, jobs: Some(rng.random_range(1..=SHARE_MAX)) };
+                Op::SetShare(SetShare { user: USERS[0].into(), share })
+            }
+            _ => self.draw_for_schedule(jobs, rng),
+        };
+        (op, None)
+    }
+
+    fn schedule_name(&self) -> Name {
+        format!("s{}", self.schedule).into()
+    }
+
+    /// A schedule is set and paused. Then the client moves on to the next one, with a last change.
+    fn draw_for_schedule(&mut self, jobs: &Jobs, rng: &mut StdRng) -> Op {
+        let name = self.schedule_name();
+        let change = match jobs.schedule(&name) {
+            None => {
+                let mut set = each_second(&name);
+                set.schedule.extras.every_s = NonZeroU64::new(rng.random_range(0..2));
+                return set.into();
+            }
+            Some((_, state)) if state.paused.is_none() || rng.random_bool(0.5) => {
+                ScheduleChange::Pause { note: String::new() }
+            }
+            Some(_) => {
+                (self.schedule, self.paused) = (self.schedule + 1, None);
+                let from_ms = jobs.schedule_history(&name).last().map_or(0, |(time_ms, _)| time_ms);
+                match rng.random_range(0..3) {
+                    0 => ScheduleChange::Resume,
+                    1 => ScheduleChange::Remove,
+                    _ => ScheduleChange::Backfill { from_ms, until_ms: from_ms + 3_000 },
+                }
+            }
+        };
+        Op::ChangeSchedule(ChangeSchedule { name, change })
+    }
+
+    pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
+        let Some((op, user)) = self.asked.remove(&ticket) else { return Ok(()) };
+        let broken =
+            |invariant| Err(Violation::Feature { invariant, evidence: format!("{op} by {user:?} got {applied:?}") });
+        match (&op, &applied.reply) {
+            (Op::Quiet(quiet), Reply::Worker(Ok(true))) => _ = self.quiet.insert(quiet.worker.clone(), applied.index.0),
+            (Op::SendEvent(_), Reply::EventSent { .. }) => self.happened = self.happened.max(applied.index.0),
+            (Op::ChangeSchedule(change), Reply::Scheduled(Ok(_))) if change.name == self.schedule_name() => {
+                self.paused.get_or_insert(applied.index.0);
+            }
+            (Op::Submit(submit), Reply::Submitted(Ok(made))) => {
+                if let [JobOption::After { job, .. }] = submit.jobs[0].1[..] {
+                    self.parents.insert(made[0].id, job);
+                }
+            }
+            (Op::ChangeJob(ChangeJob { change: JobChange::Terminate, .. }), Reply::JobChanged(Ok(state)))
+                if !state.is_final() =>
+            {
+                return broken("a job that is terminated has finished");
+            }
+            (Op::Heartbeat(_), Reply::Heartbeats(renewed))
+                if user == Some(USERS[1]) && renewed.iter().any(Result::is_ok) =>
+            {
+                return broken("a lease serves only its user");
+            }
+            (_, Reply::SessionOpened { session }) if Some(session.owner()) != user.map(SessionOwner::named) => {
+                return broken("a session belongs to the user that opened it");
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns an invariant that is broken, and the job that shows it.
+    fn check(&self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
+        let (jobs, schedule) = (&machine.service().jobs, self.schedule_name());
+        let (mut running, mut keys, mut labelled, mut unique) = (0, BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let live = Vec::from_iter(jobs.live());
+        check_share(jobs, &live)?;
+        for job in &live {
+            let invariant = |invariant, holds: bool| if holds { Ok(()) } else { Err((invariant, job.id)) };
+            let last = |what| job.history.iter().rfind(|event| event.what == what).map(|event| event.index);
+            // An operator's retry overrides what a job waits for.
+            let is_retried = last(HistoryKind::Retried).is_some() || job.history_dropped > 0;
+            let rests = |what| matches!(what, HistoryKind::Suspended | HistoryKind::Snoozed);
+            let mut pairs = job.numbered_events().zip(job.numbered_events().skip(1));
+            let is_taken = pairs.any(|((number, event), (next_number, next))| {
+                next_number == number + 1 && rests(event.what) && next.what == HistoryKind::Claimed
+            });
+            invariant("a suspended or snoozed job is not claimed", !is_taken)?;
+            let is_late = job.handler == schedule && self.paused.is_some_and(|index| job.submit_index > index);
+            invariant("a paused schedule submits nothing", !is_late)?;
+            invariant("a job has a known handler", job.queue != UNDECLARED || jobs.has_handler(&job.handler))?;
+            if job.queue != OWN {
+                continue;
+            }
+            let has_happened = job.submit_index < self.happened && self.happened <= machine.applied();
+            let awaits_event = job.conditions().any(|condition| matches!(condition, Condition::Event(_)));
+            invariant("an event reaches the jobs that wait for it", !(has_happened && awaits_event))?;
+            let parent = self.parents.get(&job.id).and_then(|parent| jobs.job(*parent));
+            let is_first = |parent: &Job| {
+                parent.history_dropped == 0 && parent.history.iter().all(|event| event.what != HistoryKind::Retried)
+            };
+            let must_wait = parent.is_some_and(|parent| !parent.state.is_final() && is_first(&parent));
+            invariant("a job waits for its parent", !must_wait || is_retried || job.state == JobState::Blocked)?;
+            for option in job.options.iter() {
+                match (option, &job.lease) {
+                    (JobOption::Unique(Unique { key, .. }), _) if !is_retried => {
+                        invariant("one job has a unique key", unique.insert(key))?;
+                    }
+                    (JobOption::Key(key), Some(_)) => invariant("one job of a key runs at a time", keys.insert(key))?,
+                    (JobOption::Needs(_), Some(lease)) => {
+                        invariant(
+                            "a label limits its jobs",
+                            !lease.worker.contains('/') && labelled.insert(&lease.worker),
+                        )?;
+                    }
+                    _ => {}
+                }
+            }
+            if let Some(lease) = &job.lease {
+                running += 1;
+                invariant("a queue runs no more jobs than its limit", running <= RUNNING_MAX)?;
+                // A worker that has not registered again is forgotten, and takes jobs like any other.
+                let is_known = jobs.workers().any(|(name, ..)| name == lease.worker);
+                let is_quiet =
+                    is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token > jobs.token_at(*index));
+                invariant("a quiet worker gets no job", !is_quiet)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'static str, JobId)> {
+    let own = Vec::from_iter(live.iter().filter(|job| job.options.owner().is_some_and(|owner| owner == USERS[0])));
+    let newest = own.last().map_or(JobId(0), |job| job.id);
+    if jobs.usage(USERS[0]).of(Holding::Jobs).count != own.len() as u64 {
+        return Err(("a user is charged for exactly its live jobs", newest));
+    }
+    // Only the leader checks a retry against the share, without those in flight.
+    let is_new =
+        |job: &Job| job.history_dropped == 0 && job.history.iter().all(|event| event.what != HistoryKind::Retried);
+    if own.iter().filter(|job| is_new(job)).count() as u64 > SHARE_MAX {
+        return Err(("a user submits no more jobs than its share", newest));
+    }
+    Ok(())
+}
+
+/// A few jobs with the same option.
+fn submit(parent: Option<&Job>, rng: &mut StdRng) -> Submit {
+    let key = Name::from(format!("k{}", rng.random_range(0..3)));
+    let option = match (rng.random_range(0..7), parent) {
+        (0, Some(parent)) => JobOption::After { job: parent.id, if_failed: IfFailed::Cancel },
+        (1, _) => JobOption::Unique(Unique { key, until: Until::Finished, if_exists: IfExists::Return }),
+        (2, _) => JobOption::Event(EVENT.into()),
+        (3, _) => JobOption::Needs(LABEL.into()),
+        (4, _) => JobOption::Batch(key),
+        (5, _) => JobOption::Expires { after_ms: 2_000 },
+        _ => JobOption::Key(key),
+    };
+    let job = NewJob { queue: OWN.into(), handler: OWN.into(), ..NewJob::default() };
+    Submit::with_options(vec![(job, vec![option]); rng.random_range(1..3)])
+}

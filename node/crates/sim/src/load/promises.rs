@@ -1,0 +1,115 @@
+//! The invariant that nothing ends before its time: leases of jobs and of keys, attempts, sessions and registrations of workers.
+//!
+//! A client counts the time from the moment in which it asked, in virtual time. No clock of a node matters.
+
+use std::collections::BTreeMap;
+
+use raftdeck_jobs::{HistoryKind, JobId, LeaseToken, Name, Op, Reply, SessionCall, SessionId, limits::WORKER_TTL_MS};
+use raftdeck_keys::LeaseId;
+use raftdeck_raft::NodeId;
+use raftdeck_replica::group::{Applied, Machine, Ticket};
+use raftdeck_state_machine::SESSION_TTL_MS;
+
+use crate::{cluster::Cluster, violation::Violation};
+
+/// Each leader rounds its time to milliseconds.
+const SLACK_US: u64 = 10_000;
+
+/// Something that lasts for a time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lasting {
+    Lease(JobId, LeaseToken),
+    Attempt(JobId, LeaseToken),
+    KeyLease(LeaseId),
+    Session(SessionId),
+    Registration(Name),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Promise {
+    until_us: u64,
+    /// It exists as of this entry; `None` until it has been seen.
+    since: Option<u64>,
+}
+
+/// What the cluster has promised its clients.
+#[derive(Debug, Default)]
+pub(super) struct Promises {
+    /// Requests, each with the time at which it was sent.
+    asked: BTreeMap<Ticket, (Op, u64)>,
+    open: BTreeMap<Lasting, Promise>,
+}
+
+impl Promises {
+    pub(super) fn asked(&mut self, ticket: Ticket, op: Op, now_us: u64) {
+        self.asked.insert(ticket, (op, now_us));
+    }
+
+    /// Asks for a lease of keys, and never renews it.
+    pub(super) fn grant(&mut self, cluster: &mut Cluster, node: NodeId, ttl_s: u32) -> Result<(), Violation> {
+        let lease = LeaseId(cluster.now_us().cast_signed() + (1 << 40));
+        let promise = Promise { until_us: cluster.now_us() + u64::from(ttl_s) * 1_000_000, since: None };
+        self.open.insert(Lasting::KeyLease(lease), promise);
+        cluster.request_keys(node, raftdeck_keys::Op::Grant { lease, ttl_s: ttl_s.into() }).map(drop)
+    }
+
+    pub(super) fn answered(&mut self, ticket: Ticket, applied: &Applied) {
+        let Some((op, asked_us)) = self.asked.remove(&ticket) else { return };
+        let mut promise = |what, ms: u64| {
+            self.open.insert(what, Promise { until_us: asked_us + ms * 1000, since: Some(applied.index.0) });
+        };
+        match (op, &applied.reply) {
+            (Op::Claim(claim), Reply::Claimed(jobs)) => {
+                for job in jobs {
+                    promise(Lasting::Lease(job.id, job.token), claim.lease_ms);
+                    job.timeout_ms.into_iter().for_each(|ms| promise(Lasting::Attempt(job.id, job.token), ms));
+                }
+            }
+            (Op::Heartbeat(heartbeat), Reply::Heartbeats(renewed) | Reply::QuietHeartbeats(renewed)) => {
+                for (lease, _) in heartbeat.leases.iter().zip(renewed).filter(|(_, renewed)| renewed.is_ok()) {
+                    promise(Lasting::Lease(lease.job, lease.token), heartbeat.lease_ms);
+                }
+            }
+            (Op::Register(register), Reply::Worker(Ok(_))) => {
+                promise(Lasting::Registration(register.worker), WORKER_TTL_MS);
+            }
+            (_, Reply::SessionOpened { session }) => promise(Lasting::Session(*session), SESSION_TTL_MS),
+            _ => {}
+        }
+    }
+
+    /// Checks the state of a node.
+    pub(super) fn check(&mut self, cluster: &Cluster, node: NodeId) -> Result<(), Violation> {
+        let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(()) };
+        self.open.retain(|_, promise| cluster.now_us() + SLACK_US < promise.until_us);
+        for (what, promise) in &mut self.open {
+            if !what.has_ended(machine) {
+                promise.since.get_or_insert(machine.applied());
+            } else if promise.since.is_some_and(|since| since <= machine.applied()) {
+                let early_ms = (promise.until_us - cluster.now_us()) / 1000;
+                return Err(Violation::EndedEarly { what: format!("{what:?}"), node, early_ms });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Lasting {
+    /// Whether time has ended it, if the machine ever had it.
+    fn has_ended(&self, machine: &Machine) -> bool {
+        let state = machine.service();
+        let attempt_has = |job: &JobId, token: &LeaseToken, what| {
+            let history = state.jobs.job(*job).into_iter().flat_map(|job| job.history.clone());
+            let later =
+                history.skip_while(|event| (event.what, event.index) != (HistoryKind::Claimed, token.0)).skip(1);
+            later.take_while(|event| event.what != HistoryKind::Claimed).any(|event| event.what == what)
+        };
+        match self {
+            Self::Lease(job, token) => attempt_has(job, token, HistoryKind::LeaseExpired),
+            Self::Attempt(job, token) => attempt_has(job, token, HistoryKind::TimedOut),
+            Self::KeyLease(lease) => !state.keys.leases().any(|other| other == *lease),
+            Self::Session(session) => !machine.is_new_call(SessionCall { session: *session, seq: u64::MAX }),
+            Self::Registration(worker) => !state.jobs.workers().any(|(name, ..)| name == worker),
+        }
+    }
+}

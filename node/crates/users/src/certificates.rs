@@ -1,0 +1,182 @@
+//! The record of client certificates that were issued or presented, by the name of their holder.
+//!
+//! Invariants:
+//! - a record neither gives nor takes a right, so a certificate works before it is recorded, and without a quorum;
+//! - recording a certificate never hides a valid one with another name or role, and never shortens a recorded lifetime.
+
+use compact_str::CompactString;
+use raftdeck_state_machine::{Table, Tracked};
+use raftdeck_types::Role;
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of names with recorded certificates.
+pub const CERTIFICATE_NAMES_MAX: usize = 10_000;
+
+/// Certificates for the etcd port may come from the CA of another team, so they can fill only this much of the table.
+const ETCD_NAMES_MAX: usize = 5_000;
+
+/// Maximum number of CAs that are remembered for one name and role. A rotation needs two.
+const ISSUERS_MAX: usize = 4;
+
+/// What a certificate says about its holder. New kinds are added at the end: the log stores a kind by its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CertificateKind {
+    /// `issuer` is the id of the CA, which the cluster may cease to trust.
+    Client { role: Role, issuer: u32 },
+    /// The certificate has no role, and works only at the etcd port.
+    Etcd,
+}
+
+impl CertificateKind {
+    fn role(self) -> Option<Role> {
+        match self {
+            CertificateKind::Client { role, .. } => Some(role),
+            CertificateKind::Etcd => None,
+        }
+    }
+}
+
+/// Stands for all certificates of one name and kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    pub kind: CertificateKind,
+    /// When the last of them expires, as Unix time in milliseconds.
+    pub expires_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the cluster lists the certificates of {names} names, the limit is {limit}")]
+pub struct TooManyNames {
+    names: usize,
+    limit: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct CertificateTable;
+
+impl Table for CertificateTable {
+    const NAME: &'static str = "user_certificates";
+    type Key = CompactString;
+    /// In the order in which they were recorded.
+    type Value = Vec<Certificate>;
+
+    fn heap_bytes(certificates: &Vec<Certificate>) -> u64 {
+        size_of_val(&certificates[..]) as u64
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Certificates {
+    pub(crate) table: Tracked<CertificateTable>,
+}
+
+impl Certificates {
+    /// Returns whether the list would show more if this certificate were recorded.
+    pub fn lacks(&self, name: &str, new: Certificate, now_ms: u64) -> bool {
+        let mut recorded = self.table.get(name).into_iter().flatten();
+        new.expires_ms > now_ms && !recorded.any(|old| old.kind == new.kind && old.expires_ms >= new.expires_ms)
+    }
+
+    /// Checks that a certificate can be recorded. Returns the expired name that must be evicted for it, if any.
+    pub fn find_room(
+        &self,
+        name: &str,
+        kind: CertificateKind,
+        now_ms: u64,
+    ) -> Result<Option<CompactString>, TooManyNames> {
+        let names = self.table.len();
+        let limit = if kind == CertificateKind::Etcd { ETCD_NAMES_MAX } else { CERTIFICATE_NAMES_MAX };
+        if names < limit || self.table.get(name).is_some() {
+            return Ok(None);
+        }
+        match self.expired_name(now_ms) {
+            Some(expired) => Ok(Some(expired.clone())),
+            None => Err(TooManyNames { names, limit }),
+        }
+    }
+
+    /// Returns whether a further name would be refused, among the kinds that are in use.
+    pub fn is_full(&self, now_ms: u64) -> bool {
+        let has_etcd = self.unexpired(now_ms).any(|(_, certificate)| certificate.kind == CertificateKind::Etcd);
+        let limit = if has_etcd { ETCD_NAMES_MAX } else { CERTIFICATE_NAMES_MAX };
+        self.table.len() >= limit && self.expired_name(now_ms).is_none()
+    }
+
+    /// Returns the certificates that have not expired, by name.
+    pub fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = (&CompactString, Certificate)> {
+        let all = self.table.iter().flat_map(|(name, own)| own.iter().map(move |certificate| (name, *certificate)));
+        all.filter(move |(_, certificate)| certificate.expires_ms > now_ms)
+    }
+
+    pub(crate) fn record(&mut self, name: &CompactString, new: Certificate, now_ms: u64) -> Result<(), TooManyNames> {
+        if !self.lacks(name, new, now_ms) {
+            return Ok(());
+        }
+        if let Some(expired) = self.find_room(name, new.kind, now_ms)? {
+            self.table.remove(&expired);
+        }
+        let mut own = self.table.get(name).cloned().unwrap_or_default();
+        own.retain(|old| old.expires_ms > now_ms && old.kind != new.kind);
+
+        // Only a record with the same role gives way, so that the role stays listed.
+        let has_same_role = |old: &Certificate| old.kind.role() == new.kind.role();
+        if own.iter().copied().filter(has_same_role).count() >= ISSUERS_MAX
+            && let Some(oldest) = own.iter().position(has_same_role)
+        {
+            own.remove(oldest);
+        }
+        own.push(new);
+        own.shrink_to_fit();
+        self.table.insert(name.clone(), own);
+        Ok(())
+    }
+
+    fn expired_name(&self, now_ms: u64) -> Option<&CompactString> {
+        let (name, _) = self.table.iter().find(|(_, own)| own.iter().all(|one| one.expires_ms <= now_ms))?;
+        Some(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(role: Role, issuer: u32, expires_ms: u64) -> Certificate {
+        Certificate { kind: CertificateKind::Client { role, issuer }, expires_ms }
+    }
+
+    #[test]
+    fn later_certificates_hide_neither_a_role_nor_its_lifetime() {
+        let mut all = Certificates::default();
+        let name = "alice".into();
+        let admin = client(Role::Admin, 0, 100);
+        all.record(&name, admin, 0).unwrap();
+        all.record(&name, client(Role::Admin, 0, 50), 0).unwrap();
+        for issuer in 0..20 {
+            all.record(&name, client(Role::Viewer, issuer, 200), 0).unwrap();
+        }
+        assert_eq!(all.unexpired(99).next(), Some((&name, admin)));
+        assert_eq!(all.unexpired(99).count(), 1 + ISSUERS_MAX);
+        assert_eq!(all.unexpired(100).count(), ISSUERS_MAX);
+    }
+
+    #[test]
+    fn names_are_limited_and_only_expired_ones_are_evicted() {
+        let mut all = Certificates::default();
+        let etcd = Certificate { kind: CertificateKind::Etcd, expires_ms: 100 };
+        for number in 0..ETCD_NAMES_MAX {
+            all.record(&number.to_string().into(), etcd, 0).unwrap();
+        }
+        assert!(all.record(&"more".into(), etcd, 0).is_err());
+        let worker = client(Role::Worker, 0, 200);
+        for number in ETCD_NAMES_MAX..CERTIFICATE_NAMES_MAX {
+            all.record(&number.to_string().into(), worker, 0).unwrap();
+        }
+        assert!(all.is_full(99));
+        assert!(all.record(&"more".into(), worker, 99).is_err());
+        assert_eq!(all.record(&"0".into(), worker, 99), Ok(()));
+        assert_eq!(all.record(&"more".into(), worker, 100), Ok(()));
+        assert_eq!(all.table.len(), CERTIFICATE_NAMES_MAX);
+        assert!(!all.lacks("0", worker, 100));
+    }
+}

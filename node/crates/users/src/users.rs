@@ -1,0 +1,320 @@
+//! The table of users, and the operations that change it.
+
+use std::{collections::BTreeSet, fmt};
+
+use compact_str::CompactString;
+use raftdeck_state_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Table, Tracked, tree_bytes};
+use raftdeck_types::Role;
+use serde::{Deserialize, Serialize};
+
+use crate::{Certificate, Certificates, Grant, TooManyNames};
+
+const USERS_MAX: usize = 1_000;
+
+/// Most tokens of one user that have not expired.
+const TOKENS_MAX: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct User {
+    pub role: Role,
+    /// The queues that the user may use; empty for all.
+    pub queues: BTreeSet<CompactString>,
+    /// Neither the tokens nor the certificates of a disabled user are accepted.
+    pub is_disabled: bool,
+    pub tokens: Vec<Token>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    pub hash: [u8; 32],
+    /// Unix time in milliseconds.
+    pub expires_ms: u64,
+}
+
+impl Token {
+    /// The name by which the token is listed and revoked. It is not a secret.
+    pub fn id(&self) -> String {
+        self.hash[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+/// A change of one user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Op {
+    pub user: CompactString,
+    pub change: Change,
+}
+
+/// New changes are added at the end: the position of a change is its number in the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Adds the user, or replaces its role and queues and enables it. Its tokens stay valid.
+    Set {
+        role: Role,
+        queues: BTreeSet<CompactString>,
+    },
+    /// Locks the user out and revokes its tokens. Also works for a certificate name that is not yet a user.
+    Disable,
+    Remove,
+    AddToken(Token),
+    RevokeToken {
+        id: String,
+    },
+    /// As `Set`, with several roles or with prefixes of keys.
+    Grant(Grant),
+    /// Notes that a certificate with this name exists. It adds no user, and changes no right.
+    RecordCertificate(Certificate),
+}
+
+impl Change {
+    /// Sets a grant with the oldest operation that can express it.
+    pub fn set(grant: Grant) -> Change {
+        if grant.roles.len() == 1 && grant.key_prefixes.is_empty() {
+            Change::Set { role: grant.main_role(), queues: grant.queues }
+        } else {
+            Change::Grant(grant)
+        }
+    }
+
+    /// The log format that a node must read to apply this change.
+    pub fn format(&self) -> LogFormat {
+        match self {
+            Change::RecordCertificate(_) => Feature::CertificateRecords.since(),
+            Change::Grant(_) => Feature::Grants.since(),
+            Change::Set { .. }
+            | Change::Disable
+            | Change::Remove
+            | Change::AddToken(_)
+            | Change::RevokeToken { .. } => LogFormat(1),
+        }
+    }
+}
+
+pub type Reply = Result<(), Refusal>;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    #[error("there is no user {0}")]
+    NoUser(CompactString),
+    #[error("user {0} has no token {1}")]
+    NoToken(CompactString, String),
+    #[error("user {0} is disabled")]
+    Disabled(CompactString),
+    #[error("the cluster has {USERS_MAX} users, the limit")]
+    TooManyUsers,
+    #[error("user {0} has {TOKENS_MAX} tokens, the limit")]
+    TooManyTokens(CompactString),
+    #[error(transparent)]
+    TooManyNames(#[from] TooManyNames),
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.change {
+            // The name may come from another CA, and contain anything.
+            Change::RecordCertificate(_) => write!(f, "record a certificate of {}", self.user.escape_debug()),
+            _ => write!(f, "change user {}", self.user),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct UserTable;
+
+impl Table for UserTable {
+    const NAME: &'static str = "users";
+    type Key = CompactString;
+    type Value = User;
+
+    fn heap_bytes(user: &User) -> u64 {
+        let names: u64 = user.queues.iter().map(CompactString::heap_bytes).sum();
+        tree_bytes::<CompactString>(user.queues.len()) + names + size_of_val(&user.tokens[..]) as u64
+    }
+}
+
+/// The grants that do not fit into a [`User`], whose encoding is released.
+#[derive(Clone, Debug)]
+struct GrantTable;
+
+impl Table for GrantTable {
+    const NAME: &'static str = "user_grants";
+    type Key = CompactString;
+    type Value = Grant;
+
+    fn heap_bytes(Grant { roles, queues, key_prefixes }: &Grant) -> u64 {
+        let trees = tree_bytes::<Role>(roles.len())
+            + tree_bytes::<CompactString>(queues.len())
+            + tree_bytes::<String>(key_prefixes.len());
+        let names: u64 = queues.iter().map(CompactString::heap_bytes).sum();
+        trees + names + key_prefixes.iter().map(|prefix| prefix.len() as u64).sum::<u64>()
+    }
+}
+
+/// All users, by name.
+#[derive(Clone, Debug, Default)]
+pub struct Users {
+    users: Tracked<UserTable>,
+    grants: Tracked<GrantTable>,
+    certificates: Certificates,
+}
+
+impl Users {
+    pub fn apply(&mut self, Op { user: name, change }: &Op, at: At) -> Reply {
+        let no_user = || Refusal::NoUser(name.clone());
+        match change {
+            Change::Set { role, queues } => {
+                let user = self.get_or_add(name)?;
+                (user.role, user.queues, user.is_disabled) = (*role, queues.clone(), false);
+                self.grants.remove(name);
+            }
+            Change::Grant(grant) => {
+                let user = self.get_or_add(name)?;
+                user.role = grant.main_role();
+                user.queues.clone_from(&grant.queues);
+                user.is_disabled = false;
+                self.grants.insert(name.clone(), grant.clone());
+            }
+            Change::RecordCertificate(certificate) => self.certificates.record(name, *certificate, at.now_ms)?,
+            Change::Disable => {
+                let user = self.get_or_add(name)?;
+                user.is_disabled = true;
+                user.tokens.clear();
+            }
+            Change::Remove => {
+                self.users.remove(name).ok_or_else(no_user)?;
+                self.grants.remove(name);
+            }
+            Change::AddToken(token) => {
+                let user = self.users.get_mut(name).ok_or_else(no_user)?;
+                if user.is_disabled {
+                    return Err(Refusal::Disabled(name.clone()));
+                }
+                user.tokens.retain(|token| token.expires_ms > at.now_ms);
+                if user.tokens.len() >= TOKENS_MAX {
+                    return Err(Refusal::TooManyTokens(name.clone()));
+                }
+                user.tokens.push(*token);
+            }
+            Change::RevokeToken { id } => {
+                let tokens = &mut self.users.get_mut(name).ok_or_else(no_user)?.tokens;
+                let position = tokens.iter().position(|token| token.id() == *id);
+                tokens.remove(position.ok_or_else(|| Refusal::NoToken(name.clone(), id.clone()))?);
+            }
+        }
+        Ok(())
+    }
+
+    fn get_or_add(&mut self, name: &CompactString) -> Result<&mut User, Refusal> {
+        if self.users.get(name).is_none() && self.users.len() < USERS_MAX {
+            let user = User { role: Role::Viewer, queues: BTreeSet::new(), is_disabled: true, tokens: Vec::new() };
+            self.users.insert(name.clone(), user);
+        }
+        self.users.get_mut(name).ok_or(Refusal::TooManyUsers)
+    }
+
+    pub fn get(&self, name: &str) -> Option<&User> {
+        self.users.get(name)
+    }
+
+    pub fn grant(&self, name: &str) -> Option<Grant> {
+        let user = self.get(name)?;
+        Some(
+            self.grants
+                .get(name)
+                .cloned()
+                .unwrap_or_else(|| Grant { queues: user.queues.clone(), ..Grant::of(user.role) }),
+        )
+    }
+
+    /// Compares with [`Users::grant`], without a copy.
+    pub fn has_grant(&self, name: &str, grant: &Grant) -> bool {
+        if let Some(own) = self.grants.get(name) {
+            return own == grant;
+        }
+        let is_same = |user: &User| grant.roles.iter().eq([&user.role]) && grant.queues == user.queues;
+        grant.key_prefixes.is_empty() && self.get(name).is_some_and(is_same)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&CompactString, &User)> {
+        self.users.iter()
+    }
+
+    pub fn certificates(&self) -> &Certificates {
+        &self.certificates
+    }
+
+    /// The share of the users in the state hash; 0 if there are none.
+    pub fn digest(&self) -> u64 {
+        self.users.digest().wrapping_add(self.grants.digest()).wrapping_add(self.certificates.table.digest())
+    }
+
+    pub fn memory_bytes(&self) -> u64 {
+        let Users { users, grants, certificates } = self;
+        users.heap_bytes() + grants.heap_bytes() + certificates.table.heap_bytes()
+    }
+
+    pub fn tables(&mut self) -> [&mut dyn Persisted; 3] {
+        [&mut self.users, &mut self.grants, &mut self.certificates.table]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn apply(users: &mut Users, user: &str, change: Change, now_ms: u64) -> Reply {
+        users.apply(&Op { user: user.into(), change }, At { index: 1, now_ms })
+    }
+
+    fn set() -> Change {
+        Change::Set { role: Role::Worker, queues: BTreeSet::new() }
+    }
+
+    fn token(number: u8) -> Change {
+        Change::AddToken(Token { hash: [number; 32], expires_ms: 100 })
+    }
+
+    #[test]
+    fn a_grant_replaces_the_whole_grant_before_it() {
+        let users = &mut Users::default();
+        let narrow = Grant::of(Role::Worker);
+        let wide = Grant {
+            roles: [Role::Submitter, Role::Worker].into(),
+            key_prefixes: ["a/".into()].into(),
+            ..narrow.clone()
+        };
+        for (new, old) in [(&wide, &narrow), (&narrow, &wide), (&wide, &narrow)] {
+            apply(users, "a", Change::set(new.clone()), 0).unwrap();
+            assert_eq!(users.grant("a").as_ref(), Some(new));
+            assert!(users.has_grant("a", new) && !users.has_grant("a", old));
+        }
+        apply(users, "a", Change::Remove, 0).unwrap();
+        assert_eq!(users.digest(), 0);
+    }
+
+    #[test]
+    fn tokens_survive_a_new_role_and_not_a_lockout() {
+        let users = &mut Users::default();
+        assert_eq!(apply(users, "a", token(1), 0), Err(Refusal::NoUser("a".into())));
+        let revoke = Change::RevokeToken { id: "010101010101".into() };
+        for (change, tokens) in
+            [(set(), 0), (token(1), 1), (token(2), 2), (set(), 2), (revoke, 1), (Change::Disable, 0)]
+        {
+            apply(users, "a", change, 0).unwrap();
+            assert_eq!(users.get("a").unwrap().tokens.len(), tokens);
+        }
+        assert_eq!(apply(users, "a", token(1), 0), Err(Refusal::Disabled("a".into())));
+        apply(users, "a", Change::Remove, 0).unwrap();
+        assert_eq!(users.digest(), 0);
+    }
+
+    #[test]
+    fn users_and_tokens_are_limited_and_expired_tokens_make_room() {
+        let users = &mut Users::default();
+        (0..USERS_MAX).for_each(|number| apply(users, &number.to_string(), set(), 0).unwrap());
+        assert_eq!(apply(users, "more", set(), 0), Err(Refusal::TooManyUsers));
+        (0..16).for_each(|number| apply(users, "0", token(number), 0).unwrap());
+        assert_eq!(apply(users, "0", token(16), 99), Err(Refusal::TooManyTokens("0".into())));
+        assert_eq!(apply(users, "0", token(16), 100), Ok(()));
+    }
+}

@@ -1,0 +1,133 @@
+//! A simulation that the console shows: how far it has got, and what it runs to.
+//!
+//! What has been simulated is in the history. The simulation advances only while it has a goal, or is played.
+
+use std::sync::Arc;
+
+use raftdeck_admin::text::span_ms;
+use raftdeck_scenario::observer::{Ending, Observer};
+use raftdeck_shared::wire::{Role, observation::What};
+
+use super::mark::Mark;
+use crate::{
+    style::theme::Tone,
+    world::fact::{Fact, NodeMsg, Record},
+};
+
+/// A kind of record to stop at.
+#[derive(Clone, Copy, Debug)]
+pub struct Stop {
+    pub name: &'static str,
+    pub fits: fn(&Fact, Mark) -> bool,
+}
+
+impl Stop {
+    pub const OBSERVATION: Stop = Stop { name: "observation", fits: |_, mark| mark >= Mark::Seen };
+    pub const EVENT: Stop = Stop { name: "event", fits: |_, mark| mark >= Mark::Event };
+    pub const TURN: Stop = Stop { name: "fault or election", fits: |_, mark| mark >= Mark::Turn };
+
+    pub const CAMPAIGN: Stop =
+        Stop { name: "campaign", fits: |fact, _| becomes(fact, Role::PreCandidate) || becomes(fact, Role::Candidate) };
+
+    /// Those that the command `until` knows.
+    pub const NAMED: [Stop; 6] = [
+        Stop { name: "election", fits: |fact, _| becomes(fact, Role::Candidate) },
+        Stop { name: "leader", fits: |fact, _| becomes(fact, Role::Leader) },
+        Stop { name: "commit", fits: |fact, _| matches!(observed(fact), Some(What::Committed(_))) },
+        Stop { name: "fault", fits: |fact, _| is_fault(fact) },
+        Stop { name: "violation", fits: |_, mark| mark == Mark::Broken },
+        Stop::EVENT,
+    ];
+}
+
+pub(super) fn observed(fact: &Fact) -> Option<&What> {
+    match fact {
+        Fact::Node(_, NodeMsg::Observed(o)) => o.what.as_ref(),
+        _ => None,
+    }
+}
+
+fn becomes(fact: &Fact, role: Role) -> bool {
+    matches!(observed(fact), Some(What::RoleChanged(changed)) if changed.role() == role)
+}
+
+fn is_fault(fact: &Fact) -> bool {
+    match fact {
+        Fact::Script { action, .. } => action.is_fault(),
+        Fact::Did { .. } => true,
+        _ => matches!(observed(fact), Some(What::FaultStarted(_) | What::FaultEnded(_) | What::DiskDamaged(_))),
+    }
+}
+
+/// Where a simulation runs to.
+#[derive(Clone, Copy, Debug)]
+pub enum Goal {
+    Time(u64),
+    /// The first record that fits, at this position or later.
+    Stop {
+        stop: Stop,
+        from: u64,
+    },
+    End,
+}
+
+impl Goal {
+    pub fn describe(&self) -> String {
+        match self {
+            Goal::Time(ms) => format!("to {}", span_ms(*ms)),
+            Goal::Stop { stop, .. } => format!("to the next {}", stop.name),
+            Goal::End => "to its end".into(),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Run {
+    pub of: Simulation,
+    /// It has been simulated up to this time.
+    pub upto_ms: u64,
+    pub goal: Option<Goal>,
+    /// How it ended.
+    pub ending: Option<(Tone, String)>,
+}
+
+impl Run {
+    pub fn new(of: Simulation) -> Run {
+        Run { of, upto_ms: 0, goal: None, ending: None }
+    }
+
+    /// Sets the goal, unless the simulation has ended.
+    pub fn go_on(&mut self, goal: Goal) {
+        self.goal = self.ending.is_none().then_some(goal);
+    }
+}
+
+/// A piece of simulated time.
+#[derive(Clone, Debug)]
+pub struct Stretch {
+    pub records: Vec<Record>,
+    /// All records before this time are known.
+    pub upto_ms: u64,
+    /// Set in the last one.
+    pub ending: Option<Ending>,
+}
+
+/// Runs a simulation for an observer. Returns `None` if the observer left before the end.
+pub type Simulate = Arc<dyn Fn(&Observer) -> Option<Ending> + Send + Sync>;
+
+/// A simulation that can be started any number of times.
+#[derive(Clone)]
+pub struct Simulation {
+    pub run: Simulate,
+    /// What decides its faults: `scenario` or `seed`.
+    pub source: &'static str,
+    pub seed: u64,
+    /// The command that runs it again, without a screen.
+    pub again: String,
+}
+
+impl std::fmt::Debug for Simulation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.again)
+    }
+}

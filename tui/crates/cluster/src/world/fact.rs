@@ -1,0 +1,115 @@
+//! What the console learns from outside: the facts that change the `World`, each with its time.
+//!
+//! A recording is a list of these facts as JSON, so all names here are part of its format.
+
+use std::sync::Arc;
+
+use raftdeck_admin::submission::Step;
+use raftdeck_scenario::action::ActionKind;
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::{Job, JournalPage, KeysSummary, ListReply, Observation, SentMessage},
+};
+use serde::{Deserialize, Serialize};
+
+use super::status::Status;
+use crate::style::theme::Tone;
+
+/// A time that never comes.
+pub const NEVER: u64 = u64::MAX;
+
+/// The time since the start of the console, to measure with, and the unix time, to show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Time {
+    pub run_ms: u64,
+    pub unix_ms: u64,
+}
+
+/// The place of a node in the list of nodes. Its id may not be known yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Slot(pub usize);
+
+pub type KeysRead = Result<Arc<KeysSummary>, String>;
+
+/// A fact, and when it came.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Record {
+    pub at: Time,
+    pub fact: Fact,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fact {
+    /// A node to watch. Slots are assigned in this order.
+    Member {
+        id: Option<NodeId>,
+        name: String,
+        api: String,
+    },
+    /// The node has another address.
+    Moved {
+        slot: Slot,
+        api: String,
+    },
+    Node(Slot, NodeMsg),
+    /// The operator has selected another group.
+    Group(GroupId),
+    /// The newest jobs, listed by the leader.
+    Jobs(Arc<ListReply>),
+    /// The details of one job.
+    Job(Arc<Job>),
+    /// The keys of a node, or why they could not be read. `None` when the console stops reading them.
+    Keys(Slot, Option<KeysRead>),
+    /// A command of the operator.
+    Did {
+        text: String,
+        action: ActionKind,
+    },
+    /// A step of the submit with this number.
+    Submit(u64, Step),
+    /// An event that this console noticed.
+    Own(Tone, String),
+    /// A submit of this console was refused.
+    Refused(String),
+    /// The line of a scenario that runs, or a fault of a seed.
+    Script {
+        text: String,
+        #[serde(alias = "cue")]
+        action: ActionKind,
+    },
+    /// The simulator found a broken invariant.
+    Broken(String),
+    /// A part of a node's journal. It is no part of a recording, which has only what happened meanwhile.
+    #[serde(skip)]
+    Journal(Arc<JournalPage>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeMsg {
+    Connecting,
+    /// The first status on a new stream.
+    Snapshot(Arc<Status>),
+    Status(Arc<Status>),
+    Observed(Arc<Observation>),
+    Sent(SentMessage),
+    /// An observation from before its group was selected. It is listed, but changes no status.
+    Earlier(Arc<Observation>),
+    /// This many observations were lost, at the node or here, because this console was slow.
+    Dropped(u64),
+    /// The stream is open, but nothing has come over it since this time.
+    Silent {
+        since_run_ms: u64,
+    },
+    /// The stream is no longer silent.
+    Heard,
+    /// The connection was lost; the next attempt is at this time, or `NEVER`.
+    Retrying {
+        #[serde(alias = "at")]
+        at_run_ms: u64,
+        why: String,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<super::node::Disconnect>,
+    },
+}

@@ -1,0 +1,135 @@
+//! A cluster with several Raft groups. Each status has a summary of all groups; its other fields, and the observations, are about
+//! the selected group.
+//!
+//! A selection is a fact. So the past and a recording show the group that was selected at the time.
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+
+use raftdeck_admin::{cluster::groups::Group, text::span_ms};
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::QueueStatus,
+};
+use raftdeck_types::ordered::{Collect as _, Order as _};
+
+use super::{World, node::Node, status::Status};
+use crate::style::theme::Tone;
+
+pub const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
+
+#[derive(Clone, Debug, Default)]
+pub struct GroupLeaders {
+    known: BTreeMap<GroupId, NodeId>,
+    /// Since when at least one group has been without a leader.
+    lost_run_ms: Option<u64>,
+}
+
+impl GroupLeaders {
+    /// Whether each group that has lost its leader has one again.
+    pub(super) fn is_complete(&self) -> bool {
+        self.lost_run_ms.is_none()
+    }
+}
+
+impl World {
+    pub fn group(&self) -> GroupId {
+        self.selected.unwrap_or(GroupId::FIRST)
+    }
+
+    pub fn has_groups(&self) -> bool {
+        self.nodes.iter().filter_map(Node::last_status).any(|status| !status.groups.is_empty())
+    }
+
+    /// The groups that the console lists, by id. It lists none if there is only one, or if no node answers.
+    pub fn listed_groups(&self) -> &[Group] {
+        if self.has_groups() && self.live() > 0 { self.health().groups() } else { &[] }
+    }
+
+    pub fn worst_groups_first(&self) -> Vec<Group> {
+        let mut groups = self.listed_groups().to_vec();
+        groups.order_by_key(|group| Reverse(group.state));
+        groups
+    }
+
+    /// The jobs of a group, as the replica has them that is furthest. None if its nodes do not report them.
+    pub fn jobs_of(&self, group: GroupId) -> Option<QueueStatus> {
+        let rows =
+            self.nodes.iter().filter_map(|node| Some((node.live(), node.last_status()?.groups.get(group.position())?)));
+        let (_, newest) =
+            rows.filter(|(_, row)| !row.job_counts.is_empty()).max_by_key(|(live, row)| (row.commit, *live))?;
+        Some(QueueStatus { counts: newest.job_counts.clone(), ..QueueStatus::default() })
+    }
+
+    /// The jobs of the whole cluster.
+    pub fn all_jobs(&self) -> Option<QueueStatus> {
+        let count = self.nodes.iter().filter_map(Node::last_status).map(|status| status.groups.len()).max()?;
+        let groups = Vec::from_iter(GroupId::all(count).filter_map(|group| self.jobs_of(group)));
+        if groups.is_empty() {
+            return self.most_applied().map(Status::jobs);
+        }
+        let sum = |state| groups.iter().fold(0, |sum: u64, jobs| sum.saturating_add(jobs.count(state)));
+        Some(QueueStatus::new(String::new(), false, sum))
+    }
+
+    /// Whether a node is a member of a group, or is meant to be one. `None` if there is only one group.
+    pub fn is_in(&self, group: GroupId, node: &Node) -> Option<bool> {
+        let rows = || self.live_statuses().filter_map(|status| status.groups.get(group.position()));
+        let (newest, table) = (rows().max_by_key(|row| (row.commit, row.last))?, rows().max_by_key(|row| row.epoch)?);
+        let id = node.id?.0;
+        Some([&newest.voters, &newest.learners, &table.replicas].iter().any(|nodes| nodes.contains(&id)))
+    }
+
+    /// Whether a node has a replica of the selected group.
+    pub fn has_replica(&self, node: &Node) -> bool {
+        !self.has_groups() || self.is_in(self.group(), node) != Some(false)
+    }
+
+    /// Adds one event for the groups that have just lost the same leader, and one when all groups have a leader again.
+    pub(super) fn track_group_leaders(&mut self) {
+        let before = std::mem::take(&mut self.group_leaders.known);
+        let leaders = self.listed_groups().iter().filter_map(|group| Some((group.id, group.leader?))).collect_map();
+        let mut lost: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
+        for (group, node) in before.iter().filter(|(group, _)| !leaders.contains_key(*group)) {
+            lost.entry(*node).or_default().push(*group);
+        }
+        for (node, groups) in lost {
+            self.group_leaders.lost_run_ms.get_or_insert(self.now.run_ms);
+            let text = match groups.as_slice() {
+                [group] => format!("{group} lost its leader {}", self.name(node)),
+                _ => format!("{} groups lost their leader {}", groups.len(), self.name(node)),
+            };
+            self.note(Tone::Warn, text);
+        }
+        let is_complete = leaders.len() == self.listed_groups().len();
+        if is_complete
+            && let Some(slowest) = leaders.keys().find(|group| !before.contains_key(*group))
+            && let Some(since) = self.group_leaders.lost_run_ms.take()
+        {
+            let gap_ms = self.now.run_ms.saturating_sub(since);
+            self.outages.groups_lead_again(gap_ms);
+            let gap = span_ms(gap_ms);
+            self.note(Tone::Good, format!("all groups have a leader again after {gap} (slowest: {slowest})"));
+        }
+        self.group_leaders.known = leaders;
+    }
+
+    /// Forgets what belongs to the group before.
+    pub(super) fn select(&mut self, group: GroupId) {
+        self.selected = Some(group);
+        self.health.take();
+        (self.leadership, self.losses) = Default::default();
+        self.timeline.forget_group();
+        let broken = std::mem::take(&mut self.checks).broken;
+        self.checks.broken = broken;
+        self.events.forget_group();
+        (self.traffic, self.entries, self.followed) = Default::default();
+        self.list_journal();
+        self.outages.forget_group();
+        for node in &mut self.nodes {
+            (node.log, node.keys) = Default::default();
+            if let Some((status, _)) = &mut node.status {
+                *status = Arc::new(status.in_group(group));
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The journals of the nodes: what they saw before this console was opened, and in the groups that it does not watch.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use raftdeck_admin::cluster::diagnosis::{
+    Kind,
+    incidents::{History, Incident, Present},
+};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{JournalPage, Observation, ProblemCause, ProblemChange},
+};
+
+use super::{World, event_text::Event, events::Stamp, node::Node};
+use crate::style::{text::clean, theme::Tone};
+
+/// The maximum number of observations, of all nodes together.
+const RECORDS_MAX: usize = 30_000;
+
+#[derive(Clone, Debug, Default)]
+pub struct Journal {
+    pub(super) observations: BTreeMap<Stamp, Arc<Observation>>,
+    history: History,
+}
+
+impl World {
+    pub(super) fn add_journal(&mut self, page: &JournalPage) {
+        if page.cluster_id != self.cluster_id {
+            return;
+        }
+        let node = NodeId(page.node);
+        for record in &page.records {
+            if let Some(figures) = &record.figures {
+                self.figures.add(record.at_ms, figures);
+                continue;
+            }
+            if let Some(change) = &record.problem {
+                self.list_problem(record.at_ms, node, change);
+            }
+            let journal = Arc::make_mut(&mut self.journal);
+            journal.history.add(node.0, record);
+            if let Some(observation) = record.observation.clone().map(Arc::new) {
+                journal.observations.insert(Stamp::of(&observation), Arc::clone(&observation));
+                if journal.observations.len() > RECORDS_MAX {
+                    journal.observations.pop_first();
+                }
+                self.list_observation(&observation);
+            }
+        }
+        self.figures.expire(self.now.unix_ms);
+    }
+
+    /// The newest first. `None` if no journal is loaded, as in a lesson or a recording.
+    pub fn incidents(&self) -> Option<Vec<Incident>> {
+        if self.journal.observations.is_empty() && self.figures.is_empty() {
+            return None;
+        }
+        let statuses = &Vec::from_iter(self.nodes.iter().filter_map(Node::live_status).map(|status| &**status));
+        let present = Present { statuses, findings: &self.problems(), name_of: &|id| self.name(NodeId(id)) };
+        Some(self.journal.history.incidents(present))
+    }
+
+    /// Lists the past of a group that was just selected.
+    pub(super) fn list_journal(&mut self) {
+        let journal = Arc::clone(&self.journal);
+        journal.observations.values().for_each(|observation| self.list_observation(observation));
+    }
+
+    fn list_observation(&mut self, observation: &Arc<Observation>) {
+        if observation.group == 0 || observation.group == self.group().0 {
+            self.timeline.observed(observation);
+            self.events.insert(Stamp::of(observation), Event::of(observation, false));
+        }
+    }
+
+    fn list_problem(&mut self, at_ms: u64, reporter: NodeId, change: &ProblemChange) {
+        let Some(problem) = &change.problem else { return };
+        // Faults, lost connections and elections are events already, and at their true times. Problems are only sampled.
+        let kind = Kind::of(problem);
+        if matches!(kind, Kind::FaultInjected | Kind::CutOff | Kind::Silent | Kind::Cause(ProblemCause::ClosedPort)) {
+            return;
+        }
+        // Followers record the problems of queues too.
+        if !problem.queue.is_empty() && problem.node != reporter.0 {
+            return;
+        }
+        let node = if problem.node == 0 { reporter } else { NodeId(problem.node) };
+        let named = [&problem.schedule, &problem.queue].into_iter().find(|name| !name.is_empty());
+        let object = match named {
+            Some(name) => name.clone(),
+            None if problem.user.is_empty() => self.name(node),
+            None => format!("user {}", problem.user),
+        };
+        // Neither stamp nor text has the reporter, so what several nodes report at once is listed once.
+        let stamp = Stamp { at_ms, node: node.0, ..Stamp::default() };
+        let (tone, text) = match kind {
+            Kind::QuorumAtRisk if change.ended => (Tone::Good, format!("{object} is back in the quorum")),
+            _ if change.ended => (Tone::Good, format!("resolved: {object}: {}", problem.detail)),
+            _ => (Tone::Warn, format!("problem: {object}: {}", problem.detail)),
+        };
+        self.events.insert(stamp, Event::own(tone, clean(&text)));
+    }
+}

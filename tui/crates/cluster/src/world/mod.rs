@@ -1,0 +1,662 @@
+//! The cluster as the console knows it, at one moment. It follows from facts (`fact`): what the nodes have reported, and what the
+//! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
+
+pub mod caption;
+pub mod checks;
+pub mod clock;
+pub mod depth;
+pub mod entries;
+pub mod event_text;
+pub mod events;
+pub mod fact;
+pub mod figures;
+pub mod filter;
+pub mod followed;
+pub mod groups;
+pub mod hidden;
+pub mod jobs;
+pub mod journal;
+pub mod leadership;
+mod log_news;
+pub mod log_tail;
+pub mod lost;
+pub mod node;
+pub mod order;
+pub mod outage;
+pub mod overview;
+pub mod placement;
+mod problems;
+pub mod queues;
+pub mod replication;
+pub mod seating;
+pub mod status;
+pub mod throughput;
+pub mod timeline;
+pub mod trace;
+pub mod traffic;
+pub mod troubles;
+pub mod votes;
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
+
+pub use raftdeck_admin::read::faults as fault;
+use raftdeck_admin::{cluster::Health, text::span_ms};
+use raftdeck_scenario::action::ActionKind;
+use raftdeck_shared::{
+    ids::{GroupId, Index, NodeId, Term},
+    wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
+};
+use raftdeck_types::{JobState, ordered::Collect as _};
+
+use self::{
+    checks::Checks,
+    clock::Clock,
+    depth::Depth,
+    entries::Entries,
+    event_text::Event,
+    events::{Events, Line, Stamp},
+    fact::{Fact, NodeMsg, Slot, Time},
+    figures::Figures,
+    filter::Filter,
+    followed::Followed,
+    groups::GroupLeaders,
+    journal::Journal,
+    leadership::{Change, Leadership},
+    log_news::LogNews,
+    lost::{Losses, on_the_way},
+    node::{Conn, Node},
+    outage::{Cause, Outages},
+    queues::KnownQueues,
+    seating::Seating,
+    status::Status,
+    throughput::Throughput,
+    timeline::{Mark, Timeline},
+    trace::Trace,
+    traffic::Traffic,
+    troubles::Troubles,
+    votes::Election,
+};
+use crate::style::theme::Tone;
+
+pub const NODES_MAX: usize = 256;
+
+/// Routine statuses of followers are evaluated together at this interval. Each evaluation looks at all links of the cluster.
+const TRACK_EVERY_MS: u64 = 200;
+
+#[derive(Clone, Debug, Default)]
+pub struct World {
+    pub now: Time,
+    pub clock: Clock,
+    /// Empty until the first status arrives.
+    pub cluster_id: String,
+    pub nodes: Vec<Node>,
+    /// None until the operator selects a group.
+    pub selected: Option<GroupId>,
+    pub events: Events,
+    pub checks: Checks,
+    pub leadership: Leadership,
+    pub group_leaders: GroupLeaders,
+    pub throughput: Throughput,
+    pub depth: Depth,
+    pub known_queues: KnownQueues,
+    pub timeline: Timeline,
+    troubles: Troubles,
+    pub seating: Seating,
+    pub traffic: Traffic,
+    pub entries: Entries,
+    pub followed: Followed,
+    log_news: LogNews,
+    pub losses: Losses,
+    pub outages: Outages,
+    pub journal: Arc<Journal>,
+    pub figures: Figures,
+    pub jobs: Option<Arc<ListReply>>,
+    pub job: Option<Arc<Job>>,
+    /// The slow demo has no workers on purpose, so their absence is no problem.
+    pub expects_no_workers: bool,
+    /// The current line of the scenario.
+    pub script: String,
+    /// Unix time of the current fact. Events of this console get this time.
+    pub fact_at_ms: u64,
+    /// When the leaders and the jobs were last tracked.
+    tracked_run_ms: u64,
+    /// Computed on demand, and dropped whenever a node changes.
+    health: OnceLock<Arc<Health>>,
+}
+
+impl World {
+    pub fn new(cluster_id: String) -> World {
+        World { cluster_id, ..World::default() }
+    }
+
+    pub fn slots(&self) -> impl Iterator<Item = (Slot, &Node)> {
+        self.nodes.iter().enumerate().map(|(at, node)| (Slot(at), node))
+    }
+
+    pub fn node(&self, slot: Slot) -> Option<&Node> {
+        self.nodes.get(slot.0)
+    }
+
+    pub fn by_id(&self, id: NodeId) -> Option<&Node> {
+        self.nodes.iter().find(|n| n.id == Some(id))
+    }
+
+    /// The name of a node, or its id if the name is unknown.
+    pub fn name(&self, id: NodeId) -> String {
+        self.by_id(id).map_or_else(|| id.to_string(), |n| n.name.clone())
+    }
+
+    /// Shortens the name of a node to at most so many cells, and keeps it distinct from the other nodes.
+    pub fn short_name(&self, name: &str, cells: usize) -> String {
+        let all = Vec::from_iter(self.nodes.iter().map(|node| &node.name));
+        raftdeck_admin::text::abbreviation::abbreviate(name, &all, cells, '~')
+    }
+
+    /// Finds a node by its name or id.
+    pub fn called(&self, word: &str) -> Option<Slot> {
+        let fits = |n: &Node| n.name == word || n.id.is_some_and(|id| id.0.to_string() == word);
+        self.slots().find(|(_, n)| fits(n)).map(|(slot, _)| slot)
+    }
+
+    /// The queues as the leader reports them; without a leader, as the node that has applied most.
+    pub fn queues(&self) -> &[QueueStatus] {
+        self.most_applied().map_or(&[], |status| &status.queues)
+    }
+
+    /// The keys of the node with the highest revision; among equal ones, of the newest leader.
+    pub fn key_summary(&self) -> Option<&KeysSummary> {
+        let read =
+            self.nodes.iter().filter_map(|node| Some((node.live_status()?, node.keys.as_ref()?.as_deref().ok()?)));
+        read.max_by_key(|(status, keys)| (keys.revision, status.term, status.role() == Role::Leader))
+            .map(|(_, keys)| keys)
+    }
+
+    pub fn elections(&self) -> Vec<Election> {
+        votes::elections(self.events.rare().map(|o| &**o))
+    }
+
+    pub fn trace(&self) -> Trace<'_> {
+        Trace { events: &self.events, leaders: &self.checks.leaders }
+    }
+
+    /// The lines of the events pane that match a filter, oldest first.
+    pub fn wanted(&self, every: bool, filter: Option<&Filter>) -> Vec<Line> {
+        self.events.wanted(every, filter, &|id| self.name(id))
+    }
+
+    /// The events that a person would mention, oldest first.
+    pub fn notable_events(&self) -> Vec<Line> {
+        self.events.notable(&|id| self.name(id))
+    }
+
+    pub(super) fn live_statuses(&self) -> impl Iterator<Item = &Status> {
+        self.nodes.iter().filter_map(Node::live_status)
+    }
+
+    pub fn live(&self) -> usize {
+        self.nodes.iter().filter(|n| n.live()).count()
+    }
+
+    /// Why the nodes send nothing, if they refuse the credentials. Nothing is known about the cluster then.
+    pub fn refusal(&self) -> Option<&str> {
+        let refusal = self.nodes.iter().find_map(|node| match &node.conn {
+            node::Conn::Retrying {
+                why,
+                cause: Some(node::Disconnect::AccessRefused | node::Disconnect::CertificateExpired),
+                ..
+            } => Some(why.as_str()),
+            _ => None,
+        });
+        refusal.filter(|_| self.live() == 0)
+    }
+
+    /// Whether the newest status of the live nodes no longer lists it as a member.
+    pub fn removed(&self, node: &Node) -> bool {
+        if self.has_groups() {
+            return self.is_in(GroupId::FIRST, node) == Some(false);
+        }
+        let newest = self.live_statuses().filter(|s| s.membership.is_some()).max_by_key(|s| s.commit);
+        newest.zip(node.id).is_some_and(|(s, id)| !s.members().any(|member| member == id))
+    }
+
+    /// Whether it left the cluster: it is silent, and no longer a member.
+    pub fn gone(&self, node: &Node) -> bool {
+        !node.live() && self.removed(node)
+    }
+
+    pub fn members(&self) -> usize {
+        self.nodes.iter().filter(|n| !self.gone(n)).count()
+    }
+
+    /// The number of cut links and of other active faults. A link that is cut at both ends counts once.
+    pub fn faults(&self) -> (usize, usize) {
+        let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), fault::cut(fault))));
+        let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect_set();
+        (links.len(), all().filter(|(_, cut)| cut.is_none()).count())
+    }
+
+    /// Whether the nodes delay their messages for a demonstration.
+    pub fn is_slow_motion(&self) -> bool {
+        self.nodes.iter().filter_map(Node::last_status).any(|status| status.message_delay_ms > 0)
+    }
+
+    /// The newest index any node has.
+    pub fn last_index(&self) -> Index {
+        Index(self.nodes.iter().filter_map(Node::last_status).map(|s| s.last).max().unwrap_or_default())
+    }
+
+    /// The oldest index that any node shows.
+    pub fn first_index(&self) -> Index {
+        self.nodes.iter().filter_map(|n| n.log.first()).min().unwrap_or(Index(1))
+    }
+
+    /// Whether a value on the screen changes quickly by itself, such as the time without a leader.
+    pub fn changes_quickly(&self) -> bool {
+        self.leadership.lost.is_some() || self.losses.has_pending()
+    }
+
+    /// Whether a value on the screen changes every second by itself, such as a countdown.
+    pub fn changes_slowly(&self) -> bool {
+        self.faults() != (0, 0)
+            || self.live_statuses().any(|status| !status.problems.is_empty())
+            || self.live() < self.members()
+            || self.depth.has_changed(self.now.run_ms)
+            || self.throughput.has_changed(self.now.run_ms)
+    }
+
+    /// Advances the time. Facts can arrive slightly out of order, but time never runs back.
+    pub fn advance(&mut self, now: Time) {
+        if now.run_ms >= self.now.run_ms {
+            self.now = now;
+        }
+        while let Some(asked) = self.losses.expired(self.cluster_ms()) {
+            for (to, fault) in asked.silent {
+                if let Some(why) = fault.or_else(|| self.silence(to)) {
+                    self.losses.request(Arc::clone(&asked.request), to, why);
+                }
+            }
+        }
+    }
+
+    /// Why a node does not answer; none if only this console cannot reach it.
+    fn silence(&self, id: NodeId) -> Option<String> {
+        if self.by_id(id).is_some_and(Node::live) {
+            return Some("unknown reason".into());
+        }
+        (!self.health().is_up(id)).then(|| format!("{} is down", self.name(id)))
+    }
+
+    pub fn apply(&mut self, at: Time, fact: &Fact) {
+        self.advance(at);
+        self.fact_at_ms = at.unix_ms;
+        match fact {
+            Fact::Member { id, name, api } => {
+                if self.nodes.len() < NODES_MAX {
+                    self.nodes.push(Node::new(*id, name.clone(), api.clone()));
+                    self.health.take();
+                }
+            }
+            Fact::Moved { slot, api } => {
+                if let Some(node) = self.nodes.get_mut(slot.0) {
+                    node.api.clone_from(api);
+                }
+            }
+            Fact::Node(slot, news) => {
+                if let Some(node) = self.node(*slot) {
+                    let commit = node.last_status().map(|status| status.commit);
+                    self.node_message(*slot, news);
+                    self.nodes[slot.0].note_commit(commit, self.now);
+                }
+            }
+            Fact::Group(group) => self.select(*group),
+            Fact::Journal(page) => self.add_journal(page),
+            Fact::Jobs(page) => self.jobs = Some(Arc::clone(page)),
+            Fact::Job(job) => self.job = Some(Arc::clone(job)),
+            Fact::Keys(slot, read) => {
+                if let Some(node) = self.nodes.get_mut(slot.0) {
+                    node.keys.clone_from(read);
+                }
+            }
+            Fact::Did { text, action } => {
+                if action.is_fault() || *action == ActionKind::Change {
+                    self.outages.begin(self.now.unix_ms, text.clone());
+                }
+                self.timeline.acted(self.now.unix_ms, *action);
+                self.note(Tone::You, text.clone());
+            }
+            Fact::Script { text, action } => self.script(text, *action),
+            Fact::Submit(id, step) => self.submit_step(*id, step),
+            Fact::Own(tone, text) => self.note(*tone, text.clone()),
+            Fact::Refused(text) => {
+                self.outages.refused();
+                self.note(Tone::Bad, text.clone());
+            }
+            Fact::Broken(evidence) => {
+                self.checks.found(evidence.clone());
+                self.timeline.mark(self.now.unix_ms, Mark::Broken);
+                self.note(Tone::Bad, format!("BROKEN: {evidence}"));
+            }
+        }
+    }
+
+    pub(super) fn note(&mut self, tone: Tone, text: String) {
+        self.events.note(self.fact_at_ms, tone, text);
+    }
+
+    fn script(&mut self, text: &str, action: ActionKind) {
+        if action.is_fault() {
+            self.outages.begin(self.now.unix_ms, text.to_owned());
+        }
+        self.timeline.acted(self.now.unix_ms, action);
+        if action == ActionKind::Comment {
+            self.note(Tone::Title, text.to_owned());
+            return;
+        }
+        text.clone_into(&mut self.script);
+        let tone = if action == ActionKind::Check { Tone::Good } else { Tone::You };
+        self.note(tone, format!("> {text}"));
+    }
+
+    fn node_message(&mut self, slot: Slot, news: &NodeMsg) {
+        let (now, group) = (self.now, self.group());
+        let is_other = |id: u64| id != 0 && id != group.0;
+        let node = &mut self.nodes[slot.0];
+        match news {
+            // These were in flight when another group was selected.
+            NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other(o.group) => return,
+            NodeMsg::Status(status) if is_other(status.group) => return,
+            NodeMsg::Snapshot(status) if is_other(status.group) => {
+                self.snapshot(slot, &Arc::new(status.in_group(group)));
+            }
+            NodeMsg::Sent(message) if is_other(message.group) || !node.connected() => return,
+            NodeMsg::Sent(message) => return self.traffic.add(*message),
+            NodeMsg::Earlier(o) => return self.earlier(o),
+            NodeMsg::Connecting => node.conn = Conn::Connecting,
+            NodeMsg::Retrying { at_run_ms, why, cause } => {
+                let was_live = node.connected();
+                node.conn = Conn::Retrying { at_run_ms: *at_run_ms, why: why.clone(), cause: *cause };
+                node.failed = true;
+                if was_live {
+                    self.disconnected(slot, why);
+                }
+            }
+            NodeMsg::Silent { since_run_ms } if node.live() => {
+                node.conn = Conn::Silent { since_run_ms: *since_run_ms };
+            }
+            NodeMsg::Heard if node.connected() => node.conn = Conn::Live,
+            NodeMsg::Silent { .. } | NodeMsg::Heard => {}
+            NodeMsg::Snapshot(status) => self.snapshot(slot, status),
+            NodeMsg::Status(status) if node.connected() => {
+                let is_routine = node.live_status().is_some_and(|before| {
+                    status.is_routine_after(before)
+                        && node.ahead.iter().all(|(ahead, _)| ahead.is_routine_after(before))
+                });
+                node.conn = Conn::Live;
+                let new = (Arc::clone(status), now);
+                // Only one status waits, as its observations may have been lost. With several groups, most never come.
+                let due = if status.groups.is_empty() && node.seen_seq > 0 && status.observation_seq > node.seen_seq {
+                    node.ahead.replace(new)
+                } else {
+                    node.ahead = None;
+                    Some(new)
+                };
+                self.accept_status(slot, due);
+                let is_settled = self.leadership.lost.is_none() && self.group_leaders.is_complete();
+                if is_routine && is_settled && now.run_ms.saturating_sub(self.tracked_run_ms) < TRACK_EVERY_MS {
+                    self.health.take();
+                    return;
+                }
+            }
+            NodeMsg::Status(_) => {}
+            NodeMsg::Dropped(count) => {
+                node.dropped = node.dropped.saturating_add(*count);
+                let text = format!("-- missed {count} events of {} --", node.name);
+                let due = node.ahead.take();
+                self.accept_status(slot, due);
+                self.note(Tone::Warn, text);
+            }
+            NodeMsg::Observed(o) => {
+                self.observed(slot, o);
+                self.health.take();
+                match o.what {
+                    Some(What::RoleChanged(_) | What::TermChanged(_)) => {}
+                    Some(What::FaultStarted(_) | What::FaultEnded(_)) => return self.track_seating(),
+                    // The frequent observations do not change the leader.
+                    _ => return,
+                }
+            }
+        }
+        self.health.take();
+        self.track_group_leaders();
+        self.leadership();
+        self.track_seating();
+        self.track_troubles();
+        self.track_work();
+        self.track_queues();
+        self.tracked_run_ms = now.run_ms;
+    }
+
+    fn track_work(&mut self) {
+        let Some(all) = self.all_jobs() else { return };
+        self.depth.add(self.now.run_ms, all.count(JobState::Available));
+        // Without a leader, the counts may be those of an empty replica, whose catching up is no work.
+        let led = self.health().groups().iter().filter(|group| group.leader.is_some());
+        for group in Vec::from_iter(led.map(|group| group.id)) {
+            match self.jobs_of(group) {
+                Some(jobs) => self.throughput.add_counts(self.now.run_ms, group, &jobs),
+                None if group == self.group() => self.throughput.add_counts(self.now.run_ms, group, &all),
+                None => {}
+            }
+        }
+    }
+
+    fn disconnected(&mut self, slot: Slot, why: &str) {
+        let node = &self.nodes[slot.0];
+        let name = node.name.clone();
+        if self.gone(node) {
+            self.note(Tone::Plain, format!("console: {name} has left the cluster"));
+            return;
+        }
+        self.timeline.mark(self.now.unix_ms, Mark::Down);
+        self.note(Tone::Bad, format!("console: lost {name}: {why}"));
+    }
+
+    /// Takes a status, and keeps what newer observations have changed.
+    fn accept_status(&mut self, slot: Slot, due: Option<(Arc<Status>, Time)>) {
+        let Some((mut status, came)) = due else { return };
+        self.checks.status(&status);
+        self.clock.learn(status.clock.unwrap_or_default());
+        self.name_entries(&status);
+        let node = &mut self.nodes[slot.0];
+        self.losses.counted(node.last_status(), &status);
+        let is_newer = |known: &&Status| match status.observation_seq {
+            0 => node.seen_at_ms >= status.at_ms,
+            seq => known.observation_seq > seq,
+        };
+        if let Some(newer) = node.last_status().filter(is_newer) {
+            status = Arc::new(status.with_observed(newer));
+        }
+        let committed = node.last_status().map_or(0, |status| status.commit);
+        node.status = Some((status, came));
+        node.follow_log(Index(committed));
+    }
+
+    /// Takes the first status on a new stream.
+    fn snapshot(&mut self, slot: Slot, status: &Arc<Status>) {
+        if self.cluster_id.is_empty() {
+            self.cluster_id.clone_from(&status.cluster_id);
+        }
+        let node = &mut self.nodes[slot.0];
+        if self.cluster_id != status.cluster_id {
+            node.conn = Conn::Foreign(status.cluster_id.clone());
+            return;
+        }
+        self.checks.status(status);
+        self.clock.learn(status.clock.unwrap_or_default());
+        let before = node.status.replace((Arc::clone(status), self.now));
+        node.follow_log(Index(before.as_ref().map_or(0, |(before, _)| before.commit)));
+        let rebooted = before.as_ref().is_some_and(|(before, _)| before.boot_id != status.boot_id);
+        let was_live = node.connected();
+        node.id = Some(status.id());
+        node.name.clone_from(&status.name);
+        let own = status.known.iter().find(|known| known.node == status.node);
+        (node.version, node.peer) = (status.version.clone(), own.map(|own| own.peer.clone()).unwrap_or_default());
+        node.conn = Conn::Live;
+        node.failed = false;
+        node.ahead = None;
+        let begun = std::mem::take(&mut node.reborn);
+        if rebooted && !begun {
+            node.seen_seq = 0;
+        } else if before.is_none() {
+            // Older observations were not requested.
+            node.seen_seq = node.seen_seq.max(status.observation_seq);
+        }
+        if before.is_some() && !was_live {
+            let text = if rebooted { "is back, as a new process" } else { "is back" };
+            let text = format!("console: {} {text}", node.name);
+            self.note(Tone::Good, text);
+        }
+        self.name_entries(status);
+    }
+
+    fn name_entries(&mut self, status: &Status) {
+        for job in status.entries.iter().filter_map(|summary| self.entries.add(summary)) {
+            self.followed.appeared(job);
+        }
+    }
+
+    fn earlier(&mut self, o: &Arc<Observation>) {
+        if o.new_role() == Some(Role::Leader) {
+            self.checks.leader(Term(o.term), NodeId(o.node), &self.name(NodeId(o.node)));
+        }
+        self.timeline.observed(o);
+        self.events.insert(Stamp::of(o), Event::of(o, false));
+    }
+
+    fn cause_of(&self, node: NodeId, started: &Fault) -> Cause {
+        match fault::cut(started) {
+            Some(peer) => Cause::Cut(self.name(node), self.name(peer)),
+            None => Cause::Other(fault::name(&self.name(node), started, &|peer| self.name(peer))),
+        }
+    }
+
+    fn observed(&mut self, slot: Slot, o: &Arc<Observation>) {
+        let node = &mut self.nodes[slot.0];
+        // A resumed stream may repeat observations.
+        if o.seq <= node.seen_seq {
+            if o.seq != 1 || o.at_ms <= node.seen_at_ms {
+                return;
+            }
+            node.reborn = true;
+        }
+        (node.seen_seq, node.seen_at_ms) = (o.seq, o.at_ms);
+        // An old leader may not have reported yet that it follows, so compare the term.
+        let by_leader = node.last_status().is_some_and(|s| s.role() == Role::Leader && s.term == o.term);
+        let (id, term) = (NodeId(o.node), Term(o.term));
+        match &o.what {
+            Some(What::RoleChanged(changed)) => match changed.role() {
+                Role::Leader => {
+                    self.checks.leader(term, id, &self.name(id));
+                    self.leadership.elected(term, id, o.at_ms);
+                }
+                Role::Candidate | Role::PreCandidate => {
+                    if changed.cause.is_some_and(|cause| cause.reason() == Reason::Transfer) {
+                        self.leadership.transfer_began(term, o.at_ms);
+                    }
+                    self.expect_answers(o);
+                }
+                Role::Follower | Role::Unspecified => {}
+            },
+            Some(What::VoteCast(vote)) => self.losses.answered(o, vote),
+            Some(What::PeerDisconnected(link)) => self.leadership.link_lost(id, NodeId(link.peer), o.at_ms),
+            Some(What::Appended(new)) if by_leader => self.outages.appended(o.at_ms, term, new.last),
+            Some(What::Committed(new)) if by_leader => self.outages.committed(o.at_ms, term, new.index),
+            Some(What::Job(changed)) if by_leader => {
+                let term = self.nodes[slot.0].log.term_at(Index(changed.index));
+                if let Some(job) = term.and_then(|term| self.entries.applied(term, changed)) {
+                    self.followed.appeared(job);
+                }
+            }
+            Some(What::NodeStarted(_)) => self.traffic.forget(id, o.at_ms),
+            Some(What::Discarded(old)) => {
+                self.follow_discarded(slot, Index(old.from));
+                self.nodes[slot.0].note_discard(Index(old.from), self.now);
+            }
+            Some(What::FaultStarted(started)) => {
+                let cause = self.cause_of(id, started);
+                self.outages.fault(o.at_ms, cause);
+            }
+            _ => {}
+        }
+        if self.traffic.is_slow() {
+            self.log_news.add(o);
+        }
+        self.timeline.observed(o);
+        self.events.insert(Stamp::of(o), Event::of(o, by_leader));
+        self.changed_by(slot, o);
+    }
+
+    /// A candidate asks for votes. Some voters may have answered already, because their streams are faster.
+    fn expect_answers(&mut self, request: &Arc<Observation>) {
+        let voters = &self.overview().network.voters.all() - &self.trace().voted(request);
+        let candidate = NodeId(request.node);
+        let pre = request.new_role() == Some(Role::PreCandidate);
+        if let Some(asking) = self.nodes.iter().find(|n| n.id == Some(candidate)).and_then(Node::last_status) {
+            self.leadership.asked(Term(request.term.saturating_add(pre.into())), asking);
+        }
+        let status = |id| self.by_id(id).and_then(Node::last_status);
+        let silent = voters.into_iter().filter(|voter| *voter != candidate);
+        let silent = silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect_map();
+        self.losses.asked(request, silent, self.cluster_ms());
+    }
+
+    /// Updates the status of a node by its observation, so that tables and logs are as new as the events.
+    fn changed_by(&mut self, slot: Slot, o: &Observation) {
+        let is_leader = |s: &&Arc<Status>| s.role() == Role::Leader && s.term == o.term && s.node != o.node;
+        let leader = self.nodes.iter().filter_map(|n| Some(&n.status.as_ref()?.0)).find(is_leader).cloned();
+        let node = &mut self.nodes[slot.0];
+        if let Some((status, _)) = &mut node.status {
+            let seq = status.observation_seq;
+            let is_known = if seq > 0 { o.seq <= seq } else { o.at_ms < status.at_ms };
+            if !is_known && !node.reborn {
+                let committed = Index(status.commit);
+                Arc::make_mut(status).observe(o, leader.as_deref());
+                if matches!(o.what, Some(What::Appended(_) | What::Discarded(_) | What::SnapshotInstalled(_))) {
+                    node.follow_log(committed);
+                }
+            }
+        }
+        let due = node.ahead.take_if(|(status, _)| status.observation_seq <= o.seq);
+        self.accept_status(slot, due);
+    }
+
+    /// Tracks when the cluster loses its leader and when it has one again.
+    fn leadership(&mut self) {
+        let now = self.now;
+        let slot = self.leader();
+        let leader = slot.and_then(|slot| self.nodes[slot.0].last_status());
+        if leader.is_some()
+            && self.group_leaders.is_complete()
+            && self.live() >= self.members()
+            && self.faults() == (0, 0)
+        {
+            self.outages.end(now.unix_ms);
+        }
+        let statuses = self.nodes.iter().filter_map(Node::live_status);
+        if let Some(Change { leader, term, without_ms, elected_at_ms }) = self.leadership.update(leader, statuses, now)
+        {
+            let without_ms = self.clock.span_ms(elected_at_ms.saturating_sub(without_ms), elected_at_ms);
+            let gap = span_ms(without_ms);
+            self.events.announce(term);
+            self.outages.leader_changed(term, without_ms, elected_at_ms);
+            let of = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
+            self.note(
+                Tone::Good,
+                format!("{of}{} wins term {} after {gap} without a leader", self.name(leader), term.0),
+            );
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! The measured cost of deliberate faults: how long there was no leader, how long a commit was awaited, and when that ended.
+//!
+//! An outage begins with a command of the operator, or a fault that a node reports. Causes within two seconds belong to one outage.
+//! Outages can overlap: what is measured then counts for both. All times come from the clocks of the nodes. A commit is awaited while
+//! the leader has entries that are not committed, or while there is no leader, so idle time is no stall.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use raftdeck_admin::text::span_ms;
+use raftdeck_shared::ids::Term;
+use raftdeck_types::ordered::Collect as _;
+
+const KEPT_MAX: usize = 100;
+
+/// Causes within this time belong to one outage.
+const TOGETHER_MS: u64 = 2_000;
+
+/// The maximum number of causes that an outage keeps.
+const CAUSES_MAX: usize = 6;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outage {
+    /// Unix time.
+    pub at_ms: u64,
+    causes: Vec<String>,
+    /// The peers of each node to which its link was cut.
+    cuts: BTreeMap<String, BTreeSet<String>>,
+    /// It began with a command, which names its faults.
+    is_commanded: bool,
+    /// The total time without a leader.
+    pub leaderless_ms: u64,
+    /// The longest wait for a commit.
+    pub stall_ms: Option<u64>,
+    /// From the beginning to the first commit of a new leader; without one, the wait for the first commit.
+    pub recovered_ms: Option<u64>,
+    /// Refused submits of this console.
+    pub refused: u64,
+    /// The time until all faults had ended and all nodes were back.
+    pub over_ms: Option<u64>,
+    /// Another outage was open at the same time.
+    pub overlaps: bool,
+    /// Commits of older terms do not count as recovery.
+    term: Term,
+    last_ms: u64,
+}
+
+impl Outage {
+    fn caused_by(&mut self, cause: Cause) {
+        match cause {
+            _ if self.is_commanded => {}
+            Cause::Other(what) => self.add(what),
+            Cause::Cut(a, b) => {
+                self.cuts.entry(a.clone()).or_default().insert(b.clone());
+                self.cuts.entry(b).or_default().insert(a);
+            }
+        }
+    }
+
+    /// Its causes. Nodes that were cut from the same peers are one side.
+    pub fn name(&self) -> String {
+        let (mut causes, mut cuts) = (Vec::new(), self.cuts.clone());
+        let names = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.iter().map(String::as_str)).join(" ");
+        while let Some(peers) =
+            cuts.values().rev().max_by_key(|peers| peers.len()).filter(|peers| !peers.is_empty()).cloned()
+        {
+            let side: BTreeSet<String> =
+                cuts.extract_if(.., |_, own| *own == peers).map(|(node, _)| node).collect_set();
+            cuts.values_mut().for_each(|own| own.retain(|peer| !side.contains(peer)));
+            causes.push(format!("{} cut from {}", names(&side), names(&peers)));
+        }
+        [causes, self.causes.clone()].concat().join("; ")
+    }
+
+    /// What was measured, in words.
+    pub fn cost(&self) -> String {
+        let leaderless_ms = (self.leaderless_ms > 0).then_some(self.leaderless_ms);
+        let times = [
+            ("no leader for", leaderless_ms),
+            ("no commit for", self.stall_ms),
+            ("recovered after", self.recovered_ms),
+        ];
+        let mut parts =
+            Vec::from_iter(times.into_iter().filter_map(|(what, ms)| Some(format!("{what} {}", span_ms(ms?)))));
+        if self.refused > 0 {
+            parts.push(format!("{} refused", self.refused));
+        }
+        if self.overlaps {
+            parts.push("overlaps another".to_owned());
+        }
+        parts.join(", ")
+    }
+
+    fn add(&mut self, cause: String) {
+        if self.causes.len() < CAUSES_MAX && !self.causes.contains(&cause) {
+            self.causes.push(cause);
+        }
+    }
+}
+
+/// What a node reports.
+#[derive(Debug)]
+pub enum Cause {
+    /// The link between two nodes.
+    Cut(String, String),
+    Other(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Outages {
+    all: VecDeque<Outage>,
+    /// The term of the last commit, and the time of the first one in it.
+    committed: Option<(Term, u64)>,
+    /// The last entry of the newest leader.
+    appended: (Term, u64),
+    awaited_since_ms: Option<u64>,
+}
+
+impl Outages {
+    /// Newest first.
+    pub fn newest(&self) -> impl Iterator<Item = &Outage> {
+        self.all.iter().rev()
+    }
+
+    /// A command begins an outage, or is one more cause of the open one.
+    pub fn begin(&mut self, at_ms: u64, what: String) {
+        let outage = self.at(at_ms);
+        outage.is_commanded = true;
+        outage.add(what);
+    }
+
+    pub fn fault(&mut self, at_ms: u64, cause: Cause) {
+        self.at(at_ms).caused_by(cause);
+    }
+
+    /// The outage to which a cause of this time belongs.
+    fn at(&mut self, at_ms: u64) -> &mut Outage {
+        if self.all.back().is_none_or(|last| at_ms.saturating_sub(last.last_ms) > TOGETHER_MS) {
+            let overlaps = self.open().map(|open| open.overlaps = true).count() > 0;
+            let term = self.committed.map_or(Term(0), |(term, _)| term);
+            self.all.push_back(Outage { at_ms, overlaps, term, ..Outage::default() });
+            self.all.drain(..self.all.len().saturating_sub(KEPT_MAX));
+        }
+        let outage = self.all.back_mut().expect("there is one now");
+        outage.last_ms = outage.last_ms.max(at_ms);
+        outage
+    }
+
+    fn open(&mut self) -> impl Iterator<Item = &mut Outage> {
+        self.all.iter_mut().filter(|i| i.over_ms.is_none())
+    }
+
+    /// A leader has appended entries.
+    pub fn appended(&mut self, at_ms: u64, term: Term, last: u64) {
+        if (term, last) > self.appended {
+            self.appended = (term, last);
+            self.awaited_since_ms.get_or_insert(at_ms);
+        }
+    }
+
+    pub fn committed(&mut self, at_ms: u64, term: Term, index: u64) {
+        let since_ms = std::mem::replace(&mut self.awaited_since_ms, (self.appended > (term, index)).then_some(at_ms));
+        for open in self.open().filter(|i| at_ms > i.at_ms) {
+            let waited_ms = at_ms.saturating_sub(since_ms.unwrap_or(at_ms).max(open.at_ms));
+            open.stall_ms = open.stall_ms.max(Some(waited_ms));
+            if term >= open.term {
+                open.recovered_ms.get_or_insert(if open.leaderless_ms > 0 { at_ms - open.at_ms } else { waited_ms });
+            }
+        }
+        self.committed = self.committed.filter(|(known, _)| *known >= term).or(Some((term, at_ms)));
+    }
+
+    /// Another node was elected, after some time without a leader. It may have committed already.
+    pub fn leader_changed(&mut self, term: Term, without_ms: u64, elected_at_ms: u64) {
+        let lost_ms = elected_at_ms.saturating_sub(without_ms);
+        let first_ms = self.committed.filter(|(of, _)| *of >= term).map(|(_, at_ms)| at_ms);
+        if first_ms.is_none() {
+            self.awaited_since_ms = Some(self.awaited_since_ms.unwrap_or(lost_ms).min(lost_ms));
+        }
+        for open in self.open() {
+            open.leaderless_ms = open.leaderless_ms.saturating_add(without_ms);
+            open.stall_ms = open.stall_ms.max(first_ms.map(|at_ms| at_ms.saturating_sub(lost_ms.max(open.at_ms))));
+            if term > open.term {
+                (open.term, open.recovered_ms) = (term, first_ms.map(|at_ms| at_ms.saturating_sub(open.at_ms)));
+            }
+        }
+    }
+
+    /// For this long, at least one of several groups had no leader.
+    pub fn groups_lead_again(&mut self, without_ms: u64) {
+        for open in self.open() {
+            (open.leaderless_ms, open.stall_ms) =
+                (open.leaderless_ms.max(without_ms), open.stall_ms.max(Some(without_ms)));
+            open.recovered_ms = open.recovered_ms.map(|ms| ms.max(without_ms));
+        }
+    }
+
+    /// Another group has other terms and entries.
+    pub fn forget_group(&mut self) {
+        *self = Outages { all: std::mem::take(&mut self.all), ..Outages::default() };
+        self.open().for_each(|open| open.term = Term(0));
+    }
+
+    pub fn refused(&mut self) {
+        self.open().for_each(|open| open.refused += 1);
+    }
+
+    /// There are no faults, and all nodes are back.
+    pub fn end(&mut self, at_ms: u64) {
+        if self.all.back().is_some_and(|newest| at_ms.saturating_sub(newest.last_ms) > TOGETHER_MS) {
+            self.open().for_each(|open| open.over_ms = Some(at_ms.saturating_sub(open.at_ms)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An entry that is appended and committed at these times.
+    fn commit(outages: &mut Outages, term: u64, [appended_ms, committed_ms]: [u64; 2]) {
+        outages.appended(appended_ms, Term(term), appended_ms);
+        outages.committed(committed_ms, Term(term), appended_ms);
+    }
+
+    fn measured(outages: &Outages) -> Vec<(u64, Option<u64>, Option<u64>)> {
+        outages.newest().map(|i| (i.leaderless_ms, i.stall_ms, i.recovered_ms)).collect()
+    }
+
+    #[test]
+    fn an_outage_has_the_times_that_the_nodes_measured() {
+        for reports_commit_first in [false, true] {
+            let mut outages = Outages::default();
+            commit(&mut outages, 6, [9_890, 9_900]);
+            outages.begin(10_000, "YOU kill n2".into());
+            commit(&mut outages, 6, [10_001, 10_004]);
+            if reports_commit_first {
+                commit(&mut outages, 7, [10_650, 10_700]);
+            }
+            outages.leader_changed(Term(7), 640, 10_644);
+            commit(&mut outages, 7, if reports_commit_first { [10_740, 10_750] } else { [10_650, 10_700] });
+            outages.refused();
+            outages.end(11_000);
+            outages.end(19_000);
+            let outage = outages.newest().next().unwrap();
+            assert_eq!((&*outage.name(), outage.refused, outage.over_ms), ("YOU kill n2", 1, Some(9_000)));
+            assert_eq!(measured(&outages), [(640, Some(696), Some(700))]);
+        }
+    }
+
+    #[test]
+    fn idle_time_is_no_stall() {
+        let mut outages = Outages::default();
+        commit(&mut outages, 6, [990, 1_000]);
+        outages.begin(10_000, "YOU cut n1".into());
+        commit(&mut outages, 6, [14_000, 14_005]);
+        assert_eq!(measured(&outages), [(0, Some(5), Some(5))]);
+        outages.begin(20_000, "YOU cut n3".into());
+        outages.leader_changed(Term(7), 400, 20_390);
+        commit(&mut outages, 7, [20_391, 20_400]);
+        assert_eq!(measured(&outages), [(400, Some(400), Some(400)), (400, Some(410), Some(10_400))]);
+        assert!(outages.newest().all(|outage| outage.overlaps));
+    }
+
+    #[test]
+    fn an_entry_that_waits_behind_a_commit_is_a_stall() {
+        let mut outages = Outages::default();
+        outages.begin(10_000, "YOU disk n1".into());
+        outages.appended(10_010, Term(6), 1);
+        outages.appended(10_020, Term(6), 2);
+        outages.committed(10_030, Term(6), 1);
+        outages.committed(12_030, Term(6), 2);
+        assert_eq!(measured(&outages), [(0, Some(2_000), Some(20))]);
+    }
+
+    #[test]
+    fn an_outage_is_named_by_its_command_or_else_by_its_faults() {
+        let mut outages = Outages::default();
+        let cut = |outages: &mut Outages, at_ms, side: &[u64]| {
+            for (a, b) in (1..=5).filter(|a| !side.contains(a)).flat_map(|a| side.iter().map(move |b| (a, b))) {
+                outages.fault(at_ms, Cause::Cut(format!("n{a}"), format!("n{b}")));
+            }
+        };
+        outages.begin(10_000, "YOU cut n2".into());
+        cut(&mut outages, 10_010, &[2]);
+        cut(&mut outages, 20_000, &[3]);
+        cut(&mut outages, 30_000, &[2, 5]);
+        outages.fault(30_001, Cause::Other("n1: frozen".into()));
+        let names = Vec::from_iter(outages.newest().map(Outage::name));
+        assert_eq!(names, ["n2 n5 cut from n1 n3 n4; n1: frozen", "n3 cut from n1 n2 n4 n5", "YOU cut n2"]);
+    }
+}

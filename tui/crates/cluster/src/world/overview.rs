@@ -1,0 +1,113 @@
+//! What the console draws of the cluster as a whole: its health, for the selected group and by the slots of the nodes.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use raftdeck_admin::cluster::{
+    Health,
+    groups::Group,
+    quorum::{Network, Nodes, VoteCount},
+    reports::{Report, Reports},
+};
+use raftdeck_shared::{
+    ids::{NodeId, Term},
+    wire::{QueueStatus, Role},
+};
+use raftdeck_types::ordered::Collect as _;
+
+use super::{World, fact::Slot, node::Node, status::Status};
+
+#[derive(Clone, Debug, Default)]
+pub struct Overview {
+    pub network: Network,
+    pub votes: VoteCount,
+    /// The leader that can commit.
+    pub leader: Option<Slot>,
+    /// The commit index stands still, although entries are pending or there is no leader.
+    pub is_stalled: bool,
+    /// The nodes that take themselves for the leader, and are not.
+    pub stale: BTreeSet<Slot>,
+    /// That of the leader, or else the highest.
+    pub term: Term,
+    /// Of a partition, the largest first.
+    pub sides: Vec<Nodes>,
+    /// Of all groups.
+    pub jobs: QueueStatus,
+    pub commit: u64,
+    /// The groups that are listed, the worst first. The other fields are about the selected one.
+    pub groups: Vec<Group>,
+}
+
+impl Overview {
+    /// The side of a partition that a node is on.
+    pub fn side(&self, node: &Node) -> Option<usize> {
+        self.sides.iter().position(|side| node.id.is_some_and(|id| side.contains(&id)))
+    }
+
+    pub fn up(&self, id: NodeId) -> bool {
+        self.network.up.contains(&id)
+    }
+}
+
+impl World {
+    pub fn health(&self) -> &Health {
+        self.health.get_or_init(|| Arc::new(Health::of(&self.reports())))
+    }
+
+    fn reports(&self) -> Reports<'_> {
+        let mut reports = Reports::default();
+        for node in &self.nodes {
+            reports.listed.extend(node.id);
+            let Some((status, received)) = &node.status else { continue };
+            let report = Report { status, received_ms: received.run_ms };
+            if node.live() {
+                reports.current.push(report);
+            } else {
+                reports.outdated.push(report);
+            }
+        }
+        reports
+    }
+
+    pub(super) fn selected_group(&self) -> &Group {
+        let health = self.health();
+        health.group(self.group()).unwrap_or(health.first())
+    }
+
+    /// The leader of the selected group.
+    pub fn leader(&self) -> Option<Slot> {
+        let group = self.selected_group();
+        let leader = group.leader?;
+        let leads = |status: &Status| (status.id(), status.role(), status.term) == (leader, Role::Leader, group.term);
+        // A node can be listed under two addresses, of which only one works.
+        let answering = self.slots().find(|(_, node)| node.live_status().is_some_and(leads));
+        // The address of a leader that only its peers reach may now belong to another node.
+        let is_its_row =
+            |node: &Node| node.id == Some(leader) && node.last_status().is_none_or(|last| last.id() == leader);
+        answering.or_else(|| self.slots().find(|(_, node)| is_its_row(node))).map(|(slot, _)| slot)
+    }
+
+    /// The status to take jobs from: that of the leader, or else of the node that has applied most.
+    pub fn most_applied(&self) -> Option<&Status> {
+        let leader = self.leader().and_then(|slot| self.node(slot)?.last_status());
+        leader.or_else(|| self.nodes.iter().filter_map(Node::last_status).max_by_key(|status| status.applied))
+    }
+
+    pub fn overview(&self) -> Overview {
+        let group = self.selected_group();
+        let is_stale = |status: &Status| status.role() == Role::Leader && group.leader != Some(status.id());
+        let stale = self.slots().filter(|(_, node)| node.live_status().is_some_and(is_stale));
+        let commits = self.nodes.iter().filter_map(Node::last_status).map(|status| status.commit);
+        Overview {
+            network: group.network.clone(),
+            votes: group.votes(),
+            leader: self.leader(),
+            is_stalled: group.stalled_ms.is_some(),
+            stale: stale.map(|(slot, _)| slot).collect_set(),
+            term: Term(group.term),
+            sides: group.network.sides(),
+            jobs: self.all_jobs().unwrap_or_default(),
+            commit: commits.max().unwrap_or_default(),
+            groups: self.worst_groups_first(),
+        }
+    }
+}

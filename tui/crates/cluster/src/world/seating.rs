@@ -1,0 +1,61 @@
+//! Which nodes stand together in the picture, and since when. The picture slides its cards from one seating to the next.
+
+use std::cmp::Reverse;
+
+use raftdeck_admin::cluster::quorum::Nodes;
+use raftdeck_shared::ids::NodeId;
+use raftdeck_types::ordered::Order as _;
+
+use super::World;
+
+/// A node that starts or ends looks cut off for a moment. So without an injected cut, a partition has to last this long.
+const CONFIRMED_AFTER_MS: u64 = 1_500;
+
+/// The sides of a partition, the majority first; empty without one. Each side begins with its newest leader, if it has had one.
+pub type Sides = Vec<Vec<NodeId>>;
+
+#[derive(Clone, Debug, Default)]
+pub struct Seating {
+    pub sides: Sides,
+    pub before: Sides,
+    pub changed_run_ms: Option<u64>,
+    apart_since_run_ms: Option<u64>,
+}
+
+impl World {
+    pub(super) fn track_seating(&mut self) {
+        let now_ms = self.now.run_ms;
+        let found = self.selected_group().network.sides();
+        let apart_since_ms = (!found.is_empty()).then(|| self.seating.apart_since_run_ms.unwrap_or(now_ms));
+        self.seating.apart_since_run_ms = apart_since_ms;
+        let is_confirmed =
+            |since_ms: u64| self.health().has_faults() || now_ms.saturating_sub(since_ms) >= CONFIRMED_AFTER_MS;
+        let sides = if apart_since_ms.is_some_and(is_confirmed) { self.seated(found) } else { Sides::new() };
+        if sides != self.seating.sides {
+            self.seating.before = std::mem::replace(&mut self.seating.sides, sides);
+            self.seating.changed_run_ms = Some(now_ms);
+        }
+    }
+
+    fn seated(&self, mut found: Vec<Nodes>) -> Sides {
+        let network = &self.selected_group().network;
+        found.order_by_key(|side| !side.iter().any(|node| network.can_lead(*node)));
+        let mut sides = Vec::from_iter(found.into_iter().map(Vec::from_iter));
+
+        // A node that does not run stays on its side, or else joins one from which no fault separates it.
+        for node in self.nodes.iter().filter_map(|node| node.id).filter(|node| !network.up.contains(node)) {
+            let old_side = self.seating.sides.iter().find(|side| side.contains(&node));
+            let was_beside = |side: &Vec<NodeId>| old_side.is_some_and(|old| old.contains(&side[0]));
+            let is_linked = |side: &Vec<NodeId>| side.iter().all(|other| !self.is_cut(*other, node));
+            let place = sides.iter().position(was_beside).or_else(|| sides.iter().position(is_linked));
+            sides[place.unwrap_or_default()].push(node);
+        }
+        let last_led = |node: &NodeId| self.checks.leaders.iter().rev().find(|(_, leader)| *leader == node);
+        for side in &mut sides {
+            side.sort_unstable();
+            let newest_leader = (0..side.len()).min_by_key(|at| Reverse(last_led(&side[*at]).map(|(term, _)| *term)));
+            side[..=newest_leader.unwrap_or_default()].rotate_right(1);
+        }
+        sides
+    }
+}

@@ -1,0 +1,271 @@
+//! The status of a node: its message, made safe to draw, and updated by what the node observed later.
+
+use std::ops::Deref;
+
+use raftdeck_admin::cluster::quorum::Voters;
+use raftdeck_shared::{
+    groups::GROUPS_MAX,
+    ids::{GroupId, Index, NodeId, Term},
+    wire::{
+        GroupStatus, LinkState, MemberAddress, Membership, NodeStatus, Observation, Origin, PeerStatus, QueueStatus,
+        Role, VoteRefusal, observation::What,
+    },
+};
+use serde::{Deserialize, Serialize};
+
+use super::log_tail::Tail;
+use crate::style::text::clean;
+
+/// Most log entries kept of one node: more than the widest screen shows.
+const TAIL_MAX: usize = 4096;
+
+/// Most entries taken from one append observation; the next status has the rest.
+const APPENDED_MAX: u64 = 256;
+
+/// Most items kept of each list.
+const LIST_MAX: usize = 256;
+
+/// A node that was heard longer ago is slow on a link of the leader, which sends several times a second. Two followers send each
+/// other nothing until an election.
+pub const SLOW_MS: u64 = 1000;
+
+/// Dereferences to the message, except that the end of the log is in `tail`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Status {
+    message: NodeStatus,
+    pub tail: Tail,
+}
+
+impl Deref for Status {
+    type Target = NodeStatus;
+
+    fn deref(&self) -> &NodeStatus {
+        &self.message
+    }
+}
+
+impl Status {
+    pub fn from_wire(mut message: NodeStatus) -> Status {
+        let cells = std::mem::take(&mut message.log_tail).into_iter().rev().take(TAIL_MAX);
+        let tail = Tail::of(cells.map(|cell| (Index(cell.index), Term(cell.term))).collect());
+        message.name = name_or_number(&message.name, message.node);
+        message.cluster_id = clean(&message.cluster_id);
+        message.voters.truncate(LIST_MAX);
+        message.peers.truncate(LIST_MAX);
+        message.queues.truncate(LIST_MAX);
+        message.led_queues.truncate(LIST_MAX);
+        message.problems.truncate(LIST_MAX);
+        message.faults.truncate(LIST_MAX);
+        message.entries.truncate(LIST_MAX);
+        message.known.truncate(LIST_MAX);
+        message.groups.truncate(GROUPS_MAX);
+        // The history keeps thousands of statuses, so they lose what is never shown.
+        message.peers.shrink_to_fit();
+        message.ended_faults = Vec::new();
+        message.storage_id = String::new();
+        if let Some(Membership { voters, outgoing, learners, .. }) = message.membership.take() {
+            let [voters, outgoing] = [voters, outgoing].map(|ids| ids.into_iter().take(LIST_MAX).collect());
+            let learners = learners.into_iter().take(LIST_MAX).collect();
+            message.membership = Some(Membership { voters, outgoing, learners, ..Membership::default() });
+        }
+        for queue in message.queues.iter_mut().chain(&mut message.led_queues) {
+            queue.name = clean(&queue.name);
+            queue.handlers.truncate(LIST_MAX);
+            queue.handlers.iter_mut().for_each(|figures| figures.handler = clean(&figures.handler));
+        }
+        for known in &mut message.known {
+            (known.name, known.api) = (name_or_number(&known.name, known.node), clean(&known.api));
+        }
+        Status { message, tail }
+    }
+
+    /// The status of the same node in another group, as far as its summary of that group goes.
+    pub fn in_group(&self, group: GroupId) -> Status {
+        let GroupStatus { term, leader, commit, last, voters, damaged, .. } =
+            self.groups.get(group.position()).cloned().unwrap_or_default();
+        let role = if leader == self.node { Role::Leader } else { Role::Follower }.into();
+        let mut of =
+            NodeStatus { group: group.0, role, term, leader, commit, last, voters, damaged, ..self.message.clone() };
+        (of.voted_for, of.durable, of.applied, of.heard_ms, of.election_timeout_ms) = Default::default();
+        (of.membership, of.queues, of.other_queues, of.commit_latency) = Default::default();
+        of.first = 0;
+        of.entries.clear();
+        of.peers.iter_mut().for_each(|peer| peer.match_index = 0);
+        Status { message: of, tail: Tail::default() }
+    }
+
+    pub fn id(&self) -> NodeId {
+        NodeId(self.node)
+    }
+
+    pub fn voters(&self) -> Voters {
+        Voters::of_status(self)
+    }
+
+    /// The nodes that belong to the cluster, with a vote or without, if this status has a membership.
+    pub fn members(&self) -> impl Iterator<Item = NodeId> {
+        let voters = self.membership.iter().flat_map(|all| all.voters.iter().chain(&all.outgoing).copied());
+        let learners = self.membership.iter().flat_map(|all| all.learners.iter().map(|learner| learner.node));
+        voters.chain(learners).map(NodeId)
+    }
+
+    /// Takes the addresses that the node knows out of the status. The first status of a stream keeps the node's own.
+    pub fn take_known(&mut self, is_first: bool) -> Vec<MemberAddress> {
+        let known = std::mem::take(&mut self.message.known);
+        self.message.known.extend(known.iter().find(|known| is_first && known.node == self.message.node).cloned());
+        known
+    }
+
+    /// Takes out who this console is to the node, which is no part of a recording.
+    pub fn take_caller(&mut self) -> Option<Origin> {
+        self.message.caller.take()
+    }
+
+    /// Roughly the memory that it takes.
+    pub fn weight(&self) -> usize {
+        let figures: usize = self.queues.iter().map(|queue| size_of_val(&queue.handlers[..])).sum();
+        size_of_val(self)
+            + size_of_val(&self.peers[..])
+            + size_of_val(&self.queues[..])
+            + size_of_val(&self.entries[..])
+            + figures
+            + 2 * size_of_val(&self.led_queues[..])
+            + 2 * size_of_val(&self.problems[..])
+            + 3 * size_of_val(&self.groups[..])
+            + 2 * size_of_val(&self.voters[..])
+            + 400
+    }
+
+    /// The jobs of all queues.
+    pub fn jobs(&self) -> QueueStatus {
+        let queues = || self.queues.iter().chain(&self.other_queues);
+        let count = |state| queues().fold(0, |sum: u64, queue| sum.saturating_add(queue.count(state)));
+        QueueStatus::new(String::new(), false, count)
+    }
+
+    pub fn peer(&self, id: NodeId) -> Option<&PeerStatus> {
+        self.peers.iter().find(|peer| peer.node == id.0)
+    }
+
+    /// Term and index of the last log entry. The greater of two is that of the newer log.
+    pub fn log_end(&self) -> (Term, Index) {
+        (self.tail.term_at(Index(self.last)).unwrap_or_default(), Index(self.last))
+    }
+
+    /// Whether this is the status of a follower whose leaders, links and faults are as before.
+    pub(super) fn is_routine_after(&self, before: &Status) -> bool {
+        let leadership = |group: &GroupStatus| (group.term, group.leader, group.in_touch);
+        self.role() == Role::Follower
+            && (self.role, self.term, self.leader) == (before.role, before.term, before.leader)
+            && self.faults.len() == before.faults.len()
+            && self.peers.iter().map(|peer| peer.link).eq(before.peers.iter().map(|peer| peer.link))
+            && self.groups.iter().map(leadership).eq(before.groups.iter().map(leadership))
+    }
+
+    /// Whether nothing has happened since the status before.
+    pub fn has_only_aged(&self, before: &Status) -> bool {
+        self.without_ages() == before.without_ages()
+    }
+
+    /// Leaves out what changes while nothing happens.
+    fn without_ages(&self) -> Status {
+        let mut status = self.clone();
+        let message = &mut status.message;
+        (message.at_ms, message.uptime_ms, message.observation_seq, message.remembered) = (0, 0, 0, 0);
+        message.known.clear();
+        // A new timeout is drawn each time the leader is heard.
+        (message.heard_ms, message.election_left_ms, message.election_timeout_ms) = (0, 0, 0);
+        for peer in &mut message.peers {
+            let PeerStatus { node, match_index, link, heard_ms, .. } = *peer;
+            let heard_ms = heard_ms.filter(|ms| *ms <= SLOW_MS).map(|_| 0);
+            *peer = PeerStatus { node, match_index, link, heard_ms, ..PeerStatus::default() };
+        }
+        status
+    }
+
+    /// Adds an observation of the node that is newer than this status. The log of the leader has the terms of new entries.
+    pub fn observe(&mut self, o: &Observation, leader: Option<&Status>) {
+        let Status { message, tail } = self;
+        match &o.what {
+            Some(What::RoleChanged(changed)) => {
+                (message.role, message.term) = (changed.role, o.term);
+                match changed.role() {
+                    Role::Leader => message.leader = message.node,
+                    Role::Candidate => (message.leader, message.voted_for) = (0, message.node),
+                    Role::PreCandidate | Role::Follower | Role::Unspecified => {}
+                }
+            }
+            Some(What::TermChanged(_)) => {
+                (message.role, message.term) = (Role::Follower.into(), o.term);
+                (message.leader, message.voted_for) = (0, 0);
+            }
+            Some(What::LeaderFound(found)) => message.leader = found.leader,
+            Some(What::VoteCast(vote)) if vote.refusal() == VoteRefusal::None && !vote.pre => {
+                message.voted_for = vote.candidate;
+            }
+            Some(What::Committed(committed)) => message.commit = message.commit.max(committed.index),
+            Some(What::Appended(new)) => {
+                message.last = new.last;
+                for index in (new.first.max(new.last.saturating_sub(APPENDED_MAX))..=new.last).map(Index) {
+                    let term = leader.and_then(|leader| leader.tail.term_at(index));
+                    tail.append(index, term.unwrap_or(Term(o.term)));
+                }
+            }
+            Some(What::Discarded(old)) => {
+                message.last = old.from.saturating_sub(1);
+                tail.cut(Index(old.from));
+            }
+            Some(What::SnapshotInstalled(snapshot)) => {
+                // Later entries stay only if the log had the last one of the snapshot. The next status tells.
+                message.first = snapshot.index.saturating_add(1);
+                message.last = snapshot.index;
+                message.commit = snapshot.index;
+                *tail = Tail::default();
+            }
+            Some(What::FaultStarted(fault)) if message.faults.len() < LIST_MAX => {
+                message.faults.retain(|known| known.id != fault.id);
+                message.faults.push((**fault).clone());
+            }
+            Some(What::PeerDisconnected(lost)) => {
+                let links =
+                    message.peers.iter_mut().filter(|peer| peer.node == lost.peer && peer.link() == LinkState::Up);
+                links.for_each(|peer| peer.set_link(LinkState::Down));
+            }
+            Some(What::PeerConnected(found)) => {
+                let links =
+                    message.peers.iter_mut().filter(|peer| peer.node == found.peer && peer.link() == LinkState::Down);
+                links.for_each(|peer| peer.set_link(LinkState::Up));
+            }
+            Some(What::FaultEnded(fault)) => message.faults.retain(|known| known.id != fault.id),
+            _ => {}
+        }
+        if message.observation_seq > 0 {
+            message.observation_seq = o.seq;
+        }
+    }
+
+    /// This status, with all that observations change as it is in `newer`.
+    pub fn with_observed(&self, newer: &Status) -> Status {
+        let NodeStatus { observation_seq, role, term, voted_for, leader, last, commit, .. } = newer.message;
+        let faults = newer.message.faults.clone();
+        let first = self.first.max(newer.first);
+        let message = NodeStatus {
+            first,
+            observation_seq,
+            role,
+            term,
+            voted_for,
+            leader,
+            last,
+            commit,
+            faults,
+            ..self.message.clone()
+        };
+        Status { message, tail: newer.tail.clone() }
+    }
+}
+
+fn name_or_number(name: &str, id: u64) -> String {
+    let name = clean(name);
+    if name.is_empty() { format!("n{id}") } else { name }
+}

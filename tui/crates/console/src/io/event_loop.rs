@@ -1,0 +1,440 @@
+//! The event loop: receives messages, updates the model, runs the commands that `update` returns, and draws if something
+//! changed.
+
+use std::{
+    collections::BTreeSet,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::bail;
+use crossterm::event::{self, Event, KeyCode, KeyEvent, MouseButton, MouseEventKind};
+use raftdeck_admin::{
+    signals::{self, Signals},
+    terminal_input,
+};
+use raftdeck_types::ordered::Collect as _;
+use ratatui::{buffer::Buffer, layout::Rect};
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep, sleep_until, timeout},
+};
+
+use super::{
+    editor,
+    ending::End,
+    rpc::Rpc,
+    screenshot,
+    settings::{self, ConsoleArgs},
+    streams::{self, Clock, EventSender},
+    terminal::{self, Screen},
+};
+use crate::{
+    history::{recording::Writer, simulation::Stretch},
+    model::{
+        Drawn, FRAME, Model, NEWS_EVERY,
+        msg::{Body, Effect, Msg},
+        view::View,
+    },
+    style::text::clean,
+    update::{playback, update},
+    views,
+    world::{
+        World,
+        fact::{NodeMsg, Slot},
+        node::Node,
+    },
+};
+
+/// Size of the queue of messages. If it is full, observations are dropped and counted.
+pub(crate) const QUEUE_MAX: usize = 4096;
+
+pub(crate) const KEYS_MAX: usize = 256;
+
+/// Lines per notch of the mouse wheel.
+const WHEEL: isize = 3;
+
+/// Another reader of the terminal, such as an editor, waits at most this long for its turn.
+const INPUT_TURN: Duration = Duration::from_millis(250);
+
+/// The Ctrl-C that has ended an editor reaches the listeners of this process within this time.
+const SIGNAL_DELAY: Duration = Duration::from_millis(200);
+
+fn next_event() -> io::Result<Event> {
+    loop {
+        let _input = terminal_input::lock();
+        if event::poll(INPUT_TURN)? {
+            return event::read();
+        }
+    }
+}
+
+/// Reads the terminal on its own thread, because a read cannot be interrupted. The thread ends with the process, or when the
+/// terminal is closed: then `_gone` is dropped.
+pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot::Sender<()>) {
+    while let Ok(event) = next_event() {
+        let body = match event {
+            Event::Key(key) => Body::Key(key),
+            Event::Paste(text) => Body::Paste(text),
+            Event::Resize(columns, rows) => Body::Resize(columns, rows),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollUp => Body::Wheel(-WHEEL),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::ScrollDown => Body::Wheel(WHEEL),
+            Event::Mouse(mouse) if mouse.kind == MouseEventKind::Down(MouseButton::Left) => {
+                Body::Click(mouse.column, mouse.row)
+            }
+            Event::FocusGained | Event::FocusLost | Event::Mouse(_) => continue,
+        };
+        if queue.blocking_send(Msg { at: clock.now(), body }).is_err() {
+            return;
+        }
+    }
+}
+
+/// Listens for the signal that continues a suspended process.
+pub(crate) fn continued() -> io::Result<Signal> {
+    signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))
+}
+
+/// Waits for something not before this time.
+async fn after<T>(time: Instant, something: impl Future<Output = T>) -> T {
+    sleep_until(time).await;
+    something.await
+}
+
+/// Receives the next scene of the simulation. Without a simulation, never returns.
+async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch> {
+    match stretches {
+        Some(stretches) => stretches.recv().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Returns true if a message will change the screen. A status that repeats the one before changes nothing: the screen is as of
+/// the time in its header.
+pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
+    // One more sample moves only the graphs, so an idle cluster causes no frames in other views.
+    if let Body::Journal(page) = body
+        && matches!(&page.records[..], [record] if record.figures.is_some())
+    {
+        return model.view == View::Queues;
+    }
+    let Body::Node(slot, news) = body else { return true };
+    // While the past is shown, messages change only the present.
+    if model.playback.is_some() {
+        return false;
+    }
+    let before = model.live.node(*slot).filter(|node| node.live()).and_then(Node::last_status);
+    match (news, before) {
+        // The picture asks for its own frames while messages travel.
+        (NodeMsg::Sent(_), _) => false,
+        (NodeMsg::Status(status), Some(before)) => !status.has_only_aged(before),
+        _ => true,
+    }
+}
+
+/// Returns the newest statuses and the queued messages, in the order in which the model takes them. A status comes before the
+/// observations: if it counts some that are still queued, it waits for them. But it must not come before the message that opens
+/// its stream: it would be taken for a status of the stream before, and of the process before.
+pub(crate) fn in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec<Msg> {
+    let begun = |msg: &Msg| match &msg.body {
+        Body::Node(slot, NodeMsg::Snapshot(_)) => Some(*slot),
+        _ => None,
+    };
+    let begun: BTreeSet<Slot> = queue.iter().filter_map(begun).collect_set();
+    let is_open = |slot: &Slot| !begun.contains(slot) && live.node(*slot).is_some_and(Node::connected);
+    let is_before = |msg: &Msg| matches!(&msg.body, Body::Node(slot, _) if is_open(slot));
+    let (before, behind): (Vec<Msg>, Vec<Msg>) = statuses.into_iter().partition(is_before);
+    before.into_iter().chain(queue).chain(behind).collect()
+}
+
+pub(crate) struct EventLoop {
+    pub(crate) model: Model,
+    pub(crate) screen: Screen,
+    /// None if the console shows a recording or a simulation.
+    pub(crate) rpc: Option<Rpc>,
+    /// The scenes of a simulation.
+    pub(crate) stretches: Option<mpsc::Receiver<Stretch>>,
+    pub(crate) inbox: mpsc::Receiver<Msg>,
+    /// The operator's keys have their own queue, so that they never wait behind messages of nodes.
+    pub(crate) keys: mpsc::Receiver<Msg>,
+    pub(crate) sender: EventSender,
+    pub(crate) signals: Signals,
+    pub(crate) continued: Signal,
+    pub(crate) input_gone: oneshot::Receiver<()>,
+    pub(crate) writer: Option<Writer>,
+    pub(crate) console_args: ConsoleArgs,
+}
+
+impl EventLoop {
+    /// Keys are handled at once. Messages of nodes are taken together, at intervals of [`NEWS_EVERY`], so that the loop does
+    /// not run for each of them.
+    pub(crate) async fn run(&mut self) -> anyhow::Result<End> {
+        let [mut last_frame, mut last_taken, mut last_tick] = [Instant::now(); 3];
+        self.draw()?;
+        let mut changed = false;
+        loop {
+            let (mut batch, mut queue) = (Vec::new(), Vec::new());
+            let mut urgent = false;
+            let due = last_taken + NEWS_EVERY;
+            let redraw_after = self.model.redraw_after();
+            tokio::select! {
+                Some(msg) = self.keys.recv() => batch.push(msg),
+                Some(msg) = after(due, self.inbox.recv()) => queue.push(msg),
+                () = after(due, self.sender.newest.changed()) => {}
+                Some(stretch) = next(&mut self.stretches), if playback::needs_simulation(&self.model) => {
+                    batch.push(self.msg(Body::Stretch(Box::new(stretch))));
+                }
+                () = sleep_until(last_tick + redraw_after.unwrap_or_default()), if redraw_after.is_some() => {}
+                () = sleep_until(last_frame + self.model.frame_interval()), if changed => {}
+                _ = self.continued.recv() => {
+                    self.screen.resume()?;
+                    urgent = true;
+                }
+                _ = self.signals.next() => return Ok(End::Forced),
+                _ = &mut self.input_gone => bail!("the terminal's input ended"),
+            }
+            last_taken = Instant::now();
+            let statuses = self.sender.newest.take();
+            while queue.len() < QUEUE_MAX + KEYS_MAX
+                && let Ok(msg) = self.keys.try_recv().or_else(|_| self.inbox.try_recv())
+            {
+                queue.push(msg);
+            }
+            batch.extend(in_order(&self.model.live, statuses, queue));
+            // Ticks do not depend on frames or on other messages, of which a busy cluster causes many.
+            if redraw_after.is_some_and(|every| self.model.playing() || last_tick.elapsed() >= every) {
+                last_tick = Instant::now();
+                urgent |= self.model.playback.is_none() && self.model.is_picture_moving();
+                batch.push(self.msg(Body::Tick));
+            }
+            'batch: for mut msg in batch {
+                // An earlier size no longer matters: a frame of the present one may already be on the screen.
+                if let Body::Resize(columns, rows) = &mut msg.body {
+                    let size = self.screen.size()?;
+                    (*columns, *rows) = (size.width, size.height);
+                }
+                if cfg!(debug_assertions) {
+                    panic_if_asked(&msg.body);
+                }
+                urgent |= matches!(
+                    msg.body,
+                    Body::Key(_) | Body::Paste(_) | Body::Resize(..) | Body::Wheel(_) | Body::Click(..)
+                );
+                changed = changed || changes_screen(&self.model, &msg.body);
+                for effect in update(&mut self.model, msg) {
+                    match effect {
+                        Effect::Quit => return Ok(End::Quit),
+                        Effect::Edit(text) => {
+                            if let Some(end) = self.edit(text).await? {
+                                return Ok(end);
+                            }
+                        }
+                        // The rest of the batch is about the cluster before.
+                        Effect::Context(name) if self.switch(&name).await => break 'batch,
+                        effect => self.execute(effect).await?,
+                    }
+                }
+            }
+            changed |= self.simulate();
+            if let Some(rpc) = &self.rpc {
+                rpc.read_keys(self.model.keys_every());
+            }
+            self.sender.select(self.model.live.selected);
+            self.record();
+            if urgent || (changed && last_frame.elapsed() >= self.model.frame_interval()) {
+                self.draw()?;
+                last_frame = Instant::now();
+                changed = false;
+            }
+        }
+    }
+
+    /// Goes on to the cluster of a context. Returns false, and says why, if this one stays.
+    async fn switch(&mut self, name: &str) -> bool {
+        let console_args = ConsoleArgs {
+            context: Some(name.to_owned()),
+            hint: None,
+            is_throwaway: false,
+            is_slow_demo: false,
+            ledger: None,
+            ..self.console_args.clone()
+        };
+        let (sender, inbox) = streams::sender();
+        let sender = EventSender { clock: self.sender.clock, ..sender };
+        let target = match self.model.pending.values().next() {
+            Some(pending) => Err(format!("{} still runs: see :commands", pending.title)),
+            None if self.model.recording.is_some() => Err("this cluster is being recorded: stop that first".into()),
+            None => settings::target(&console_args),
+        };
+        let (rpc, target) =
+            match target.and_then(|target| Ok((Rpc::open(&target, &sender).map_err(|e| e.to_string())?, target))) {
+                Ok(opened) => opened,
+                Err(why) => {
+                    self.notice(Err(io::Error::other(why)));
+                    return false;
+                }
+            };
+        if let Some(before) = self.rpc.replace(rpc) {
+            before.close().await;
+        }
+        let new = settings::model(Some(&target), &console_args, sender.clock.now());
+        let Model { skin, mouse, typed, .. } = std::mem::replace(&mut self.model, new);
+        (self.model.skin, self.model.mouse, self.model.typed) = (skin, mouse, typed);
+        (self.sender, self.inbox, self.writer) = (sender, inbox, None);
+        true
+    }
+
+    /// Draws a frame. The next keys refer to it.
+    fn draw(&mut self) -> io::Result<()> {
+        let (mut area, mut drawn) = (Rect::ZERO, Drawn::default());
+        self.screen.draw(|frame| {
+            area = frame.area();
+            drawn = views::draw(&self.model, frame);
+        })?;
+        self.model.drawn(area.width, area.height);
+        self.model.last_frame = drawn;
+        Ok(())
+    }
+
+    /// Takes the scenes that are needed now, for at most the time of a frame, because keys come first.
+    fn simulate(&mut self) -> bool {
+        let until = Instant::now() + FRAME;
+        let mut any = false;
+        while playback::needs_simulation(&self.model)
+            && Instant::now() < until
+            && let Some(stretch) = self.stretches.as_mut().and_then(|stretches| stretches.try_recv().ok())
+        {
+            let msg = self.msg(Body::Stretch(Box::new(stretch)));
+            update(&mut self.model, msg);
+            any = true;
+        }
+        any
+    }
+
+    fn msg(&self, body: Body) -> Msg {
+        Msg { at: self.sender.clock.now(), body }
+    }
+
+    async fn execute(&mut self, effect: Effect) -> io::Result<()> {
+        match effect {
+            Effect::Suspend => self.suspend().await?,
+
+            Effect::Repaint => self.screen.repaint()?,
+            Effect::Mouse(on) => self.screen.mouse(on)?,
+            Effect::Copy(text) => {
+                self.screen.copy(&text)?;
+                to_tmux(text);
+            }
+            Effect::Dump => {
+                let mut buffer = Buffer::empty(self.screen.size()?);
+                views::render(&self.model, buffer.area, &mut buffer);
+                let theme = self.model.skin.theme;
+                let written = screenshot::write(buffer, theme, Path::new("."), self.sender.clock.now().unix_ms);
+                self.notice(written.map(|path| format!("screen written to {}, .ansi and .svg", path.display())));
+            }
+            Effect::Record(true) => {
+                let path = PathBuf::from(format!("raftdeck-{}.jsonl", self.sender.clock.now().unix_ms));
+                match Writer::begin(&path, &self.model.live, &self.model.history) {
+                    Ok(writer) => {
+                        self.model.recording = Some(path.display().to_string());
+                        self.writer = Some(writer);
+                        self.notice(Ok(format!("recording to {}; R ends it", path.display())));
+                    }
+                    Err(e) => self.notice(Err(e)),
+                }
+            }
+            Effect::Record(false) => {
+                if let Some(writer) = self.writer.take() {
+                    let path = raftdeck_admin::text::shell_path(&writer.path);
+                    self.notice(Ok(format!("recorded; to replay: raftdeck replay {path}")));
+                }
+            }
+            effect => {
+                if let Some(rpc) = &self.rpc {
+                    rpc.start(effect);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn notice(&mut self, outcome: io::Result<String>) {
+        self.tell(Body::Notice(outcome.map_err(|e| clean(&e.to_string()))));
+    }
+
+    fn tell(&mut self, body: Body) {
+        let msg = self.msg(body);
+        for effect in update(&mut self.model, msg) {
+            self.rpc.iter().for_each(|rpc| rpc.start(effect.clone()));
+        }
+    }
+
+    /// Writes to the recording. An error (the disk is full) ends the recording, not the console.
+    fn record(&mut self) {
+        if let Some(Err(e)) = self.writer.as_mut().map(|writer| writer.follow(&self.model.history)) {
+            self.writer = None;
+            self.model.recording = None;
+            self.notice(Err(io::Error::other(format!("the recording ends here: {e}"))));
+        }
+    }
+
+    /// Gives the terminal to the editor until that has ended.
+    async fn edit(&mut self, text: String) -> io::Result<Option<End>> {
+        signals::ignore_interrupt(true);
+        terminal::leave();
+        let editing = async {
+            let edited = tokio::task::spawn_blocking(move || editor::edit(&text)).await;
+            sleep(SIGNAL_DELAY).await;
+            edited
+        };
+        let edited = self.signals.or("the editor", editing).await;
+        signals::ignore_interrupt(false);
+        let Ok(edited) = edited else { return Ok(Some(End::Forced)) };
+        self.screen.resume()?;
+        self.tell(match edited {
+            Ok(text) => Body::Edited(text),
+            Err(error) => Body::Notice(Err(clean(&format!("{error:#}; the field is unchanged")))),
+        });
+        Ok(None)
+    }
+
+    /// Suspends the process until the shell resumes it. Without job control, returns at once.
+    async fn suspend(&mut self) -> io::Result<()> {
+        self.screen.suspend()?;
+        // The time is over: the process was not stopped.
+        let _ = timeout(Duration::from_secs(1), self.continued.recv()).await;
+        self.screen.resume()
+    }
+}
+
+/// Panics on f12 if `RAFTDECK_TEST_PANIC` is set: in the loop (`here`) or on another thread. Only in debug builds, for the test
+/// that a panic restores the terminal.
+fn panic_if_asked(body: &Body) {
+    let Body::Key(KeyEvent { code: KeyCode::F(12), .. }) = body else { return };
+    match std::env::var("RAFTDECK_TEST_PANIC").as_deref() {
+        Ok("here") => panic!("asked to"),
+        Ok(_) => drop(std::thread::spawn(|| panic!("asked to")).join()),
+        Err(_) => {}
+    }
+}
+
+/// Inside tmux, also puts the text into its paste buffer: whether tmux forwards OSC 52 depends on the user's settings.
+fn to_tmux(text: String) {
+    if std::env::var_os("TMUX").is_none() {
+        return;
+    }
+    tokio::task::spawn_blocking(move || {
+        let mut load = Command::new("tmux");
+        load.args(["load-buffer", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        // An error needs no message: the terminal already has the text.
+        if let Ok(mut child) = load.spawn() {
+            if let Some(mut pipe) = child.stdin.take() {
+                let _ = pipe.write_all(text.as_bytes());
+            }
+            let _ = child.wait();
+        }
+    });
+}

@@ -1,0 +1,183 @@
+//! A console without a terminal: it takes messages from its caller or from a recording, and draws into memory.
+//!
+//! Model, keys and views are the same as on a terminal; there is no event loop, and the caller sets the time. It draws
+//! pictures of recordings, and measures what the console costs.
+
+use std::{path::Path, sync::Arc};
+
+use crossterm::event::KeyCode;
+use raftdeck_admin::cluster::Target;
+use raftdeck_look::terminal::Colours;
+use raftdeck_scenario::lesson::Lesson;
+use raftdeck_shared::wire::{self, observe_event::Event};
+use ratatui::{Frame, buffer::Buffer, layout::Rect};
+
+use super::{lesson::simulate, settings::ConsoleArgs, svg};
+use crate::{
+    history::{recording, simulation::Simulation},
+    model::{
+        Model,
+        keymap::Key,
+        msg::{Body, Effect, Msg},
+    },
+    update::{playback, update},
+    views,
+    world::{
+        fact::{NodeMsg, Slot, Time},
+        status::Status,
+    },
+};
+
+/// Unix time at the start, if the caller gives the messages: 12:00 UTC.
+const UNIX_MS: u64 = 20_000 * 86_400_000 + 43_200_000;
+
+/// Shortest time of a frame of an animation.
+const SHOT_MS: u64 = 200;
+
+/// Time of the last frame of an animation.
+const LAST_MS: u64 = 3_000;
+
+/// How long the animation of a lesson shows an event, and a page: some time for the screen, and some for each word.
+const EVENT_MS: u64 = 700;
+const PAGE_MS: u64 = 1_500;
+const WORD_MS: u64 = 250;
+
+/// Time between two frames while the lesson waits for its cluster.
+const WAIT_MS: u64 = 500;
+
+#[derive(Debug)]
+pub struct Headless {
+    pub(crate) model: Model,
+}
+
+impl Headless {
+    /// Creates a console for nodes of which nothing is known yet.
+    pub fn watching(target: Option<&Target>, console_args: &ConsoleArgs) -> Headless {
+        let mut model = super::settings::model(target, console_args, Time { run_ms: 0, unix_ms: UNIX_MS });
+        // A picture does not depend on the terminal from which it is ordered.
+        model.skin.colours = Colours::True;
+        Headless { model }
+    }
+
+    /// Opens a recording at its end.
+    pub fn replaying(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<Headless> {
+        let records = recording::read(file).map_err(anyhow::Error::msg)?;
+        let mut headless = Headless::watching(None, console_args);
+        playback::open_recording(&mut headless.model, records);
+        headless.at(u64::MAX);
+        Ok(headless)
+    }
+
+    /// Takes a message of the node in a slot, at a time since the start.
+    pub fn receive(&mut self, run_ms: u64, node: usize, event: Event) {
+        let news = match event {
+            Event::Snapshot(raw) => NodeMsg::Snapshot(Arc::new(Status::from_wire(raw))),
+            Event::Status(raw) => NodeMsg::Status(Arc::new(Status::from_wire(raw))),
+            Event::Observations(wire::Observations { list, sent }) => {
+                for message in sent {
+                    self.update(run_ms, Body::Node(Slot(node), NodeMsg::Sent(message)));
+                }
+                for observation in list {
+                    self.update(run_ms, Body::Node(Slot(node), NodeMsg::Observed(Arc::new(observation))));
+                }
+                return;
+            }
+            Event::Dropped(count) => NodeMsg::Dropped(count),
+            Event::StillHere(_) => NodeMsg::Heard,
+        };
+        self.update(run_ms, Body::Node(Slot(node), news));
+    }
+
+    /// Goes to a time of a recording, in milliseconds since its start, and pauses.
+    pub fn at(&mut self, ms: u64) {
+        let first = self.model.history.span().map_or(0, |(first, _)| first.run_ms);
+        playback::to(&mut self.model, first.saturating_add(ms));
+        if self.model.playing() {
+            playback::pause(&mut self.model);
+        }
+    }
+
+    pub fn length_ms(&self) -> u64 {
+        self.model.history.span().map_or(0, |(first, last)| last.run_ms - first.run_ms)
+    }
+
+    /// Presses keys, by name, separated by spaces: `3`, `down enter`.
+    pub fn press(&mut self, keys: &str) -> Result<(), String> {
+        for key in keys.split_whitespace() {
+            let event = Key::parse(key)?.event();
+            self.update(self.model.now.run_ms, Body::Key(event));
+        }
+        Ok(())
+    }
+
+    pub fn draw(&self, frame: &mut Frame<'_>) {
+        views::draw(&self.model, frame);
+    }
+
+    pub fn svg(&self, size: (u16, u16)) -> String {
+        svg::svg(&[(self.screen(size), 0)], self.model.skin.theme)
+    }
+
+    /// Returns an animation of a recording from one time to another, both in milliseconds.
+    pub fn animation(&mut self, size: (u16, u16), from_ms: u64, to_ms: u64) -> String {
+        let mut shots: Vec<(Buffer, u64)> = Vec::new();
+        for at_ms in (from_ms..=to_ms).step_by(SHOT_MS as usize) {
+            self.at(at_ms);
+            // A film shows the recording as it plays, with its animations.
+            self.model.playback.iter_mut().for_each(|playback| playback.playing = true);
+            let screen = self.screen(size);
+            match shots.last_mut() {
+                Some((before, shown_ms)) if *before == screen => *shown_ms += SHOT_MS,
+                Some(_) | None => shots.push((screen, SHOT_MS)),
+            }
+        }
+        if let Some((_, shown_ms)) = shots.last_mut() {
+            *shown_ms += LAST_MS;
+        }
+        svg::svg(&shots, self.model.skin.theme)
+    }
+
+    /// Returns an animation of a simulated lesson, from its first page to the last.
+    ///
+    /// # Errors
+    /// An expectation of the lesson does not hold.
+    pub async fn lesson(
+        simulation: Simulation,
+        lesson: &Lesson,
+        size: (u16, u16),
+        console_args: &ConsoleArgs,
+    ) -> anyhow::Result<String> {
+        let mut headless = Headless::watching(None, console_args);
+        simulate(&mut headless.model, simulation, lesson).await?;
+        let mut shots = Vec::new();
+        while let Some(progress) = &headless.model.lesson {
+            let (waits, is_over) = (progress.waits(), progress.is_over());
+            let words = progress.page().map_or(0, |page| page.words());
+            let shown_ms = match (waits, progress.replays()) {
+                (true, _) => WAIT_MS,
+                (false, true) => EVENT_MS,
+                (false, false) => PAGE_MS + WORD_MS * words as u64,
+            };
+            shots.push((headless.screen(size), shown_ms));
+            if is_over {
+                break;
+            }
+            let now_ms = headless.model.now.run_ms + WAIT_MS;
+            let space = Body::Key(KeyCode::Char(' ').into());
+            headless.update(now_ms, if waits { Body::Tick } else { space });
+        }
+        Ok(svg::svg(&shots, headless.model.skin.theme))
+    }
+
+    fn screen(&self, (width, height): (u16, u16)) -> Buffer {
+        let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
+        views::render(&self.model, buffer.area, &mut buffer);
+        buffer
+    }
+
+    fn update(&mut self, run_ms: u64, body: Body) {
+        let at = Time { run_ms, unix_ms: UNIX_MS.saturating_add(run_ms) };
+        // There is no cluster for the commands.
+        let _: Vec<Effect> = update(&mut self.model, Msg { at, body });
+    }
+}

@@ -1,0 +1,219 @@
+//! Runs a lesson on the cluster of the console, or in the simulator. On a cluster it has a thread of its own, because it mostly waits.
+//!
+//! Invariant: it changes the cluster only when the reader goes on. At the beginning of a step it checks that the cluster is as the step
+//! before has left it, because the reader has all keys of the console.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc,
+    },
+    thread,
+    time::Duration,
+};
+
+use anyhow::{Context as _, bail};
+use raftdeck_admin::{
+    cluster::Target,
+    scenario::{Interrupt, real::Real, state::State},
+    verbs::Verbs,
+};
+use raftdeck_scenario::{
+    action::ActionKind,
+    lesson::Lesson,
+    part::Part,
+    player::Player,
+    statement::{Line, Statement},
+};
+use tokio::runtime::Handle;
+
+use super::streams::EventSender;
+use crate::{
+    history::simulation::Simulation,
+    model::{
+        Model, Source,
+        lesson::{LessonState, News, Order},
+        msg::{Body, Msg},
+    },
+    style::theme::Tone,
+    update::{lesson, playback},
+};
+
+/// Time for the reports of nodes to reach the console, so that a text appears after the events that it describes.
+const SEEN_AFTER: Duration = Duration::from_millis(200);
+
+/// Starts to run a lesson. It ends when the first value is dropped.
+pub(crate) fn start(
+    target: &Target,
+    verbs: Verbs,
+    lesson: Lesson,
+    sender: EventSender,
+) -> (Interrupt, mpsc::Sender<Order>) {
+    let (orders, inbox) = mpsc::channel();
+    let (interrupt, running) = Interrupt::new();
+    let interrupted = Arc::clone(&running.interrupted);
+    let world = Real::new(target.clone(), verbs, Arc::clone(&interrupted));
+    let runtime = Handle::current();
+    thread::spawn(move || {
+        let (_running, _entered) = (running, runtime.enter()); // The clients of a lesson open connections.
+        let player = Player::new(world);
+        let runner =
+            Runner { player, lesson, sender, states: Vec::new(), begun: (0, 0), has_acted: false, interrupted };
+        runner.run(&inbox);
+    });
+    (interrupt, orders)
+}
+
+/// Simulates a lesson to its end, and shows its first text. The reader then moves back and forth in what has happened.
+pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: &Lesson) -> anyhow::Result<()> {
+    let mut stretches = super::simulator::start(&simulation).context("cannot simulate")?;
+    let mut progress = LessonState::simulated(lesson);
+    let mut first = stretches.recv().await.context("the simulation did not begin")?;
+    first.records.retain(|record| !progress.read(record));
+    playback::open_simulation(model, simulation, first);
+    while let Some(mut stretch) = stretches.recv().await {
+        stretch.records.retain(|record| !progress.read(record));
+        playback::take(model, stretch);
+    }
+    if let Source::Simulation(run) = &model.source
+        && let Some((Tone::Bad, why)) = &run.ending
+    {
+        bail!("{why}");
+    }
+    model.lesson = Some(Box::new(progress));
+    lesson::show(model, 0);
+    Ok(())
+}
+
+fn is_page(line: &Line) -> bool {
+    matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Answer(..) | Part::Try(_))))
+}
+
+struct Runner {
+    player: Player<Real>,
+    lesson: Lesson,
+    sender: EventSender,
+    /// The state of the cluster at the beginning of each step.
+    states: Vec<State>,
+    /// The step that runs, and its next line.
+    begun: (usize, usize),
+    /// The step has run commands, so the cluster is no longer as the step began.
+    has_acted: bool,
+    interrupted: Arc<AtomicBool>,
+}
+
+impl Runner {
+    fn run(mut self, orders: &mpsc::Receiver<Order>) {
+        let setup = self.lesson.setup.clone();
+        let mut done = setup.iter().try_for_each(|line| self.line(line));
+        self.states.push(State::of(&mut self.player));
+        done = done.and_then(|()| self.begin(0));
+        loop {
+            if let Err(why) = done {
+                self.send(News::Wrong(why));
+            }
+            let Some(order) = self.next(orders) else { return };
+            done = match order {
+                Order::Begin(step) => self.check(step).and_then(|()| self.begin(step)),
+                Order::Act if self.has_acted => self.act(),
+                Order::Act => self.check(self.begun.0).and_then(|()| self.act()),
+                Order::Restart(step) => self.restore(step).and_then(|()| self.begin(step)),
+            };
+        }
+    }
+
+    /// Waits for the reader. Returns none once the console has ended.
+    fn next(&self, orders: &mpsc::Receiver<Order>) -> Option<Order> {
+        while !self.interrupted.load(Ordering::Relaxed) {
+            match orders.recv_timeout(SEEN_AFTER) {
+                Ok(order) => return Some(order),
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                Err(mpsc::RecvTimeoutError::Disconnected) => return None,
+            }
+        }
+        None
+    }
+
+    /// Sends the texts at the beginning of a step. Its commands wait until the reader has read them.
+    fn begin(&mut self, step: usize) -> Result<(), String> {
+        let lines = &self.lesson.steps[step].lines;
+        let is_text = |line: &Line| matches!(line.command, None | Some(Statement::Lesson(_) | Statement::Let(..)));
+        let texts = lines.iter().take_while(|line| is_text(line)).count();
+        self.begun = (step, texts);
+        self.has_acted = false;
+        lines[..texts].to_vec().iter().try_for_each(|line| self.line(line))?;
+        let lines = &self.lesson.steps[step].lines;
+        match (texts < lines.len(), lines[..texts].iter().any(is_page)) {
+            (true, true) => self.send(News::Ready),
+            (true, false) => return self.act(), // There is nothing to read before.
+            (false, _) => self.end(step),
+        }
+        Ok(())
+    }
+
+    /// Keeps the state of the cluster, which the next step needs.
+    fn end(&mut self, step: usize) {
+        self.states.truncate(step + 1);
+        self.states.push(State::of(&mut self.player));
+        self.send(News::Ended);
+    }
+
+    /// Runs the rest of the step. In slow motion it waits for the reader after each text, because time stands meanwhile.
+    fn act(&mut self) -> Result<(), String> {
+        let (step, next) = self.begun;
+        let lines = self.lesson.steps[step].lines[next..].to_vec();
+        self.has_acted = true;
+        let mut has_page = false;
+        for (offset, line) in lines.iter().enumerate() {
+            let action = line.command.as_ref().and_then(Statement::action);
+            if has_page && action.is_some_and(|action| action != ActionKind::Comment) && self.lesson.is_slow_motion() {
+                self.begun = (step, next + offset);
+                self.send(News::Ready);
+                return Ok(());
+            }
+            has_page |= is_page(line);
+            self.line(line)?;
+        }
+        self.end(step);
+        Ok(())
+    }
+
+    /// Runs a line. The error says what was found instead.
+    fn line(&mut self, line: &Line) -> Result<(), String> {
+        let line = self.player.fill(line).map_err(|stop| stop.to_string())?;
+        let Some(command) = line.command else { return Ok(()) };
+        match &command {
+            Statement::Cluster { .. } => return Ok(()),
+            Statement::Lesson(part) => {
+                self.send(News::Part(part.clone()));
+                return Ok(());
+            }
+            Statement::Let(..) | Statement::Expect(_) => {}
+            command => self.send(News::Acts(line.text, command.action().unwrap_or(ActionKind::Request))),
+        }
+        self.player.run(&command).map_err(|stop| stop.to_string())?;
+        self.sender.retry.notify_waiters(); // The console connects at once to a node that was started.
+        if matches!(command, Statement::Until(..)) {
+            thread::sleep(SEEN_AFTER);
+        }
+        Ok(())
+    }
+
+    /// Checks that the cluster is as it was when the step before ended.
+    fn check(&mut self, step: usize) -> Result<(), String> {
+        // The state is known only if the step before has ended here.
+        let Some(state) = self.states.get(step) else { return Ok(()) };
+        state.compare(&State::of(&mut self.player))
+    }
+
+    fn restore(&mut self, step: usize) -> Result<(), String> {
+        let Some(state) = self.states.get(step) else { return Ok(()) };
+        state.restore(&mut self.player).map_err(|stop| stop.to_string())
+    }
+
+    fn send(&self, news: News) {
+        // The queue is closed once the console has ended.
+        let _ = self.sender.queue.blocking_send(Msg { at: self.sender.clock.now(), body: Body::Lesson(news) });
+    }
+}

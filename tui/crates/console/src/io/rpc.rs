@@ -1,0 +1,257 @@
+//! Runs the commands that `update` returns. Each has its own task and answers with a message, so the event loop never waits.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use futures_util::future::{join_all, join3};
+use raftdeck_admin::{
+    caller::Caller,
+    cluster::{Target, temporary},
+    launch::{ClusterDirectory, Log},
+    ledger::Ledger,
+    register,
+};
+use raftdeck_shared::{
+    client::{Channel, admin},
+    cluster::NodeEntry,
+    ids::NodeId,
+    task,
+    wire::{ClusterClock, ProcessLogRequest},
+};
+use tokio::{sync::watch, task::AbortHandle, time::timeout};
+use tonic::Code;
+
+use super::{
+    journal, key_summaries,
+    runner::Runner,
+    streams::{self, EventSender},
+};
+use crate::{
+    lists::{
+        row::lines,
+        source::{CALL_MAX, Reader},
+    },
+    model::{
+        lesson::Order,
+        listing::Part,
+        msg::{ActId, Body, Effect, Msg},
+    },
+    style::text::clean,
+    world::fact::Slot,
+};
+
+/// At most this much of the end of a log is read.
+const LOG_BYTES_MAX: u64 = 256 << 10;
+
+/// A node that takes longer for a setting of the clock gets its renewal.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The channel to a node, and the task that watches it.
+struct Connection {
+    channel: Channel,
+    task: AbortHandle,
+}
+
+#[derive(Clone)]
+pub(crate) struct Rpc {
+    /// By slot.
+    connections: Arc<Mutex<Vec<Connection>>>,
+    reader: Reader,
+    runner: Runner,
+    sender: EventSender,
+    keys_every: watch::Sender<Option<Duration>>,
+    /// What the reader of a lesson wants next.
+    pub(crate) lesson: Option<std::sync::mpsc::Sender<Order>>,
+}
+
+impl Rpc {
+    /// Starts a task for each node, without waiting for any node.
+    pub(crate) fn open(target: &Target, sender: &EventSender) -> anyhow::Result<Rpc> {
+        let silent = Target { caller: Caller::Silent, ..target.clone() };
+        let client = target.credentials.client(target.addresses())?;
+        let reader = Reader::new(silent.clone(), client, CALL_MAX);
+        let runner = Runner::new(silent, sender.clone());
+        let rpc = Rpc {
+            connections: Arc::default(),
+            reader,
+            runner,
+            sender: sender.clone(),
+            keys_every: Default::default(),
+            lesson: None,
+        };
+        target.addresses().enumerate().for_each(|(at, api)| rpc.reach(Slot(at), &api));
+        Ok(rpc)
+    }
+
+    /// Enters the jobs that this console submits into the demo's ledger, and passes on each new tally.
+    pub(crate) fn follow_ledger(&mut self, ledger: Arc<Ledger>) {
+        let mut tally = ledger.subscribe();
+        self.runner.ledger = Some(ledger);
+        let sender = self.sender.clone();
+        task::spawn(async move {
+            while tally.changed().await.is_ok() {
+                let body = Body::Tally(*tally.borrow_and_update());
+                if sender.queue.send(Msg { at: sender.clock.now(), body }).await.is_err() {
+                    return;
+                }
+            }
+        });
+    }
+
+    /// Ends the streams and the commands.
+    pub(crate) async fn close(&self) {
+        self.connections.lock().expect("no holder panics").iter().for_each(|connection| connection.task.abort());
+        self.runner.stop_all().await;
+    }
+
+    /// Starts to watch the node of a slot at this address, instead of the address before.
+    pub(crate) fn reach(&self, slot: Slot, address: &str) {
+        let Ok(channel) = self.reader.target.credentials.channel(address) else { return };
+        let keys = key_summaries::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
+        let connected = Arc::default();
+        let journal = journal::follow(channel.clone(), self.sender.clone(), Arc::clone(&connected));
+        let has_tls = self.reader.target.has_tls();
+        let stream = streams::watch_and_notify(slot, channel.clone(), has_tls, self.sender.clone(), connected);
+        let connection = Connection { channel, task: task::spawn(join3(stream, keys, journal)).abort_handle() };
+        let mut connections = self.connections.lock().expect("no holder panics");
+        match connections.get_mut(slot.0) {
+            Some(before) => std::mem::replace(before, connection).task.abort(),
+            // Slots are assigned in order.
+            None => connections.push(connection),
+        }
+    }
+
+    /// Reads the keys of all nodes at this interval from now on, or no longer.
+    pub(crate) fn read_keys(&self, every: Option<Duration>) {
+        self.keys_every.send_if_modified(|before| std::mem::replace(before, every) != every);
+    }
+
+    /// Starts a command. The event loop runs those for the terminal itself.
+    pub(crate) fn start(&self, effect: Effect) {
+        let rpc = self.clone();
+        match effect {
+            Effect::Quit
+            | Effect::Suspend
+            | Effect::Repaint
+            | Effect::Dump
+            | Effect::Edit(_)
+            | Effect::Copy(_)
+            | Effect::Mouse(_)
+            | Effect::Context(_)
+            | Effect::Record(_) => {}
+            Effect::Lesson(order) => {
+                if let Some(lesson) = &rpc.lesson {
+                    let _ = lesson.send(order); // The runner ends only after the console.
+                }
+            }
+            Effect::Reach { slot, api } => self.reach(slot, &api),
+            Effect::SetClock(setting) => {
+                task::spawn(async move {
+                    if let Err(why) = rpc.set_clock(setting).await {
+                        rpc.send(Body::ClockRefused(why)).await;
+                    }
+                });
+            }
+            Effect::DropMessage { api, message } => self.answer(async move {
+                let dropped = rpc.reader.admin((&api, None), message, |mut admin, request| async move {
+                    admin.drop_message(request).await
+                });
+                let dropped = dropped.await.inspect(|_| temporary::note_fault(&rpc.reader.target, "drop a message"));
+                Body::Notice(dropped.map(|_| "message dropped".into()).map_err(|why| clean(&why)))
+            }),
+            Effect::Register { act, api, call } => {
+                self.answer(
+                    async move { Body::Register(act, call, register::call(&rpc.reader.target, &api, call).await) },
+                );
+            }
+            Effect::Bind { act, commands } => self.answer(self.runner.bind(act, commands)),
+            Effect::Run { act, command } => self.answer(self.runner.run(act, *command)),
+            Effect::Stop(act) => self.runner.stop(act),
+            Effect::Tab { act, node, close } => self.spawn(act, async move {
+                let tab = move |directory: &ClusterDirectory, node: &NodeEntry| match close {
+                    true => directory.close_ended_tab(node),
+                    false => directory.show_tab(node),
+                };
+                rpc.in_directory(node, tab).await
+            }),
+            Effect::Ask(list, part, request) => self.answer(async move {
+                let read = match part {
+                    Part::Rows | Part::Marks => list.read,
+                    Part::Count => list.count,
+                    Part::Details => list.read_details,
+                };
+                let (query, read) = (request.query.clone(), read.expect("only what a list has is asked for"));
+                let answer = timeout(3 * CALL_MAX, read(rpc.reader.with_routes(request.routes.clone()), *request))
+                    .await
+                    .unwrap_or_else(|_| Err("no answer".into()));
+                Body::Table(list.name, part, query, answer.map(Arc::new).map_err(|why| clean(why.message())))
+            }),
+            Effect::ReadLog { slot, id, api } => {
+                self.answer(async move { Body::Log(slot, rpc.read_log(id, &api).await) });
+            }
+        }
+    }
+
+    /// Fails if a node refuses the setting. One that is down gets it from its peers when it starts.
+    pub(crate) async fn set_clock(&self, setting: ClusterClock) -> Result<(), String> {
+        let channels = Vec::from_iter(
+            self.connections.lock().expect("no holder panics").iter().map(|connection| connection.channel.clone()),
+        );
+        let set = |channel| async move { timeout(CLOCK_TIMEOUT, admin(channel).set_clock(setting)).await.ok()?.err() };
+        let mut errors = join_all(channels.into_iter().map(set)).await.into_iter().flatten();
+        match errors.find(|error| matches!(error.code(), Code::InvalidArgument | Code::PermissionDenied)) {
+            Some(refusal) => Err(clean(refusal.message())),
+            None => Ok(()),
+        }
+    }
+
+    /// The file of a local node also has its earlier runs, and is there while the node is down.
+    async fn read_log(&self, id: NodeId, address: &str) -> Result<Vec<String>, String> {
+        let read = |directory: &ClusterDirectory, node: &NodeEntry| {
+            Log::new(directory.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())
+        };
+        let ask = || {
+            self.reader.admin((address, None), ProcessLogRequest {}, |mut admin, request| async move {
+                admin.process_log(request).await
+            })
+        };
+        let text = match self.in_directory(id, read).await {
+            Ok(lines) if !lines.is_empty() => lines,
+            _ => ask().await.map_err(|why| clean(&why))?.lines,
+        };
+        Ok(lines(text.join("\n").as_bytes()))
+    }
+
+    async fn send(&self, body: Body) {
+        // The queue is closed once the console has ended.
+        let _ = self.sender.queue.send(Msg { at: self.sender.clock.now(), body }).await;
+    }
+
+    /// Runs `work` on a node of the folder, on another thread because it may block.
+    async fn in_directory<T: Send + 'static>(
+        &self,
+        node: NodeId,
+        work: impl FnOnce(&ClusterDirectory, &NodeEntry) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let directory = self.reader.target.directory.clone().ok_or("the files of this node are not on this machine")?;
+        let work = task::spawn_blocking(move || {
+            let directory = ClusterDirectory::open(&directory.dir)?;
+            let entry = directory.file.nodes.iter().find(|entry| entry.id == node).cloned();
+            work(&directory, &entry.ok_or("this node does not run in the folder of the cluster")?)
+        });
+        work.await.map_err(|e| e.to_string())?
+    }
+
+    /// Runs a command, and sends its outcome to the event loop.
+    fn spawn(&self, act: ActId, work: impl Future<Output = Result<String, String>> + Send + 'static) {
+        self.answer(async move { Body::Done(act, work.await) });
+    }
+
+    /// Sends an answer to the event loop.
+    fn answer(&self, work: impl Future<Output = Body> + Send + 'static) {
+        let rpc = self.clone();
+        task::spawn(async move { rpc.send(work.await).await });
+    }
+}

@@ -1,0 +1,225 @@
+//! Runs commands inside the console.
+//!
+//! Each command has a thread with a runtime of its own. So it may block without delaying the console, and the tasks that it has
+//! started end with it.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, mpsc},
+    thread,
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use raftdeck_admin::{
+    caller::{Caller, Sink},
+    cluster::Target,
+    commands::{Command, Context, Runs, Shown, child},
+    failure::Failure,
+    ledger::Ledger,
+    submission::{Step, Told},
+};
+use tokio::{
+    sync::{Notify, Semaphore, oneshot},
+    time::{sleep, timeout},
+};
+
+use super::streams::EventSender;
+use crate::model::msg::{ActId, Body, Msg};
+
+/// The maximum number of commands for marked rows that run, or are bound, at a time.
+const PARALLEL_MAX: usize = 8;
+
+/// Output is passed on at this interval.
+const OUTPUT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A command blocks when the console has not yet taken so many of its writes.
+const WRITES_MAX: usize = 4096;
+
+/// When the console closes, commands get this time to clean up.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub(super) struct Runner {
+    target: Target,
+    sender: EventSender,
+    /// The signal that stops a command, for each one that has not ended and can be stopped.
+    stops: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
+    turns: Arc<Semaphore>,
+    /// Gets the jobs that the demo's console submits.
+    pub(super) ledger: Option<Arc<Ledger>>,
+}
+
+enum Ended<T> {
+    Done(T),
+    Stopped,
+}
+
+impl Runner {
+    pub(super) fn new(target: Target, sender: EventSender) -> Runner {
+        Runner { target, sender, stops: Arc::default(), turns: Arc::new(Semaphore::new(PARALLEL_MAX)), ledger: None }
+    }
+
+    fn stops(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Notify>>> {
+        self.stops.lock().expect("no holder panics")
+    }
+
+    fn register(&self, act: ActId) -> Arc<Notify> {
+        Arc::clone(self.stops().entry(act.0).or_default())
+    }
+
+    pub(super) fn stop(&self, act: ActId) {
+        if let Some(stop) = self.stops().get(&act.0) {
+            stop.notify_one();
+        }
+    }
+
+    pub(super) async fn stop_all(&self) {
+        self.stops().values().for_each(|stop| stop.notify_one());
+        let ended = async {
+            while !self.stops().is_empty() {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let _ = timeout(STOP_TIMEOUT, ended).await; // The others end with the process.
+    }
+
+    /// Binds the commands of a question. It can be stopped before the future is first polled.
+    pub(super) fn bind(&self, act: ActId, commands: Vec<Command>) -> impl Future<Output = Body> + use<> {
+        let runner = self.clone();
+        let stop = self.register(act);
+        let target = self.target.clone();
+        let work = move || async move {
+            let target = target.reloaded()?;
+            stream::iter(commands).map(|command| command.with_facts(&target)).buffered(PARALLEL_MAX).try_collect().await
+        };
+        async move {
+            let bound = match on_own_thread(stop, work).await {
+                Ok(Ended::Done(commands)) => Ok(commands),
+                Ok(Ended::Stopped) => Err("stopped".to_owned()),
+                Err(failure) => Err(failure.message().to_owned()),
+            };
+            runner.stops().remove(&act.0);
+            Body::Bound(act, bound)
+        }
+    }
+
+    /// Runs a command. It can be stopped before the future is first polled.
+    pub(super) fn run(&self, act: ActId, command: Command) -> impl Future<Output = Body> + use<> {
+        let runner = self.clone();
+        let verb = command.verb;
+        let stop = if verb.runs == Runs::Uninterrupted { Arc::default() } else { self.register(act) };
+        async move {
+            let outcome = match runner.execute(act, command, stop).await {
+                Ok(Ended::Done(())) => Ok(String::new()),
+                Ok(Ended::Stopped) if verb.changes_cluster() => {
+                    Ok("stopped; what it had sent may still take effect".into())
+                }
+                Ok(Ended::Stopped) => Ok("stopped".into()),
+                Err(failure) => Err(failure.message().to_owned()),
+            };
+            runner.stops().remove(&act.0);
+            runner.sender.retry.notify_waiters();
+            Body::Done(act, outcome)
+        }
+    }
+
+    async fn execute(&self, act: ActId, command: Command, stop: Arc<Notify>) -> Result<Ended<()>, Failure> {
+        // Hundreds of rows may be marked. Reads, faults and repairs never wait behind their commands.
+        let _turn = if command.verb.runs == Runs::InProcess && command.verb.shown == Shown::Message {
+            tokio::select! {
+                turn = self.turns.acquire() => turn.ok(),
+                () = stop.notified() => return Ok(Ended::Stopped),
+            }
+        } else {
+            None
+        };
+        let (writes, written) = mpsc::sync_channel(WRITES_MAX);
+        let pipe = Arc::new(Pipe { writes, progress: Mutex::default(), steps: Mutex::default() });
+        let target = Target { caller: Caller::Capturing(pipe.clone()), ..self.target.clone() };
+        let work = move || async move {
+            if command.verb.runs == Runs::InChild {
+                return child::run(&target, command.words()).await;
+            }
+            command.execute(&Context::of_target(&target.reloaded()?, command.prints_json())).await
+        };
+        let mut running = std::pin::pin!(on_own_thread(stop, work));
+        loop {
+            let ended = timeout(OUTPUT_INTERVAL, &mut running).await;
+            let bytes = Vec::from_iter(written.try_iter().take(WRITES_MAX)).concat();
+            if !bytes.is_empty() {
+                self.send(Body::Output(act, bytes)).await;
+            }
+            let progress = pipe.progress.lock().expect("no holder panics").take();
+            if let Some(text) = progress {
+                self.send(Body::Progress(act, text)).await;
+            }
+            let steps = std::mem::take(&mut *pipe.steps.lock().expect("no holder panics"));
+            for step in steps {
+                if let (Some(ledger), Step::Ended(Told::Done { job, index })) = (&self.ledger, &step) {
+                    ledger.add_unless_known(*job, *index);
+                }
+                self.send(Body::Submit(act, step)).await;
+            }
+            if let Ok(ended) = ended {
+                return ended;
+            }
+        }
+    }
+
+    async fn send(&self, body: Body) {
+        // The queue is closed once the console has ended.
+        let _ = self.sender.queue.send(Msg { at: self.sender.clock.now(), body }).await;
+    }
+}
+
+/// Runs the future of `work` until it ends, or drops it at the signal.
+async fn on_own_thread<T, F>(stop: Arc<Notify>, work: impl FnOnce() -> F + Send + 'static) -> Result<Ended<T>, Failure>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, Failure>>,
+{
+    let run = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let ended = runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = stop.notified() => Ok(Ended::Stopped),
+                done = work() => done.map(Ended::Done),
+            }
+        });
+        runtime.shutdown_background();
+        ended
+    };
+    let (answer, answered) = oneshot::channel();
+    thread::Builder::new().name("command".into()).spawn(move || drop(answer.send(run())))?;
+    answered.await.map_err(|_| "the command crashed")?
+}
+
+/// Carries output from the thread of a command to the console.
+#[derive(Debug)]
+struct Pipe {
+    writes: mpsc::SyncSender<Vec<u8>>,
+    /// The newest progress that was not passed on yet.
+    progress: Mutex<Option<String>>,
+    steps: Mutex<Vec<Step>>,
+}
+
+impl Sink for Pipe {
+    fn write(&self, bytes: &[u8]) {
+        let _ = self.writes.send(bytes.to_vec()); // The console may have ended.
+    }
+
+    fn submit_step(&self, step: Step) {
+        self.steps.lock().expect("no holder panics").push(step);
+    }
+
+    /// The page of a command fills the terminal, except for its frame.
+    fn columns(&self) -> Option<usize> {
+        usize::from(crossterm::terminal::size().ok()?.0).checked_sub(2)
+    }
+
+    fn progress(&self, text: String) {
+        *self.progress.lock().expect("no holder panics") = Some(text);
+    }
+}

@@ -1,0 +1,141 @@
+//! The options of the console, and the model that follows from them.
+
+use std::{path::PathBuf, sync::Arc};
+
+use raftdeck_admin::{
+    cluster::{ClusterArgs, Member, Target},
+    ledger::Ledger,
+    text::zone::Zone,
+    verbs::Verbs,
+};
+use raftdeck_look::terminal::Colours;
+use raftdeck_shared::{cluster::BUILT_IN_HANDLERS, ids::NodeId};
+
+use super::config::{self, Config};
+use crate::{
+    model::{Model, Toast},
+    style::{
+        glyphs::Glyphs,
+        text::clean,
+        theme::{Skin, Theme, Tone},
+    },
+    world::fact::{Fact, Time},
+};
+
+/// A hint stays this long after the start, unless another message replaces it.
+const HINT_MS: u64 = 30_000;
+
+/// The options of the command line for the console. They win over the config file.
+#[derive(Clone, Debug, Default, clap::Args)]
+#[command(next_help_heading = "Console")]
+pub struct ConsoleArgs {
+    /// View only: disable all actions
+    #[arg(long, global = true)]
+    pub read_only: bool,
+    /// Colours: dark, light, colour-blind, mono, or the terminal's own: terminal
+    #[arg(long, global = true, value_name = "THEME", value_parser = Theme::parse)]
+    pub theme: Option<Theme>,
+    /// Draw with ASCII characters only
+    #[arg(long, global = true)]
+    pub ascii: bool,
+    /// Config file [default: ~/.config/raftdeck/console.toml]
+    #[arg(long, global = true, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Use a named cluster and its credentials from the config file
+    #[arg(long, global = true, value_name = "NAME")]
+    pub context: Option<String>,
+    /// The commands that the console offers.
+    #[arg(skip)]
+    pub verbs: Verbs,
+    /// A message that the console shows at its start.
+    #[arg(skip)]
+    pub hint: Option<&'static str>,
+    /// The cluster is removed when the console ends, so faults need no confirmation.
+    #[arg(skip)]
+    pub is_throwaway: bool,
+    /// Whether the console shows the slow demo, which has no workers and lets the presenter write and read `x`.
+    #[arg(skip)]
+    pub is_slow_demo: bool,
+    /// The demo's record of its jobs. The console shows the tally, and enters the jobs that it submits.
+    #[arg(skip)]
+    pub ledger: Option<Arc<Ledger>>,
+}
+
+/// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
+///
+/// # Errors
+/// The config file cannot be read, or does not name that cluster.
+pub fn context(console_args: &ConsoleArgs) -> Result<Option<(ClusterArgs, Option<String>)>, String> {
+    let Some(name) = &console_args.context else { return Ok(None) };
+    let Config { mut contexts, mistakes, is_unsafe, .. } = config::read(console_args.config.as_deref());
+    let known = Vec::from_iter(contexts.keys().map(String::as_str)).join(", ");
+    match contexts.remove(name) {
+        Some((cluster_args, false)) if is_unsafe => {
+            Ok(Some((cluster_args, Some(format!("a mistake in the config file ({})", mistakes.join("; "))))))
+        }
+        Some((cluster_args, read_only)) => {
+            Ok(Some((cluster_args, read_only.then(|| format!("the read-only context {name}")))))
+        }
+        None if is_unsafe => Err(mistakes.join("; ")),
+        None if known.is_empty() => Err(format!("no context {name:?}: the config file has no [contexts.NAME]")),
+        None => Err(format!("no context {name:?}: the config file has {known}")),
+    }
+}
+
+pub(crate) fn target(console_args: &ConsoleArgs) -> Result<Target, String> {
+    let (cluster_args, _) = context(console_args)?.unwrap_or_default();
+    Target::find(&cluster_args).map_err(|why| why.message().to_owned())
+}
+
+/// The model before any node was heard. Without a target, there is no cluster: it shows a recording or a simulation.
+pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Time) -> Model {
+    let Config { theme, ascii, mouse, read_only, keys, colors, contexts, mut mistakes, is_unsafe } =
+        config::read(console_args.config.as_deref());
+    // The command line wins over NO_COLOR and a dumb terminal, and these over the config file.
+    let found = match Theme::detect() {
+        Theme::Mono => Theme::Mono,
+        detected => theme.unwrap_or(detected),
+    };
+    let mut skin = Skin::new(console_args.theme.unwrap_or(found), Glyphs::choose(console_args.ascii || ascii));
+    (skin.own, skin.zone, skin.colours) = (colors, Zone::Local, Colours::of_terminal());
+    let file = target.and_then(|target| target.file.as_ref());
+    let mut model = Model::new(file.map_or_else(String::new, |file| file.cluster_id.clone()), skin);
+    model.now = now;
+    if console_args.is_slow_demo {
+        model.begin_slow_demo();
+    } else {
+        model.tally = console_args.ledger.as_ref().map(|ledger| *ledger.subscribe().borrow());
+    }
+    if let Some(target) = target {
+        (model.is_local, model.flags) = (target.directory.is_some(), target.flags.clone());
+        for Member { id, name, api, .. } in &target.members {
+            let name = clean(name.as_ref().unwrap_or(api));
+            model.add_fact(Fact::Member { id: id.map(NodeId), name, api: api.clone() });
+        }
+    }
+    let own_handlers = file.into_iter().flat_map(|file| file.handlers.keys().cloned());
+    model.handlers = BUILT_IN_HANDLERS.map(str::to_owned).into_iter().chain(own_handlers).collect();
+    let context = console_args.context.as_ref().map(|name| contexts.get(name).is_none_or(|(_, read_only)| *read_only));
+    model.read_only = console_args.read_only || read_only || is_unsafe || context == Some(true);
+    if let Some(first) = mistakes.first_mut().filter(|_| is_unsafe) {
+        *first += "; the console is read-only until the file is right";
+    }
+    (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
+    if let Some(target) = target.filter(|target| target.fallback.is_some()) {
+        let refusal = target.check_changeable().err();
+        model.read_only |= refusal.is_some();
+        model.notify(
+            Tone::Warn,
+            clean(&refusal.unwrap_or_else(|| format!("this is the installed cluster {}", target.name()))),
+        );
+    }
+    if let Some(hint) = console_args.hint
+        && !model.read_only
+    {
+        model.toast = Some(Toast { tone: Tone::Title, text: hint.into(), until_run_ms: HINT_MS });
+    }
+    model.verbs = console_args.verbs.clone();
+    model.is_throwaway = console_args.is_throwaway;
+    (model.mouse, model.keys, model.notices) = (mouse, keys, mistakes.iter().map(|text| clean(text)).collect());
+    model
+}

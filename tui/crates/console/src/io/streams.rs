@@ -1,0 +1,464 @@
+//! One task per node: it owns the connection, and sends what the node reports to the event loop.
+//!
+//! ```text
+//! Connecting --snapshot--> Live --broken--> Retrying{at} --time--> Connecting
+//! ```
+//!
+//! Invariants:
+//! - a node that fails affects no other node's task, and the event loop only by a message;
+//! - of the statuses of a node only the newest is kept, so a slow screen shows it late but never shows an old one;
+//! - observations go into the bounded queue or are counted as dropped, so memory does not grow with a fast node;
+//! - a stream that broke is resumed where it ended (`from_seq` of the same process);
+//! - a node from which nothing arrives for `SILENT_AFTER` is reported as silent, whatever its connection says: a process
+//!   can hang while its machine keeps the connection open. This is the only place that decides it.
+
+use std::{
+    collections::BTreeMap,
+    error::Error as _,
+    hash::{BuildHasher as _, Hasher as _, RandomState},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use raftdeck_admin::text::values::{ms, now_ms};
+use raftdeck_shared::{
+    client::{Channel, NotConnected, is_from_other_cluster},
+    groups::GROUP_HEADER,
+    ids::GroupId,
+    wire::{self, ObserveEvent, ProblemCause, admin_client::AdminClient, observe_event::Event},
+};
+use tokio::{
+    sync::{
+        Notify,
+        mpsc::{self, error::SendError},
+    },
+    time::{Instant, sleep, timeout, timeout_at},
+};
+use tonic::{Code, Request, Streaming};
+
+use super::event_loop::QUEUE_MAX;
+use crate::{
+    model::msg::{Body, Msg},
+    style::text::clean,
+    world::{
+        event_text,
+        fact::{NodeMsg, Slot, Time},
+        node::Disconnect,
+        status::Status,
+    },
+};
+
+/// The wait before the first new attempt. It doubles with each failure.
+const BACKOFF_FIRST: Duration = Duration::from_millis(250);
+
+/// The longest wait before a new attempt.
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+
+/// Time limit of the first event of a stream.
+const FIRST_EVENT_MAX: Duration = Duration::from_secs(2);
+
+/// A node sends an event at least every [`wire::STILL_HERE_EVERY`]. If two are missing, it is silent.
+const SILENT_AFTER: Duration = wire::STILL_HERE_EVERY.saturating_mul(2);
+
+/// If a timer fires this much too late, this process was suspended itself.
+const LATE: Duration = Duration::from_millis(100);
+
+/// The interval at which an unchanged list of members is taken from a follower.
+const MEMBERS_EVERY: Duration = Duration::from_secs(2);
+
+/// Stands for the newest observation until a snapshot names it.
+const UNKNOWN: u64 = u64::MAX;
+
+/// Reads the clocks, outside of the model.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Clock {
+    start: Instant,
+}
+
+impl Clock {
+    pub(crate) fn start() -> Clock {
+        Clock { start: Instant::now() }
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        Time { run_ms: ms(self.start.elapsed()), unix_ms: now_ms() }
+    }
+}
+
+/// The newest status of each node that the event loop has not taken yet, and when it arrived.
+#[derive(Debug, Default)]
+pub(crate) struct Newest {
+    statuses: Mutex<BTreeMap<Slot, (Time, Arc<Status>)>>,
+    changed: Notify,
+}
+
+impl Newest {
+    fn put(&self, slot: Slot, at: Time, status: Arc<Status>) {
+        self.statuses.lock().expect("no holder panics").insert(slot, (at, status));
+        self.changed.notify_one();
+    }
+
+    fn forget(&self, slot: Slot) {
+        self.statuses.lock().expect("no holder panics").remove(&slot);
+    }
+
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    pub(crate) fn take(&self) -> Vec<Msg> {
+        let statuses = std::mem::take(&mut *self.statuses.lock().expect("no holder panics"));
+        let msg = |(slot, (at, status))| Msg { at, body: Body::Node(slot, NodeMsg::Status(status)) };
+        statuses.into_iter().map(msg).collect()
+    }
+}
+
+/// How tasks send messages to the event loop.
+#[derive(Clone, Debug)]
+pub struct EventSender {
+    pub queue: mpsc::Sender<Msg>,
+    pub(crate) newest: Arc<Newest>,
+    /// Notified when a node was started, so that its task connects at once.
+    pub(crate) retry: Arc<Notify>,
+    /// The selected group. The tasks open new streams when it changes.
+    pub group: tokio::sync::watch::Sender<Option<GroupId>>,
+    pub(crate) clock: Clock,
+}
+
+impl EventSender {
+    pub fn select(&self, group: Option<GroupId>) {
+        self.group.send_if_modified(|before| std::mem::replace(before, group) != group);
+    }
+
+    /// Addresses a request to the selected group.
+    pub(super) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(group) = *self.group.borrow() {
+            request.metadata_mut().insert(GROUP_HEADER, group.0.into());
+        }
+        request
+    }
+
+    /// Sends a line of this program.
+    pub async fn notice(&self, text: String) -> Result<(), SendError<Msg>> {
+        self.queue.send(Msg { at: self.clock.now(), body: Body::Notice(Ok(text)) }).await
+    }
+}
+
+/// Watches one node until the console ends.
+pub async fn watch(slot: Slot, channel: Channel, has_tls: bool, sender: EventSender) {
+    watch_and_notify(slot, channel, has_tls, sender, Arc::default()).await;
+}
+
+/// As [`watch`], and notifies `connected` after the first status of each stream.
+pub(super) async fn watch_and_notify(
+    slot: Slot,
+    channel: Channel,
+    has_tls: bool,
+    sender: EventSender,
+    connected: Arc<Notify>,
+) {
+    let mut group = sender.group.subscribe();
+    let mut watch = Watch {
+        slot,
+        has_tls,
+        sender,
+        connected,
+        boot_id: String::new(),
+        from_seq: None,
+        earlier_upto: 0,
+        failures: 0,
+        lost: 0,
+        members: Vec::new(),
+        members_due: Instant::now(),
+    };
+    while watch.send(NodeMsg::Connecting).await {
+        let End { why, cause } = loop {
+            tokio::select! {
+                end = watch.session(AdminClient::new(channel.clone())) => break end,
+                _ = group.changed() => watch.earlier_upto = UNKNOWN,
+            }
+            watch.sender.newest.forget(slot);
+        };
+        watch.sender.newest.forget(slot);
+        let wait = backoff(watch.failures, random());
+        watch.failures = watch.failures.saturating_add(1);
+        let at_run_ms = watch.sender.clock.now().run_ms + ms(wait);
+        if !watch.send(NodeMsg::Retrying { at_run_ms, why: clean(&why), cause }).await {
+            return;
+        }
+        tokio::select! {
+            () = sleep(wait) => {}
+            () = watch.sender.retry.notified() => watch.failures = 0,
+        }
+    }
+}
+
+/// Why a stream has ended, or has not begun.
+struct End {
+    why: String,
+    cause: Option<Disconnect>,
+}
+
+impl End {
+    fn because(why: impl Into<String>) -> End {
+        End { why: why.into(), cause: None }
+    }
+
+    /// `has_right_protocol` rules out that the node has closed the connection for lack of TLS.
+    fn of(status: &tonic::Status, has_right_protocol: bool) -> End {
+        let failure = NotConnected::of_first_call(status, has_right_protocol);
+        let cause = match failure.cause {
+            ProblemCause::OtherCluster if is_from_other_cluster(status) => Some(Disconnect::OtherCluster),
+            ProblemCause::ClosedPort => Some(Disconnect::NoProcess),
+            ProblemCause::Certificate if failure.is_certificate_expired => Some(Disconnect::CertificateExpired),
+            ProblemCause::Certificate | ProblemCause::TlsMismatch => Some(Disconnect::AccessRefused),
+            _ => None,
+        };
+        End { why: failure.detail, cause }
+    }
+}
+
+struct Watch {
+    slot: Slot,
+    has_tls: bool,
+    sender: EventSender,
+    connected: Arc<Notify>,
+    /// The process that the last stream was of, and the next observation of it.
+    boot_id: String,
+    from_seq: Option<u64>,
+    /// The observations up to this one were made before their group was selected.
+    earlier_upto: u64,
+    failures: u32,
+    /// Observations that were lost and not reported yet.
+    lost: u64,
+    /// The members that were last passed on, and when the same ones are passed on again.
+    members: Vec<wire::MemberAddress>,
+    members_due: Instant,
+}
+
+impl Watch {
+    /// Receives one stream from its beginning to its end. Returns why it ended.
+    async fn session(&mut self, mut client: AdminClient<Channel>) -> End {
+        let from_seq = if self.earlier_upto == UNKNOWN { Some(0) } else { self.from_seq };
+        let request = self.sender.request(wire::ObserveRequest {
+            from_seq,
+            boot_id: self.boot_id.clone(),
+            typed_only: true,
+            with_messages: true,
+            ..Default::default()
+        });
+        let opening = async {
+            let mut stream = client.observe(request).await?.into_inner();
+            let first = stream.message().await?;
+            Ok::<_, tonic::Status>((stream, first))
+        };
+        // A distant node gets more time after each failure.
+        let limit = FIRST_EVENT_MAX * (1 + self.failures.min(4));
+        let (mut stream, mut next) = match timeout(limit, opening).await {
+            Err(_) => return End::because(format!("no answer within {} ms", limit.as_millis())),
+            Ok(Err(status)) => return End::of(&status, self.has_tls || !self.boot_id.is_empty()),
+            Ok(Ok(opened)) => opened,
+        };
+        while let Some(ObserveEvent { event }) = next {
+            // A newer node may send an event that this console does not know.
+            if let Some(event) = event {
+                self.event(event).await;
+            }
+            next = match self.next(&mut stream).await {
+                Ok(next) => next,
+                Err(status) => return ended(&status),
+            };
+        }
+        End::because("the node ended the stream")
+    }
+
+    /// Waits for the next event. Reports the node as silent if none arrives for too long.
+    async fn next(&self, stream: &mut Streaming<ObserveEvent>) -> Result<Option<ObserveEvent>, tonic::Status> {
+        let last_contact = Instant::now();
+        let mut due = last_contact + SILENT_AFTER;
+        loop {
+            match timeout_at(due, stream.message()).await {
+                Ok(next) => return next,
+                Err(_) => match extended(due, Instant::now()) {
+                    Some(later) => due = later,
+                    None => break,
+                },
+            }
+        }
+        let since_run_ms = self.sender.clock.now().run_ms.saturating_sub(ms(last_contact.elapsed()));
+        self.send(NodeMsg::Silent { since_run_ms }).await;
+        let next = stream.message().await;
+        if next.is_ok() {
+            self.send(NodeMsg::Heard).await;
+        }
+        next
+    }
+
+    async fn event(&mut self, event: Event) {
+        match event {
+            Event::Snapshot(raw) => {
+                self.failures = 0;
+                self.earlier_upto = if self.earlier_upto == UNKNOWN { raw.observation_seq } else { 0 };
+                if self.boot_id != raw.boot_id {
+                    let is_first = self.boot_id.is_empty();
+                    self.from_seq = Some(if is_first { raw.observation_seq.saturating_add(1) } else { 1 });
+                    self.boot_id.clone_from(&raw.boot_id);
+                }
+                self.send(NodeMsg::Snapshot(Arc::new(Status::from_wire(raw)))).await;
+                self.connected.notify_one();
+            }
+            Event::Status(mut raw) => {
+                self.drop_repeated_members(&mut raw);
+                let status = Arc::new(Status::from_wire(raw));
+                self.sender.newest.put(self.slot, self.sender.clock.now(), status);
+                self.report_lost();
+            }
+            Event::Observations(wire::Observations { list, sent }) => {
+                for message in sent {
+                    // They are a sample, so one that finds the queue full is not missed.
+                    self.try_send(NodeMsg::Sent(message));
+                }
+                for mut observation in list {
+                    // It is the same in the whole stream, and would be most of a long history.
+                    observation.boot_id = String::new();
+                    let is_new_of_process = observation.group == 0 && Some(observation.seq) >= self.from_seq;
+                    if observation.seq <= self.earlier_upto && !is_new_of_process {
+                        let observation = Arc::new(observation);
+                        if observation.group != 0 && !event_text::Event::of(&observation, false).is_frequent() {
+                            self.send(NodeMsg::Earlier(observation)).await;
+                        }
+                        continue;
+                    }
+                    self.from_seq = Some(observation.seq.saturating_add(1));
+                    self.report_lost();
+                    if !self.try_send(NodeMsg::Observed(Arc::new(observation))) {
+                        self.lost += 1;
+                    }
+                }
+            }
+            // The node no longer has all earlier observations.
+            Event::Dropped(_)
+                if self.earlier_upto > 0 && self.from_seq <= Some(self.earlier_upto.saturating_add(1)) => {}
+            Event::Dropped(count) => {
+                self.lost = self.lost.saturating_add(count);
+                self.report_lost();
+            }
+            Event::StillHere(_) => {}
+        }
+    }
+
+    /// Each status lists all members, so reading them all would cost the square of their number.
+    fn drop_repeated_members(&mut self, status: &mut wire::NodeStatus) {
+        let now = Instant::now();
+        if status.role() != wire::Role::Leader && now < self.members_due && status.known == self.members {
+            status.known = Vec::new();
+        } else {
+            self.members.clone_from(&status.known);
+            self.members_due = now + MEMBERS_EVERY;
+        }
+    }
+
+    fn report_lost(&mut self) {
+        if self.lost > 0 && self.try_send(NodeMsg::Dropped(self.lost)) {
+            self.lost = 0;
+        }
+    }
+
+    /// Sends a message that must arrive, and waits if the queue is full. Returns false if the console has ended.
+    async fn send(&self, news: NodeMsg) -> bool {
+        self.sender.queue.send(self.msg(news)).await.is_ok()
+    }
+
+    /// Sends a message if the queue is not full.
+    fn try_send(&self, news: NodeMsg) -> bool {
+        self.sender.queue.try_send(self.msg(news)).is_ok()
+    }
+
+    fn msg(&self, news: NodeMsg) -> Msg {
+        Msg { at: self.sender.clock.now(), body: Body::Node(self.slot, news) }
+    }
+}
+
+/// Returns until when to wait for an event that was due; none if the node is silent. If this process was suspended, events
+/// may have arrived that it has not read yet.
+fn extended(due: Instant, now: Instant) -> Option<Instant> {
+    (now > due + LATE).then(|| now + SILENT_AFTER / 2)
+}
+
+/// Describes why an open stream ended. The words of the layers below do not help an operator.
+fn ended(status: &tonic::Status) -> End {
+    match status.code() {
+        // The keep-alive was not answered.
+        Code::Unavailable => End::because("it no longer answers"),
+        _ if status.source().is_some() => End::because("the connection broke"),
+        _ => End::of(status, true),
+    }
+}
+
+/// Returns the wait after so many failures. It varies by a fifth, so that several consoles do not connect at the same moment.
+fn backoff(failures: u32, random: u64) -> Duration {
+    let base = BACKOFF_FIRST.saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF_MAX);
+    base.mul_f64(0.8 + 0.4 * (random % 1000) as f64 / 1000.0)
+}
+
+fn random() -> u64 {
+    RandomState::new().build_hasher().finish()
+}
+
+pub fn sender() -> (EventSender, mpsc::Receiver<Msg>) {
+    let (queue, inbox) = mpsc::channel(QUEUE_MAX);
+    (
+        EventSender {
+            queue,
+            newest: Arc::default(),
+            retry: Arc::default(),
+            group: Default::default(),
+            clock: Clock::start(),
+        },
+        inbox,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_latest_status_of_the_current_stream_is_kept() {
+        let newest = Newest::default();
+        let status = |commit| Arc::new(Status::from_wire(wire::NodeStatus { commit, ..Default::default() }));
+        (1..=9).for_each(|commit| newest.put(Slot(0), Time::default(), status(commit)));
+        newest.put(Slot(1), Time::default(), status(5));
+        newest.forget(Slot(1));
+        let taken = newest.take();
+        let [Msg { body: Body::Node(Slot(0), NodeMsg::Status(latest)), .. }] = &taken[..] else { panic!("{taken:?}") };
+        assert_eq!(latest.commit, 9);
+        assert!(newest.take().is_empty());
+    }
+
+    #[test]
+    fn a_resumed_console_reads_pending_messages_before_a_node_counts_as_silent() {
+        assert!(SILENT_AFTER < Duration::from_secs(1), "a silent node is noticed within a second");
+        let due = Instant::now();
+        assert_eq!(extended(due, due + LATE), None);
+        let resumed = due + SILENT_AFTER * 10;
+        let again = extended(due, resumed).expect("the deadline is extended once");
+        assert_eq!((again, extended(again, again)), (resumed + SILENT_AFTER / 2, None));
+    }
+
+    #[test]
+    fn a_broken_stream_has_a_short_description() {
+        let broken = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
+        assert_eq!(ended(&tonic::Status::from_error(broken.into())).why, "the connection broke");
+        assert_eq!(ended(&tonic::Status::unknown("too many streams")).why, "too many streams");
+    }
+
+    #[test]
+    fn the_backoff_doubles_up_to_its_limit() {
+        let nominal = |failures| backoff(failures, 500).as_millis();
+        assert_eq!([0, 1, 2, 3, 4, 5, 60].map(nominal), [250, 500, 1000, 2000, 4000, 5000, 5000]);
+        assert_eq!(backoff(0, 0).as_millis(), 200);
+        assert!(backoff(99, 999) < Duration::from_secs(6));
+    }
+}

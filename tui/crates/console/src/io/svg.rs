@@ -1,0 +1,282 @@
+//! Draws a screen as an SVG picture, or several screens as an animation.
+//!
+//! Every cell stays on the grid, whatever font the reader has: each piece of text has a fixed width, and lines and bars are
+//! drawn as shapes, because fonts leave gaps between them. A row that several screens share, as most do, is in the file once.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    fmt::Write as _,
+};
+
+use raftdeck_look::{colour::Rgb, palette};
+use ratatui::{
+    buffer::{Buffer, Cell},
+    style::{Color, Modifier},
+};
+
+use crate::style::theme::Theme;
+
+/// Pixels of a cell and of its text: monospaced fonts have an advance of 0.6.
+const CELL: (u16, u16) = (9, 18);
+const TEXT: u16 = 15;
+/// From the top of a cell to the baseline of the text.
+const BASE: u16 = 14;
+const MARGIN: u16 = 8;
+
+/// The width of a thin line. A line of one pixel vanishes in places when a page scales the picture down.
+const LINE: f64 = 1.4;
+
+/// The 16 colours for a theme that leaves them to the terminal.
+const SIXTEEN: [&str; 16] = [
+    "#14181d", "#f0524f", "#5cbf5a", "#d9b43f", "#5b8def", "#c678dd", "#3fb8c4", "#c3c7cb", //
+    "#767f8a", "#ff7b78", "#7ee07c", "#f2d06b", "#84aaf7", "#dc9cf0", "#6bd6e0", "#ffffff",
+];
+
+/// The colours of cells that have none of their own.
+struct Inks {
+    ground: String,
+    text: String,
+}
+
+fn hex(Rgb(red, green, blue): Rgb) -> String {
+    format!("#{red:02x}{green:02x}{blue:02x}")
+}
+
+fn name(colour: Color, otherwise: &str) -> String {
+    match colour {
+        Color::Indexed(index) => Rgb::of_index(index).map_or_else(|| SIXTEEN[usize::from(index)].to_owned(), hex),
+        Color::Rgb(red, green, blue) => hex(Rgb(red, green, blue)),
+        // The config file can name one of the sixteen.
+        named => {
+            NAMED.as_flattened().iter().position(|one| *one == named).map_or(otherwise, |at| SIXTEEN[at]).to_owned()
+        }
+    }
+}
+
+impl Inks {
+    fn of(theme: Theme) -> Inks {
+        let palette = if theme == Theme::Light { &palette::LIGHT } else { &palette::DARK };
+        Inks { ground: hex(palette.background), text: hex(palette.text) }
+    }
+
+    /// Returns the foreground and the background of a cell.
+    fn of_cell(&self, cell: &Cell) -> (String, String) {
+        let (fore, back) = (name(cell.fg, &self.text), name(cell.bg, &self.ground));
+        if cell.modifier.contains(Modifier::REVERSED) { (back, fore) } else { (fore, back) }
+    }
+}
+
+/// The colours that have a name, in the order of their numbers.
+const NAMED: [[Color; 8]; 2] = {
+    use Color::*;
+    [
+        [Black, Red, Green, Yellow, Blue, Magenta, Cyan, Gray],
+        [DarkGray, LightRed, LightGreen, LightYellow, LightBlue, LightMagenta, LightCyan, White],
+    ]
+};
+
+/// Draws screens of one size, each shown for a time in milliseconds. A single screen is a still picture.
+pub fn svg(screens: &[(Buffer, u64)], theme: Theme) -> String {
+    let inks = Inks::of(theme);
+    let area = screens.first().map_or_else(Default::default, |(buffer, _)| buffer.area);
+    let (wide, high) = (area.width * CELL.0, area.height * CELL.1);
+    let (all_wide, all_high) = (wide + 2 * MARGIN, high + 2 * MARGIN);
+    let mut known: HashMap<String, usize> = HashMap::new();
+    let (mut defs, mut frames) = (String::new(), String::new());
+    for (at, (buffer, _)) in screens.iter().enumerate() {
+        let _ = write!(frames, "<g transform=\"translate({})\">", at * usize::from(wide));
+        for (cells, y) in rows(buffer).zip((0..).step_by(CELL.1.into())) {
+            let next = known.len();
+            let id = *known.entry(row(cells, &inks)).or_insert_with_key(|drawn| {
+                let _ = writeln!(defs, "<g id=\"r{next}\">{drawn}</g>");
+                next
+            });
+            let _ = write!(frames, "<use href=\"#r{id}\" y=\"{y}\"/>");
+        }
+        frames += "</g>\n";
+    }
+    let (style, class) = motion(screens, wide);
+    let Inks { ground, text } = inks;
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{all_wide}\" height=\"{all_high}\" \
+         viewBox=\"0 0 {all_wide} {all_high}\">\n\
+         <style>text{{font:{TEXT}px ui-monospace,\"DejaVu Sans Mono\",Menlo,Consolas,monospace;white-space:pre;\
+         fill:{text}}}path{{shape-rendering:crispEdges}}{style}</style>\n\
+         <defs>\n{defs}</defs>\n\
+         <rect width=\"{all_wide}\" height=\"{all_high}\" rx=\"6\" fill=\"{ground}\"/>\n\
+         <svg x=\"{MARGIN}\" y=\"{MARGIN}\" width=\"{wide}\" height=\"{high}\"><g{class}>\n{frames}</g></svg>\n</svg>\n"
+    )
+}
+
+/// The screens are side by side, and the animation moves the visible part.
+fn motion(screens: &[(Buffer, u64)], wide: u16) -> (String, &'static str) {
+    let whole_ms: u64 = screens.iter().map(|(_, ms)| ms).sum();
+    if screens.len() < 2 || whole_ms == 0 {
+        return (String::new(), "");
+    }
+    let (mut style, mut at_ms) = (String::from("@keyframes film{"), 0);
+    for (at, (_, ms)) in screens.iter().enumerate() {
+        let percent = at_ms as f64 * 100.0 / whole_ms as f64;
+        let _ = write!(style, "{percent:.3}%{{transform:translateX(-{}px)}}", at * usize::from(wide));
+        at_ms += ms;
+    }
+    let _ = write!(style, "}}.film{{animation:film {whole_ms}ms steps(1,end) infinite}}");
+    (style, " class=\"film\"")
+}
+
+pub(crate) fn rows(buffer: &Buffer) -> impl Iterator<Item = &[Cell]> {
+    buffer.content.chunks(usize::from(buffer.area.width).max(1))
+}
+
+fn row(cells: &[Cell], inks: &Inks) -> String {
+    // All backgrounds of one colour are one path, and so are all shapes. The shapes are on top.
+    let mut paths: [BTreeMap<String, String>; 2] = Default::default();
+    let mut left = 0;
+    for run in cells.chunk_by(|a, b| inks.of_cell(a).1 == inks.of_cell(b).1) {
+        let (wide, (_, back)) = (run.len() as u16 * CELL.0, inks.of_cell(&run[0]));
+        if back != inks.ground {
+            let _ = write!(paths[0].entry(back).or_default(), "M{left} 0h{wide}v{}h-{wide}z", CELL.1);
+        }
+        left += wide;
+    }
+
+    // Each word is a text, because some programs drop spaces. Characters beyond ASCII may come from another font, so they
+    // are not in one text with others.
+    let is_letter = |cell: &Cell| cell.symbol().is_ascii() && cell.symbol() != " ";
+    let is_joined =
+        |a: &Cell, b: &Cell| a.style() == b.style() && (a.symbol() == b.symbol() || (is_letter(a) && is_letter(b)));
+    let mut texts = String::new();
+    let mut right = 0;
+    for run in cells.chunk_by(is_joined) {
+        let (left, wide) = (right, run.len() as u16 * CELL.0);
+        right += wide;
+        let (fore, _) = inks.of_cell(&run[0]);
+        if let Some(path) = shape(run[0].symbol(), left, run.len() as u16) {
+            *paths[1].entry(fore).or_default() += &path;
+            continue;
+        }
+        let text: String = run.iter().map(Cell::symbol).collect();
+        if text.trim().is_empty() {
+            continue;
+        }
+        let text = raftdeck_admin::text::values::xml(&text);
+        let fill = if fore == inks.text { String::new() } else { format!(" style=\"fill:{fore}\"") };
+        let bold = if run[0].modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
+        let _ = write!(texts, "<text x=\"{left}\" y=\"{BASE}\" textLength=\"{wide}\"{fill}{bold}>{text}</text>");
+        if run[0].modifier.contains(Modifier::CROSSED_OUT) {
+            *paths[1].entry(fore).or_default() += &shape("─", left, run.len() as u16).unwrap_or_default();
+        }
+    }
+    paths
+        .iter()
+        .flatten()
+        .map(|(colour, path)| format!("<path fill=\"{colour}\" d=\"{path}\"/>"))
+        .chain([texts])
+        .collect()
+}
+
+/// Returns the path of a line or a bar that fills this many cells from `left` on; none for text.
+fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
+    // Rectangles: left, top, width and height.
+    const ACROSS: [f64; 4] = [0.0, 9.0, 9.0, LINE];
+    const DOWN: [f64; 4] = [4.0, 0.0, LINE, 18.0];
+    const TO_LEFT: [f64; 4] = [0.0, 9.0, 4.0 + LINE, LINE];
+    const TO_RIGHT: [f64; 4] = [4.0, 9.0, 5.0, LINE];
+    const TO_TOP: [f64; 4] = [4.0, 0.0, LINE, 9.0 + LINE];
+    const TO_BOTTOM: [f64; 4] = [4.0, 9.0, LINE, 9.0];
+    let (wide, high) = (f64::from(CELL.0), f64::from(CELL.1));
+    let rectangles = match symbol.chars().next()? {
+        '─' => vec![ACROSS],
+        '│' => vec![DOWN],
+        '┌' | '╭' => vec![TO_RIGHT, TO_BOTTOM],
+        '┐' | '╮' => vec![TO_LEFT, TO_BOTTOM],
+        '└' | '╰' => vec![TO_RIGHT, TO_TOP],
+        '┘' | '╯' => vec![TO_LEFT, TO_TOP],
+        '├' => vec![DOWN, TO_RIGHT],
+        '┤' => vec![DOWN, TO_LEFT],
+        '┬' => vec![ACROSS, TO_BOTTOM],
+        '┴' => vec![ACROSS, TO_TOP],
+        '┼' => vec![ACROSS, DOWN],
+        '▀' => vec![[0.0, 0.0, wide, high / 2.0]],
+        '■' => vec![[0.0, 5.0, 8.0, 8.0]],
+        '━' => vec![[0.0, 8.0, 9.0, 3.0]],
+        '┃' => vec![[3.0, 0.0, 3.0, 18.0]],
+        '┏' => vec![[3.0, 8.0, 6.0, 3.0], [3.0, 8.0, 3.0, 10.0]],
+        '┓' => vec![[0.0, 8.0, 6.0, 3.0], [3.0, 8.0, 3.0, 10.0]],
+        '┗' => vec![[3.0, 8.0, 6.0, 3.0], [3.0, 0.0, 3.0, 11.0]],
+        '┛' => vec![[0.0, 8.0, 6.0, 3.0], [3.0, 0.0, 3.0, 11.0]],
+        '╌' => vec![[2.0, 9.0, 5.0, LINE]],
+        '╎' => vec![[4.0, 2.0, LINE, 5.0], [4.0, 11.0, LINE, 5.0]],
+        // Each bit of a Braille character is a dot at one of these places.
+        braille @ '\u{2801}'..='\u{28ff}' => {
+            let dots = [(1, 1), (1, 6), (1, 10), (6, 1), (6, 6), (6, 10), (1, 15), (6, 15)].into_iter().enumerate();
+            let set = dots.filter(|(bit, _)| (braille as u32 >> bit) & 1 == 1);
+            set.map(|(_, (x, y))| [f64::from(x), f64::from(y), 2.0, 2.0]).collect()
+        }
+        // Eighths of the height, from below.
+        bar @ '▁'..='█' => {
+            let part = f64::from(bar as u32 - 0x2580) / 8.0 * high;
+            vec![[0.0, high - part, wide, part]]
+        }
+        _ => return None,
+    };
+    let mut path = String::new();
+    for [x, y, own_wide, high] in rectangles {
+        // What reaches from edge to edge is one rectangle for all cells.
+        let (copies, own_wide) = if own_wide >= wide { (1, wide * f64::from(cells)) } else { (cells, own_wide) };
+        for copy in 0..copies {
+            let _ = write!(path, "M{} {y}h{own_wide}v{high}h-{own_wide}z", f64::from(left + copy * CELL.0) + x);
+        }
+    }
+    Some(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use ratatui::{layout::Rect, style::Style};
+
+    use super::*;
+
+    fn screen(line: &str, style: Style) -> Buffer {
+        let mut buffer = Buffer::empty(Rect::new(0, 0, 12, 2));
+        buffer.set_string(0, 0, line, style);
+        buffer
+    }
+
+    #[test]
+    fn text_is_escaped_and_has_its_position_and_colour() {
+        let svg = svg(&[(screen("a<b & c ★", Style::new().fg(Color::Red)), 0)], Theme::Dark);
+        let red = SIXTEEN[1];
+        for part in ["a&lt;b", "&amp;", &format!("x=\"72\" y=\"14\" textLength=\"9\" style=\"fill:{red}\">★</text>")]
+        {
+            assert!(svg.contains(part), "{part}: {svg}");
+        }
+        assert!(!svg.contains("@keyframes"), "a single screen is not animated");
+    }
+
+    #[test]
+    fn a_reversed_cell_swaps_its_colours() {
+        let svg = svg(&[(screen("x", Style::new().add_modifier(Modifier::REVERSED)), 0)], Theme::Light);
+        assert!(svg.contains(&format!("<path fill=\"{}\" d=\"M0 0h9v18h-9z\"/>", hex(palette::LIGHT.text))), "{svg}");
+        assert!(svg.contains(&format!("style=\"fill:{}\">x", hex(palette::LIGHT.background))), "{svg}");
+    }
+
+    #[test]
+    fn equal_rows_are_stored_once() {
+        let screens = [("one", 100), ("two", 300), ("one", 600)].map(|(line, ms)| (screen(line, Style::new()), ms));
+        let svg = svg(&screens, Theme::Dark);
+        assert_eq!(svg.matches(">one<").count(), 1);
+        assert_eq!(svg.matches("href=\"#r0\"").count(), 2);
+        let steps = "0.000%{transform:translateX(-0px)}10.000%{transform:translateX(-108px)}40.000%";
+        assert!(svg.contains(steps) && svg.contains("animation:film 1000ms"), "{svg}");
+    }
+
+    #[test]
+    fn line_and_block_characters_are_drawn_up_to_the_edges_of_their_cells() {
+        assert_eq!(shape("─", 9, 2).unwrap(), "M9 9h18v1.4h-18z");
+        assert_eq!(shape("│", 0, 1).unwrap(), "M4 0h1.4v18h-1.4z");
+        assert_eq!(shape("▄", 0, 1).unwrap(), "M0 9h9v9h-9z");
+        assert_eq!(shape("▀", 0, 1).unwrap(), "M0 0h9v9h-9z");
+        assert_eq!(shape("x", 0, 1), None);
+    }
+}

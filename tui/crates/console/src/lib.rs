@@ -1,0 +1,230 @@
+//! The console: shows a cluster on one screen and runs commands on it.
+//!
+//! ```text
+//!   node tasks --+--> queue --+                              +--> view(&Model) --> screen, at most 30 times a second
+//!   commands ----+            +--> update(&mut Model, Msg)
+//!   keys ------------> queue --+                              +--> commands --> tasks, which answer into the queue
+//! ```
+//!
+//! - `update` is a function of the model and a message that carries its own time; `view` is a function of the model.
+//!   Neither does IO, so a list of messages gives the same screens again.
+//! - Everything that came from outside is kept as facts (`history`), so the console can show the past and replay a recording.
+//! - The loop waits for a message, takes all that are queued, and draws if something changed. It never waits for the network. The
+//!   effect of a key is drawn at once; messages of nodes are taken at most twenty times a second. If nothing changes, nothing is
+//!   drawn, and the header shows the time of the last change.
+//! - A node that is down is shown as down; it never ends the console.
+//!
+//! The layers above `raftdeck_cluster`, each of which imports only those before it: `lists` declares each list; `model` adds what
+//! the operator looks at; `update` changes the model; `views` draw it; `io` has the event loop, the network, the terminal and files.
+
+pub mod io;
+pub(crate) mod lists;
+pub mod model;
+#[cfg(test)]
+mod tests;
+pub(crate) mod update;
+mod views;
+
+use std::{io::IsTerminal as _, path::Path};
+
+use anyhow::{Context as _, bail};
+use raftdeck_admin::{caller::Caller, cluster::Target, signals::Signals};
+use raftdeck_cluster::{history, style, world};
+use raftdeck_scenario::lesson::Lesson;
+use raftdeck_shared::task;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::{
+    history::{
+        recording::{self, Writer},
+        simulation::Stretch,
+    },
+    io::{
+        config,
+        ending::{self, End},
+        event_loop::{EventLoop, KEYS_MAX, continued, read_keys},
+        rpc::Rpc,
+        settings::model,
+        streams::{EventSender, sender},
+        terminal::Screen,
+    },
+    model::{Model, lesson::LessonState, msg::Msg},
+    update::{clock, playback, update},
+    world::fact::Fact,
+};
+
+pub use self::{
+    history::simulation::Simulation,
+    io::{
+        headless::Headless,
+        settings::{ConsoleArgs, context},
+    },
+    style::theme::Theme,
+};
+
+/// A loop that has not ended this long after a signal is blocked.
+const STUCK_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// Runs the console until the operator quits, or SIGTERM, SIGHUP or SIGINT arrives. Restores the terminal before it returns.
+pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    need_terminal("raftdeck watch --plain")?;
+    let (sender, inbox) = sender();
+    let mut rpc = Rpc::open(target, &sender)?;
+    if let Some(ledger) = &console_args.ledger {
+        rpc.follow_ledger(ledger.clone());
+    }
+    open(model(Some(target), console_args, sender.clock.now()), Some(rpc), None, (sender, inbox), console_args).await
+}
+
+/// Opens the console on a cluster that was started for a lesson, with the lesson below the views.
+pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    let (sender, inbox) = sender();
+    let mut model = model(Some(target), console_args, sender.clock.now());
+    model.lesson = Some(Box::new(LessonState::new(&lesson)));
+    model.is_throwaway = lesson.is_slow_motion();
+    let mut rpc = Rpc::open(target, &sender)?;
+    let target = Target { caller: Caller::Silent, ..target.clone() };
+    let (_interrupt, orders) = io::lesson::start(&target, console_args.verbs.clone(), lesson, sender.clone());
+    rpc.lesson = Some(orders);
+    open(model, Some(rpc), None, (sender, inbox), console_args).await
+}
+
+pub async fn replay(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    let records = recording::read(file).map_err(anyhow::Error::msg)?;
+    need_terminal("raftdeck replay FILE --svg PICTURE")?;
+    let (sender, inbox) = sender();
+    let mut model = model(None, console_args, sender.clock.now());
+    playback::open_recording(&mut model, records);
+    open(model, None, None, (sender, inbox), console_args).await
+}
+
+/// Shows a simulation in the console. The operator controls its time.
+pub async fn simulate(simulation: Simulation, console_args: &ConsoleArgs) -> anyhow::Result<()> {
+    need_terminal("raftdeck sim, in a pipe")?;
+    let (sender, inbox) = sender();
+    let mut model = model(None, console_args, sender.clock.now());
+    let mut stretches = io::simulator::start(&simulation).context("cannot simulate")?;
+    let first = stretches.recv().await.context("the simulation did not begin")?;
+    playback::open_simulation(&mut model, simulation, first);
+    open(model, None, Some(stretches), (sender, inbox), console_args).await
+}
+
+/// Shows a lesson in the simulator.
+pub async fn learn_simulated(
+    simulation: Simulation,
+    lesson: &Lesson,
+    console_args: &ConsoleArgs,
+) -> anyhow::Result<()> {
+    need_terminal("raftdeck learn NAME --print")?;
+    let (sender, inbox) = sender();
+    let mut model = model(None, console_args, sender.clock.now());
+    io::lesson::simulate(&mut model, simulation, lesson).await?;
+    open(model, None, None, (sender, inbox), console_args).await
+}
+
+/// Records what the nodes report, without a screen, until SIGINT, SIGTERM, SIGHUP or `until` ends it. Returns the number of
+/// facts and of nodes.
+pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()>) -> anyhow::Result<(u64, usize)> {
+    let (sender, mut inbox) = sender();
+    sender.select(target.group);
+    let rpc = Rpc::open(target, &sender)?;
+    let mut signals = Signals::of(&target.caller).context("cannot listen for signals")?;
+    let mut model = model(Some(target), &ConsoleArgs::default(), sender.clock.now());
+    if let Some(group) = target.group {
+        model.add_fact(Fact::Group(group));
+    }
+    let begun = Writer::begin(file, &model.live, &model.history);
+    let mut writer = begun.with_context(|| format!("cannot write {}", file.display()))?;
+    let mut until = std::pin::pin!(until);
+    loop {
+        let mut batch = Vec::new();
+        tokio::select! {
+            Some(msg) = inbox.recv() => batch.push(msg),
+            () = sender.newest.changed() => {}
+            _ = signals.next() => break,
+            () = &mut until => break,
+        }
+        batch.extend(sender.newest.take());
+        for effect in batch.into_iter().flat_map(|msg| update(&mut model, msg)) {
+            rpc.start(effect);
+        }
+        writer.follow(&model.history).with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok((writer.written, model.live.nodes.len()))
+}
+
+/// Returns the page of all keys and its rows, with the changes of the config file; or the mistakes in that file.
+pub fn keys(console_args: &ConsoleArgs) -> Result<(String, Vec<[String; 4]>), Vec<String>> {
+    let config = config::read(console_args.config.as_deref());
+    if config.mistakes.is_empty() {
+        Ok((config.keys.page(&console_args.verbs), config.keys.table(&console_args.verbs)))
+    } else {
+        Err(config.mistakes)
+    }
+}
+
+pub fn need_terminal(instead: &str) -> anyhow::Result<()> {
+    if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
+        bail!("the console needs a terminal; without one, use: {instead}");
+    }
+    if std::env::var_os("TERM").is_some_and(|terminal| terminal == "dumb") {
+        bail!("the console needs a terminal that can move its cursor, and TERM is dumb; use: {instead}");
+    }
+    Ok(())
+}
+
+/// Sets up the terminal and runs the event loop.
+async fn open(
+    model: Model,
+    rpc: Option<Rpc>,
+    stretches: Option<mpsc::Receiver<Stretch>>,
+    (sender, inbox): (EventSender, mpsc::Receiver<Msg>),
+    console_args: &ConsoleArgs,
+) -> anyhow::Result<()> {
+    let signals = Signals::listen().context("cannot listen for signals")?;
+    let continued = continued().context("cannot listen for signals")?;
+    let mut screen = Screen::enter().context("cannot take the terminal")?;
+    if model.mouse {
+        screen.mouse(true)?;
+    }
+    let (gone, input_gone) = oneshot::channel();
+    let (queue, keys) = mpsc::channel(KEYS_MAX);
+    let clock = sender.clock;
+    std::thread::spawn(move || read_keys(&queue, clock, gone));
+    let stuck = task::spawn(end_if_stuck(Signals::listen().context("cannot listen for signals")?));
+    let (writer, console_args) = (None, console_args.clone());
+    let mut console = EventLoop {
+        model,
+        screen,
+        rpc,
+        stretches,
+        inbox,
+        keys,
+        sender,
+        signals,
+        continued,
+        input_gone,
+        writer,
+        console_args,
+    };
+    let ended = console.run().await;
+    let EventLoop { mut model, screen, rpc, inbox, .. } = console;
+    drop(screen);
+    stuck.abort();
+    if let (Some(rpc), Some(setting)) = (&rpc, clock::release(&mut model)) {
+        let _ = rpc.set_clock(setting).await; // Otherwise time runs again when the last setting expires.
+    }
+    ending::finish(model, inbox, ended.as_ref().copied().unwrap_or(End::Forced)).await;
+    if let Some(rpc) = rpc {
+        rpc.close().await;
+    }
+    ended.map(drop)
+}
+
+/// If nothing reads the terminal, a write blocks, and the loop cannot handle a signal in the middle of a frame. This ends the
+/// process all the same.
+async fn end_if_stuck(mut signals: Signals) {
+    signals.next().await;
+    tokio::time::sleep(STUCK_AFTER).await;
+    std::process::exit(1);
+}

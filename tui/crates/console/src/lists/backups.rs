@@ -1,0 +1,20 @@
+//! The backups that were requested, as far as the audit logs have them.
+
+use raftdeck_admin::read::audit::BACKUP_TEXT;
+
+use super::{
+    audit,
+    declaration::{Does, FormSpec, List, Word, on},
+};
+
+pub(crate) const LIST: List = List {
+    name: "backups",
+    about: "when backups were requested, and by whom",
+    read: Some(|reader, _| Box::pin(audit::read(reader, BACKUP_TEXT))),
+    empty: "none among the last requests (A takes one)",
+    actions: &[on(&["A"], "backup", "take a backup", Does::Form(&TAKE))],
+    ..audit::LIST
+};
+
+pub(crate) const TAKE: FormSpec =
+    FormSpec::new("Take a backup", "backup _", &[("file", Word::Text("on this machine"))]);

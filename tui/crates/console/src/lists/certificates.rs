@@ -1,0 +1,35 @@
+//! The certificates in the folder that the cluster file names, on this machine.
+
+use raftdeck_admin::read::certificates::{Listed, listed};
+use raftdeck_shared::task;
+
+use super::{
+    declaration::{Does, FormSpec, List, Word, on},
+    row::Table,
+    source::{Answer, Reader, Request},
+};
+
+pub(crate) const LIST: List = List {
+    name: "certificates",
+    about: "certificates, and when they expire",
+    columns: &[("file", 0), ("days", 0), ("expires", 1), ("owner", 0)],
+    read: Some(|reader, request| Box::pin(read(reader, request))),
+    actions: &[
+        on(&["A"], "add-certificate", "make a certificate for a person or a program", Does::Form(&CLIENT)),
+        on(&["r"], "renew", "make all certificates again", Does::Run("cert renew")),
+        on(&["v"], "verify", "check all certificates", Does::Run("cert check")),
+    ],
+    ..List::PLAIN
+};
+
+const CLIENT: FormSpec =
+    FormSpec::new("A client certificate", "cert client _", &[("name", Word::Text("of its owner"))]);
+
+async fn read(reader: Reader, _: Request) -> Answer {
+    let file = reader.target.file.as_ref().ok_or("they are beside the cluster file: name it with --cluster")?;
+    let tls = file.tls.as_ref().ok_or("the cluster has no TLS")?;
+    let directory = tls.folder(&reader.target.location.cluster_file("certificates")?);
+    let state = directory.display().to_string();
+    let all = task::spawn_blocking(move || listed(&directory)).await??;
+    Ok(Table { state, ..all.iter().map(Listed::row).collect() })
+}

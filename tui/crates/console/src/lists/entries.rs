@@ -1,0 +1,40 @@
+//! The entries of the Raft log of one node, newest first. The node decides how much of them a user may see.
+
+use raftdeck_admin::read::entries::{self, row};
+use raftdeck_shared::operations::roles::READERS;
+
+use super::{
+    declaration::{List, Scope},
+    row::Table,
+    source::{Answer, Reader, Request},
+};
+
+pub(crate) const LIST: List = List {
+    name: "entries",
+    about: "entries of the Raft log of the node under the cursor",
+    columns: entries::COLUMNS,
+    scope: Scope::Replica,
+    read: Some(|reader, request| Box::pin(read(reader, request))),
+    read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
+    roles: READERS,
+    empty: "its log is empty",
+    ..List::PLAIN
+};
+
+async fn read(reader: Reader, request: Request) -> Answer {
+    let newest = request.query.from.parse().unwrap_or(u64::MAX);
+    let log = entries::read(&reader, &request.query.node, request.query.group, newest, entries::PAGE_MAX).await?;
+    let next = log.rows.last().filter(|oldest| oldest.index > log.first).map(|oldest| (oldest.index - 1).to_string());
+    Ok(Table { next, state: format!("its log has {}..{}", log.first, log.last), ..log.rows.iter().map(row).collect() })
+}
+
+async fn read_details(reader: Reader, request: Request) -> Answer {
+    let index = request.query.from.parse()?;
+    let entry = entries::read(&reader, &request.query.node, request.query.group, index, 1)
+        .await?
+        .rows
+        .pop()
+        .filter(|entry| entry.index == index);
+    let entry = entry.ok_or_else(|| format!("the log of {} has no entry {index}", request.query.node))?;
+    Ok([row(&entry).field("calls", entry.details.join("\n"))].into_iter().collect())
+}

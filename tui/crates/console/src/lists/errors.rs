@@ -1,0 +1,71 @@
+//! The jobs that have failed, in groups by state, handler and the pattern of their error.
+
+use std::sync::Arc;
+
+use raftdeck_admin::{
+    commands::jobs::filter::describe_unavailable,
+    read::errors::{self, row},
+};
+use raftdeck_shared::{
+    operations::roles::READERS_OF_JOBS,
+    query::Query,
+    wire::{JobSummary, ListRequest},
+};
+
+use super::{
+    declaration::{Arity, Does, List, Operation, on},
+    jobs::search,
+    row::Table,
+    source::{Answer, Reader, Request},
+};
+use crate::style::theme::Tone;
+
+pub(crate) const LIST: List = List {
+    name: "errors",
+    about: "failed jobs, grouped by their errors",
+    view: "problems",
+    columns: errors::COLUMNS,
+    read: Some(|reader, request| Box::pin(read(reader, request))),
+    has_query: true,
+    is_costly: true,
+    roles: READERS_OF_JOBS,
+    empty: "no job has failed",
+    open: Some(Does::JobsOfRow),
+    actions: &[
+        on(
+            &["r"],
+            "retry-group",
+            "retry the jobs with this error now",
+            Does::Apply(Operation::new("retry", Arity::Each)),
+        ),
+        on(
+            &["c"],
+            "cancel-group",
+            "cancel the retryable jobs with this error",
+            Does::Apply(Operation::new("cancel", Arity::Each)),
+        ),
+        on(
+            &["D"],
+            "purge-group",
+            "delete the discarded jobs with this error",
+            Does::Apply(Operation::new("purge", Arity::Each)),
+        ),
+    ],
+    ..List::PLAIN
+};
+
+async fn read(reader: Reader, mut request: Request) -> Answer {
+    let filter = request.query.filter.query.clone();
+    request.query.filter.query = filter.clone().in_states(errors::STATES);
+    let (reply, is_unfinished) =
+        search(&reader, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
+    let table = table(reply.summary.as_ref().ok_or("the node cannot count jobs")?, &filter)
+        .lacking(Tone::Bad, describe_unavailable(&reply));
+    Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
+}
+
+pub(crate) fn table(summary: &JobSummary, filter: &Query) -> Table {
+    let others = summary.jobs_beyond(usize::MAX);
+    let table: Table = summary.groups.iter().filter_map(|group| row(group, filter)).collect();
+    table.lacking(Tone::Plain, (others > 0).then(|| format!("{others} more jobs are in smaller groups")))
+}

@@ -1,0 +1,46 @@
+//! The problems of the past and the present, each with its start and end.
+
+use raftdeck_admin::{read::incidents, text::row::Value};
+
+use super::{
+    declaration::{Does, List},
+    row::{Row, Table},
+    source::Known,
+};
+use crate::{style::theme::Tone, world::outage::Outage};
+
+pub(crate) const LIST: List = List {
+    name: "incidents",
+    about: "past and present problems, with their start and end",
+    view: "faults",
+    columns: &[("since", 0), ("duration", 0), ("object", 0), ("severity", 2), ("problem", 0)],
+    fields: super::problems::CAUSE,
+    known: Some(known),
+    details: &["problem", "effects"],
+    empty: "no incidents on record",
+    open: Some(Does::Moment),
+    ..List::PLAIN
+};
+
+fn known(Known { world, .. }: &Known<'_>) -> Table {
+    match world.incidents() {
+        Some(all) => Table::from_iter(all.iter().map(incidents::row))
+            .noting(Tone::Dim, world.outages.newest().next().map(describe)),
+        None => world.outages.newest().map(outage_row).collect(),
+    }
+}
+
+fn describe(outage: &Outage) -> String {
+    let cost = outage.cost();
+    if cost.is_empty() { outage.name() } else { format!("{}: {cost}", outage.name()) }
+}
+
+/// A lesson or a recording has no journals, but the faults in it are known.
+fn outage_row(outage: &Outage) -> Row {
+    Row::new(&outage.at_ms)
+        .field("since", Value::Time(outage.at_ms))
+        .field("duration", incidents::duration(outage.over_ms))
+        .field("object", "cluster")
+        .field("problem", describe(outage))
+        .argument("at_ms", Some(outage.at_ms))
+}

@@ -1,0 +1,192 @@
+//! The jobs, newest first. The leaders apply the filter, and the history keeps each page.
+
+use std::{
+    ops::ControlFlow,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use raftdeck_admin::{
+    commands::jobs::filter::{describe_group, describe_search, describe_unavailable},
+    failure::Failure,
+    read::jobs::{row, with_details},
+    text::{job_error, now_ms},
+};
+use raftdeck_shared::{
+    ids::JobId,
+    operations::roles::READERS_OF_JOBS,
+    wire::{Job, JobSummary, ListReply, ListRequest},
+};
+use raftdeck_types::JobState;
+
+use super::{
+    declaration::{Arity, Does, List, Operation, on},
+    row::Table,
+    source::{Answer, CALL_MAX, Known, Reader, Request, SEARCH_MAX},
+};
+use crate::{
+    style::theme::Tone,
+    world::{fact::Fact, jobs},
+};
+
+pub(crate) const LIST: List = List {
+    name: "jobs",
+    about: "jobs",
+    view: "jobs",
+    columns: &[
+        ("id", 0),
+        ("state", 0),
+        ("queue", 1),
+        ("handler", 1),
+        ("prio", 5),
+        ("attempt", 3),
+        ("age", 2),
+        ("submitted", 6),
+        ("due", 2),
+        ("ran", 4),
+        ("worker, error", 0),
+    ],
+    has_query: true,
+    details: &["error", "payload", "output", "waiting", "history"],
+    read: Some(|reader, request| Box::pin(read(reader, request))),
+    known: Some(known),
+    read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
+    count: Some(|reader, request| Box::pin(count(reader, request))),
+    roles: READERS_OF_JOBS,
+    empty: "no jobs (s submits one)",
+    actions: &[
+        on(
+            &["c"],
+            "cancel",
+            "cancel the marked jobs, or the one under the cursor",
+            Does::Apply(Operation::new("cancel", Arity::Together)),
+        ),
+        on(
+            &["r"],
+            "retry",
+            "retry the marked jobs now, or the one under the cursor",
+            Does::Apply(Operation::new("retry", Arity::Together)),
+        ),
+        on(
+            &["f"],
+            "failed",
+            "only discarded jobs, which have failed for good, or all again",
+            Does::JobsInState(JobState::Discarded),
+        ),
+        on(&["m"], "similar", "only jobs with the state and handler of this one", Does::JobsOfRow),
+        on(
+            &["D"],
+            "purge",
+            "delete the marked finished jobs, or the one under the cursor",
+            Does::Apply(Operation::new("purge", Arity::Together)),
+        ),
+        on(
+            &["P"],
+            "hold",
+            "suspend waiting jobs, or let them start",
+            Does::Apply(Operation::new("suspend", Arity::Together).undone_by("unsuspend")),
+        ),
+        on(
+            &["X"],
+            "terminate",
+            "end jobs at once, without waiting for their workers",
+            Does::Apply(Operation::new("terminate", Arity::Together)),
+        ),
+    ],
+    ..List::PLAIN
+};
+
+/// Most groups of equal jobs that are named above the list.
+const CAUSES_MAX: usize = 4;
+
+/// The timeout of one request, in which a node may wait for groups that are down.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// Begins or continues a search, for a short time. Returns the reply so far, and whether the search is unfinished.
+pub(super) async fn search(
+    reader: &Reader,
+    request: &Request,
+    list: ListRequest,
+) -> Result<(ListReply, bool), Failure> {
+    let begun = Instant::now();
+    let mut is_unfinished = false;
+    let until_time_is_up = |_: &ListReply| {
+        is_unfinished = begun.elapsed() >= SEARCH_MAX;
+        if is_unfinished { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    };
+    let list = ListRequest { query: request.query.filter.query.to_string(), skip_unavailable: true, ..list };
+    let reply = reader
+        .client
+        .continue_search(list, request.so_far.as_deref().cloned(), SEARCH_TIMEOUT, until_time_is_up)
+        .await?;
+    Ok((reply, is_unfinished))
+}
+
+/// `<17@1000` begins a page after job 17, which was submitted at that time, and `17` with that job.
+async fn read(reader: Reader, request: Request) -> Answer {
+    let mut list = ListRequest { limit: jobs::PAGE_MAX, ..ListRequest::default() };
+    if let Some(after) = request.query.from.strip_prefix('<') {
+        let (id, submitted_at_ms) = after.split_once('@').unwrap_or((after, "0"));
+        list.before_id = id.parse()?;
+        list.before_ms = Some(submitted_at_ms.parse()?);
+    } else if let Ok(first) = request.query.from.parse::<u64>() {
+        let job = reader.client.get(JobId(first), 0, CALL_MAX).await.ok().and_then(|reply| reply.job);
+        list.before_id = first + 1;
+        list.before_ms = job.map(|job| job.submitted_at_ms);
+    }
+    let (page, is_unfinished) = search(&reader, &request, list).await?;
+    let page = Arc::new(jobs::clean_page(page));
+    Ok(if is_unfinished { unfinished(page, now_ms()) } else { table(page, now_ms()) })
+}
+
+pub(crate) fn unfinished(so_far: Arc<ListReply>, now_ms: u64) -> Table {
+    let note = format!("{} (esc stops)", describe_search(&so_far));
+    Table { so_far: Some(Arc::clone(&so_far)), next: None, fact: None, ..table(so_far, now_ms) }
+        .noting(Tone::Focus, Some(note))
+}
+
+fn known(Known { world, .. }: &Known<'_>) -> Table {
+    let mut table = world.jobs.clone().map(|page| table(page, world.now.unix_ms)).unwrap_or_default();
+    if let Some(job) = &world.job
+        && let Some(listed) = table.rows.iter_mut().find(|row| row.id == job.id.to_string())
+    {
+        *listed = with_details(listed.clone(), job);
+    }
+    table
+}
+
+pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
+    let time = page.next_before_ms.map(|submitted_at_ms| format!("@{submitted_at_ms}")).unwrap_or_default();
+    let next = (page.more && page.next_before > 0).then(|| format!("<{}{time}", page.next_before));
+    let table = Table { next, ..page.jobs.iter().map(|job| row(job, now_ms)).collect() };
+    let table = table.noting(Tone::Bad, describe_unavailable(&page));
+    let discarded = (page.discarded > 0).then(|| format!("{} discarded (f shows only these)", page.discarded));
+    Table { fact: Some(Fact::Jobs(page)), ..table.noting(Tone::Warn, discarded) }
+}
+
+async fn read_details(reader: Reader, request: Request) -> Answer {
+    let id = request.query.from.parse()?;
+    let reply = reader.client.get(JobId(id), 0, CALL_MAX).await.map_err(|error| job_error(id, &error))?;
+    Ok(details(reply.job.ok_or_else(|| format!("job {id}: no such job"))?, now_ms()))
+}
+
+pub(crate) fn details(job: Job, now_ms: u64) -> Table {
+    let rows = vec![with_details(row(&job, now_ms), &job)];
+    Table { rows, fact: Some(Fact::Job(Arc::new(jobs::clean_job(job)))), ..Table::default() }
+}
+
+async fn count(reader: Reader, request: Request) -> Answer {
+    let (reply, is_unfinished) =
+        search(&reader, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
+    let table = counted(reply.summary.as_ref().ok_or("the node cannot count jobs")?);
+    Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
+}
+
+pub(crate) fn counted(summary: &JobSummary) -> Table {
+    let causes = summary.groups.iter().take(CAUSES_MAX);
+    let notes = causes.map(|group| (Tone::Plain, format!("{:>7}  {}", group.jobs, describe_group(group)))).collect();
+    let state = format!("of {}{}", summary.jobs, if summary.incomplete { " or more" } else { "" });
+    let others = summary.jobs_beyond(CAUSES_MAX);
+    let left_out = (others > 0).then(|| format!("{others:>7}  in smaller groups"));
+    Table { notes, state, ..Table::default() }.noting(Tone::Plain, left_out)
+}

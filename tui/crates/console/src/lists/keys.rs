@@ -1,0 +1,108 @@
+//! The coordination keys, without those of locks. A node searches them.
+
+use std::time::Instant;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD as BASE64};
+use bytes::Bytes;
+use raftdeck_admin::{
+    failure::Failure,
+    read::keys::{self, key_row as row},
+    text::count,
+};
+use raftdeck_shared::{
+    operations::roles::READERS,
+    wire::{FindKeysRequest, KeyRow, KeysSummary},
+};
+
+use super::{
+    declaration::{Arity, Does, FormSpec, List, Operation, Scope, Word, on},
+    row::{Table, Value},
+    source::{Answer, CALL_MAX, Known, Reader, Request, SEARCH_MAX},
+};
+
+pub(crate) const LIST: List = List {
+    name: "keys",
+    about: "coordination keys",
+    view: "keys",
+    columns: &[("key", 0), ("revision", 1), ("lease", 2), ("value", 0)],
+    scope: Scope::Group,
+    read: Some(|reader, request| Box::pin(read(reader, request))),
+    known: Some(|Known { world, .. }| Table { is_partial: true, ..world.key_summary().map(table).unwrap_or_default() }),
+    read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
+    details: &["value"],
+    roles: READERS,
+    empty: "none (A writes one)",
+    actions: &[
+        on(&["e"], "edit-key", "change the value of the key", Does::Form(&EDIT)),
+        on(&["A"], "add-key", "write a key", Does::Form(&PUT)),
+        on(
+            &["D"],
+            "delete-key",
+            "delete the marked keys, or the one under the cursor",
+            Does::Apply(Operation::new("keys delete", Arity::Each)),
+        ),
+    ],
+    ..List::PLAIN
+};
+
+const PUT: FormSpec = FormSpec {
+    options: &["group"],
+    ..FormSpec::new("Write a key", "keys put _ _", &[("key", Word::Value), ("value", Word::Value)])
+};
+
+const EDIT: FormSpec = FormSpec { edits: true, options: &["group", "if-revision"], ..PUT };
+
+/// A search goes on until it has so many keys.
+const PAGE_MIN: usize = 100;
+
+/// Finds locks and leases, and the keys from one on.
+pub(super) async fn find(reader: &Reader, request: &Request, from: Option<Bytes>) -> Result<KeysSummary, Failure> {
+    let words = request
+        .query
+        .filter
+        .parts()
+        .flatten()
+        .filter(|(field, _)| matches!(*field, "" | "key" | "value" | "lock" | "client"));
+    let (without_keys, words) = (from.is_none(), words.map(|(_, word)| word.to_owned()).collect());
+    let message = FindKeysRequest { from: from.unwrap_or_default(), words, without_keys };
+    keys::find(reader, request.query.group, message).await
+}
+
+async fn read(reader: Reader, request: Request) -> Answer {
+    let begun = Instant::now();
+    let mut found = find(&reader, &request, Some(BASE64.decode(&request.query.from)?.into())).await?;
+    while !found.next.is_empty() && found.keys.len() < PAGE_MIN && begun.elapsed() < SEARCH_MAX {
+        let more = find(&reader, &request, Some(found.next)).await?;
+        found = KeysSummary { keys: [found.keys, more.keys].concat(), ..more };
+    }
+    Ok(table(&found))
+}
+
+pub(crate) fn table(of: &KeysSummary) -> Table {
+    let compacted = if of.compacted > 0 { format!(", compacted at {}", of.compacted) } else { String::new() };
+    let state = format!("{}, revision {}{compacted}", count(of.key_count as usize, "key"), of.revision);
+    Table { state, next: (!of.next.is_empty()).then(|| BASE64.encode(&of.next)), ..of.keys.iter().map(row).collect() }
+}
+
+async fn read_details(reader: Reader, request: Request) -> Answer {
+    let keys = reader
+        .target
+        .credentials
+        .keys([request.routes.server(request.group())?.api.clone()])?
+        .in_group(request.group());
+    let (keys, name) = (keys.without_waiting(), BASE64.decode(&request.query.from)?);
+    let key = tokio::time::timeout(CALL_MAX, keys.get(name)).await??.ok_or("the key is gone")?;
+    let whole_value = Some(key.value.clone()).filter(|value| value.len() <= 4096);
+    let mut row = row(&KeyRow {
+        whole_key: key.key,
+        whole_value,
+        modified: key.mod_revision,
+        lease: key.lease,
+        ..KeyRow::default()
+    });
+    row.fields.retain(|(name, ..)| *name != "value");
+    let row = row.field("created", key.create_revision.unsigned_abs()).field("version", key.version.unsigned_abs());
+    Ok([row.field("value", Value::block(&key.value)).argument("content", Some(String::from_utf8_lossy(&key.value)))]
+        .into_iter()
+        .collect())
+}

@@ -1,0 +1,80 @@
+//! The problems of the cluster. Each leads to the list that has its object and its actions.
+
+pub(crate) use raftdeck_admin::read::problems::{row_id, tone};
+use raftdeck_admin::{
+    cluster::diagnosis::{Finding, Kind, Object},
+    read::problems,
+};
+use raftdeck_shared::query::Query;
+use raftdeck_types::JobState;
+
+use super::{
+    declaration::{Does, List, on},
+    errors, faults, groups, jobs, limits, nodes, queues, schedules,
+    source::Known,
+    throttled, users, workers,
+};
+use crate::world::filter::{Fields, Filter, Takes};
+
+/// The name of a cause is meant for scripts, so it has no column. A filter can still name it.
+pub(super) const CAUSE: Fields = &[("cause", Takes::Any)];
+
+pub(crate) const LIST: List = List {
+    name: "problems",
+    about: "what is wrong, since when, and what to do",
+    view: "problems",
+    columns: &[("object", 0), ("severity", 2), ("for", 0), ("problem", 0)],
+    fields: CAUSE,
+    known: Some(|Known { world, .. }| world.problems().iter().map(problems::row).collect()),
+    details: &["remedy", "problem", "effects"],
+    empty: "no problems",
+    open: Some(Does::Follow),
+    actions: &[on(&["f"], "fix", "run the command of the remedy, after its preview", Does::Remedy)],
+    ..List::PLAIN
+};
+
+/// Where a jump ends.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(crate) list: &'static List,
+    pub(crate) filter: Filter,
+    /// The id of the row that gets the cursor.
+    pub(crate) row: Option<String>,
+}
+
+impl Destination {
+    pub(crate) fn filtered(list: &'static List, filter: Filter) -> Destination {
+        Destination { list, filter, row: None }
+    }
+
+    fn whole(list: &'static List) -> Destination {
+        Destination::filtered(list, Filter::default())
+    }
+
+    fn row(list: &'static List, id: &str) -> Destination {
+        Destination { row: Some(id.to_owned()), ..Destination::whole(list) }
+    }
+
+    pub(crate) fn of(finding: &Finding) -> Destination {
+        let of_handler = |list, states: &[JobState]| {
+            let query = Query::default().in_states(states).in_queues([&*finding.queue]).of_handler(&finding.handler);
+            Destination::filtered(list, Filter::of_query(query))
+        };
+        match (finding.kind, &finding.object) {
+            (Kind::FaultInjected, _) => Destination::whole(&faults::LIST),
+            (Kind::HandlerFailing | Kind::JobsDiscarded | Kind::PoisonJob, _) => of_handler(&errors::LIST, &[]),
+            (Kind::HeldByKeys, _) => Destination::filtered(&throttled::LIST, Filter::of_value("queue", &finding.queue)),
+            (Kind::JobStuck, _) => of_handler(&jobs::LIST, &[JobState::Running]),
+            (Kind::NoWorker | Kind::Backlog, _) => of_handler(&jobs::LIST, &[JobState::Available]),
+            (Kind::WorkerLost, _) => Destination::whole(&workers::LIST),
+            (Kind::Throttled | Kind::QueueFull, _) => Destination::row(&limits::LIST, &finding.queue),
+            (_, Object::Queue(name)) => Destination::row(&queues::LIST, name),
+            (_, Object::Schedule(name)) => Destination::row(&schedules::LIST, name),
+            (_, Object::Worker(name)) => Destination::row(&workers::LIST, name),
+            (_, Object::User(name)) => Destination::row(&users::LIST, name),
+            (_, Object::Node(name)) => Destination::row(&nodes::LIST, name),
+            (_, Object::Cluster) if finding.groups.is_empty() => Destination::whole(&nodes::LIST),
+            (_, Object::Cluster) => Destination::whole(&groups::LIST),
+        }
+    }
+}

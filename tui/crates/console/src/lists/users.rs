@@ -1,0 +1,53 @@
+//! Who has access to a cluster with TLS: its users, and the holders of certificates.
+
+use raftdeck_admin::{
+    read::access::{AccessList, Account},
+    text::tone::Tone,
+};
+use raftdeck_shared::operations::roles::ADMINS;
+
+use super::{
+    declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
+    row::Table,
+    source::{Answer, Reader, Request},
+};
+
+pub(crate) const LIST: List = List {
+    name: "users",
+    about: "users with their roles",
+    columns: &[("user", 0), ("role", 0), ("state", 0), ("tokens", 1), ("queues", 0), ("keys", 2), ("certificates", 1)],
+    read: Some(|reader, request| Box::pin(read(reader, request))),
+    roles: ADMINS,
+    empty: "none (A adds one)",
+    actions: &[
+        on(
+            &["e"],
+            "edit-user",
+            "change the role and the queues of the user, and enable it",
+            Does::Form(&FormSpec { edits: true, ..SET }),
+        ),
+        on(&["A"], "add-user", "add a user", Does::Form(&SET)),
+        on(
+            &["T"],
+            "token-for-user",
+            "create a token for the user",
+            Does::Form(&FormSpec { edits: true, ..super::tokens::CREATE }),
+        ),
+        on(&["P"], "disable-user", "lock the user out", Does::Apply(Operation::new("user disable", Arity::Each))),
+        on(
+            &["D"],
+            "remove-user",
+            "remove the user and its tokens",
+            Does::Apply(Operation::new("user remove", Arity::Each)),
+        ),
+    ],
+    ..List::PLAIN
+};
+
+const SET: FormSpec = FormSpec::new("A user", "user set _", &[("user", Word::Text("its name"))]);
+
+async fn read(reader: Reader, _: Request) -> Answer {
+    let list = AccessList::read(&reader).await?;
+    let notes = Vec::from_iter(list.warning().map(|warning| (Tone::Warn, warning.to_owned())));
+    Ok(Table { notes, ..list.accounts().map(Account::row).collect() })
+}

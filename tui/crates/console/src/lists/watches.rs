@@ -1,0 +1,41 @@
+//! The ranges of keys that clients watch. Each node has watches of its own.
+
+use raftdeck_admin::read::{self, keys::Watched};
+
+use super::{
+    declaration::{List, Scope},
+    row::Table,
+    source::Known,
+};
+use crate::style::theme::Tone;
+
+pub(crate) const LIST: List = List {
+    name: "watches",
+    about: "watches of keys",
+    view: "keys",
+    columns: read::keys::WATCH_COLUMNS,
+    scope: Scope::Group,
+    known: Some(known),
+    ..List::PLAIN
+};
+
+fn known(Known { world, .. }: &Known<'_>) -> Table {
+    let mut summaries = Vec::new();
+    let mut more = 0_u64;
+    let mut notes = Vec::new();
+    for node in world.nodes.iter().filter(|node| !world.gone(node) && world.has_replica(node)) {
+        match &node.keys {
+            _ if !node.live() => {
+                notes.push((Tone::Warn, format!("{} does not answer; its watches are not shown", node.name)));
+            }
+            Some(Err(why)) => notes.push((Tone::Warn, format!("{}: {why}", node.name))),
+            Some(Ok(summary)) => {
+                more = more.saturating_add(summary.more_watchers);
+                summaries.push((&*node.name, &**summary));
+            }
+            None => {}
+        }
+    }
+    Table { notes, ..Watched::of_all(summaries).iter().map(Watched::row).collect() }
+        .noting(Tone::Dim, (more > 0).then(|| format!("and {more} more")))
+}

@@ -1,0 +1,432 @@
+//! The key table: one list for dispatch, the footer, `?`, the `:` palette, the docs page and read-only mode.
+//!
+//! Arrows and vi letters move, and lower-case letters control the console. Commands that break the cluster are on `K` and `x`,
+//! away from them, and ask first. Alt is not used, nor are the keys of tmux, screen and the terminal's flow control (Ctrl-A,
+//! Ctrl-B, Ctrl-S, Ctrl-Q). The config file can give each row other keys, by its name.
+
+use std::sync::LazyLock;
+
+use raftdeck_admin::{commands::Verb, verbs::Verbs};
+
+use super::{
+    form,
+    view::{Pane, View},
+};
+use crate::{
+    lists::{
+        self,
+        declaration::{Does, FormSpec, List, Operation},
+        nodes,
+    },
+    world::hidden::Hidden,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Action {
+    /// Changes the marked nodes of the cluster view, or else the one under its cursor.
+    OnNodes(Operation),
+    /// An action of the list that has the keys.
+    OnRows(Does),
+    Heal,
+    Form(&'static FormSpec),
+    ShowTab,
+    CloseTab,
+    WriteRegister,
+    ReadRegister,
+    Mark,
+    MarkAll,
+    Back,
+    Up,
+    Down,
+    Left,
+    Right,
+    PageUp,
+    PageDown,
+    Oldest,
+    Newest,
+    Every,
+    NextPane,
+    PreviousPane,
+    Go(View),
+    List(&'static List),
+    Open,
+    Details,
+    Zoom,
+    Stage,
+    Picture,
+    /// Opens the picture, and from there the messages.
+    Raft,
+    Matrix,
+    NextMessage,
+    DropMessage,
+    SlowReplay,
+    /// Show the next time range in the graphs.
+    Range,
+    Filter,
+    NextFound,
+    PreviousFound,
+    NextNode,
+    /// Select the group that is so many rows further.
+    Group(isize),
+    Sort,
+    Reverse,
+    Hide(Hidden),
+    Pause,
+    Live,
+    Step(Direction),
+    Event(Direction),
+    Jump(Direction),
+    Slower,
+    Faster,
+    Record,
+    Dump,
+    Copy,
+    Mouse,
+    Theme,
+    Repaint,
+    Suspend,
+    Palette,
+    Help,
+    Quit,
+}
+
+impl Action {
+    /// The verb that it runs.
+    pub(crate) fn verb(self, verbs: &Verbs) -> Option<&'static Verb> {
+        verbs.named(self.verb_name()?)
+    }
+
+    fn verb_name(self) -> Option<&'static str> {
+        Some(match self {
+            Action::OnNodes(operation) => operation.verb(),
+            Action::OnRows(does) => does.verb()?,
+            Action::Form(spec) => spec.verb(),
+
+            Action::Heal => "heal",
+            _ => return None,
+        })
+    }
+
+    /// Returns true if the action changes the cluster or its jobs. Such actions are disabled in read-only mode.
+    pub(crate) fn changes_cluster(self, verbs: &Verbs) -> bool {
+        match self.verb_name() {
+            // Only a declaration makes a verb read-only, so an unknown one counts as a change.
+            Some(name) => verbs.named(name).is_none_or(Verb::changes_cluster),
+            None => matches!(self, Action::CloseTab | Action::DropMessage | Action::WriteRegister),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    Back,
+    Forward,
+}
+
+/// Where a row works.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum When {
+    Always,
+    In(View),
+    /// Wherever the key of the picture has no other meaning.
+    AwayFromPicture,
+    Pane(Pane),
+    /// Where the cursor is on a node of the cluster view. By name it works only there as well, because elsewhere the cursor is not
+    /// visible.
+    Node,
+    /// Likewise in this list, and on the page of one of its rows.
+    List(&'static List),
+    /// In any list.
+    Lists,
+}
+
+/// The part of the screen's state that decides what a key means.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    pub(crate) view: View,
+    pub(crate) focus: Pane,
+    pub(crate) zoom: bool,
+    /// The list that has the keys, or whose row is open.
+    pub(crate) list: Option<&'static List>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Binding {
+    /// For the palette and the config file.
+    pub(crate) name: &'static str,
+    /// As in the config file; the footer and the help show the first.
+    pub(crate) keys: &'static [&'static str],
+    pub(crate) action: Action,
+    pub(crate) help: &'static str,
+    /// The word in the footer; a row without one is only in the help.
+    pub(crate) footer: Option<&'static str>,
+    pub(crate) when: When,
+}
+
+const fn row(
+    when: When,
+    name: &'static str,
+    keys: &'static [&'static str],
+    action: Action,
+    help: &'static str,
+) -> Binding {
+    Binding { name, keys, action, help, footer: None, when }
+}
+
+impl Binding {
+    const fn footer(mut self, word: &'static str) -> Binding {
+        self.footer = Some(word);
+        self
+    }
+}
+
+impl When {
+    /// Returns true if one key press could mean a row for `self` and a row for `other`.
+    pub(crate) fn meets(self, other: When) -> bool {
+        let lists =
+            View::ALL.into_iter().flat_map(|view| view.lists().map(move |list| (view, Pane::Nodes, Some(list))));
+        let others = View::ALL.into_iter().flat_map(|view| Pane::ALL.map(|pane| (view, pane, None)));
+        let mut places = lists.chain(others).map(|(view, focus, list)| Place { view, focus, zoom: false, list });
+        places.any(|place| self.holds(place) && other.holds(place))
+    }
+
+    pub(crate) fn holds(self, place: Place) -> bool {
+        match self {
+            When::Always => true,
+            When::AwayFromPicture => {
+                !matches!(place.view, View::Cluster | View::Messages) && place.list != Some(&lists::certificates::LIST)
+            }
+            When::In(at) => at == place.view,
+            When::Pane(pane) => place.view == View::Cluster && pane == place.focus,
+            // The panes of events and groups have no node under a cursor.
+            When::Node => {
+                place.view == View::Cluster && !(place.zoom && matches!(place.focus, Pane::Events | Pane::Groups))
+            }
+            When::List(list) => place.list == Some(list),
+            When::Lists => place.list.is_some() && place.view != View::Page,
+        }
+    }
+
+    /// The view, pane or list; empty for everywhere.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            When::Always => "",
+            When::AwayFromPicture => "other views",
+            When::In(view) => view.name(),
+            When::Node => View::Cluster.name(),
+            When::Pane(pane) => pane.title(),
+            When::List(list) => list.name,
+            When::Lists => "lists",
+        }
+    }
+}
+
+/// All rows: those of the lists, those below, and one that opens each list. Rows may share a name if they work in different places.
+pub(crate) static ALL: LazyLock<Vec<Binding>> = LazyLock::new(|| {
+    let actions = lists::ALL.iter().flat_map(|list| {
+        list.actions.iter().map(|action| {
+            let word = match action.name {
+                // `H` is in the same footer, and heals all faults.
+                "heal-one" => "heal this",
+                "hold" => "suspend",
+                name => name.split('-').next().unwrap_or_default(),
+            };
+            row(When::List(list), action.name, action.key, Action::OnRows(action.does), action.help).footer(word)
+        })
+    });
+    let unnamed = lists::ALL.iter().filter(|list| TABLE.iter().all(|row| row.name != list.name));
+    let (first, rest) = TABLE.split_at(TABLE.iter().position(|row| row.action == Action::Heal).unwrap_or_default());
+    let opens = unnamed.map(|list| row(ANY, list.name, &[], Action::List(list), list.about));
+    first.iter().cloned().chain(actions).chain(rest.iter().cloned()).chain(opens).collect()
+});
+
+const NODE: When = When::Node;
+const LISTS: When = When::Lists;
+const ANY: When = When::Always;
+const CLUSTER: When = When::In(View::Cluster);
+const MESSAGES: When = When::In(View::Messages);
+const EVENTS: When = When::Pane(Pane::Events);
+const LOG: When = When::In(View::Log);
+
+/// In the order of the footer and the help. The first row that fits a key is used.
+const TABLE: &[Binding] = &[
+    row(NODE, "kill", &["K"], Action::OnNodes(nodes::KILL), "kill the marked nodes, or the one under the cursor")
+        .footer("kill"),
+    row(
+        NODE,
+        "cut",
+        &["x"],
+        Action::OnNodes(nodes::CUT),
+        "cut the marked nodes, or the one under the cursor, from the others",
+    )
+    .footer("cut"),
+    row(ANY, "heal", &["H"], Action::Heal, "heal all faults on all nodes").footer("heal"),
+    row(
+        NODE,
+        "restart",
+        &["r"],
+        Action::OnNodes(nodes::RESTART),
+        "restart the marked nodes, or the one under the cursor",
+    )
+    .footer("restart"),
+    row(ANY, "submit", &["s"], Action::Form(&form::SUBMIT), "submit a job").footer("submit"),
+    row(
+        NODE,
+        "write-x",
+        &["w"],
+        Action::WriteRegister,
+        "in the slow demo: write the next value of x to the selected node",
+    )
+    .footer("write"),
+    row(NODE, "read-x", &["a"], Action::ReadRegister, "in the slow demo: ask the selected node for x, in both ways")
+        .footer("read"),
+    row(CLUSTER, "stage", &["v"], Action::Stage, "switch between the overview and the picture of the cluster")
+        .footer("picture"),
+    row(When::AwayFromPicture, "picture", &["v"], Action::Picture, "the picture of the cluster"),
+    row(MESSAGES, "picture", &["v", "tab"], Action::Picture, "the picture of the cluster").footer("picture"),
+    row(NODE, "cut-one-way", &["X"], Action::Form(&form::CUT), "block messages from the marked nodes, but not to them"),
+    row(NODE, "link", &["W"], Action::Form(&form::LINK), "link fault: delay, jitter, loss, duplicates, reordering"),
+    row(NODE, "disk", &["D"], Action::Form(&form::DISK), "disk fault: slow, full, or a failing fsync"),
+    row(NODE, "freeze", &["P"], Action::Form(&form::FREEZE), "freeze a node"),
+    row(NODE, "clock", &["C"], Action::Form(&form::CLOCK), "skew a node's clock"),
+    row(NODE, "transfer", &["T"], Action::OnNodes(nodes::TRANSFER), "make the node under the cursor the leader"),
+    row(CLUSTER, "add", &["A"], Action::Form(&form::ADD), "add a node"),
+    row(NODE, "remove", &[], Action::OnNodes(nodes::REMOVE), "remove the node under the cursor (no key: by name only)"),
+    row(NODE, "tab", &["f"], Action::ShowTab, "show the terminal tab of the node under the cursor"),
+    row(NODE, "close-tab", &["F"], Action::CloseTab, "close the terminal tab of a stopped node"),
+    row(ANY, "mark", &["space"], Action::Mark, "mark a row or a node for the next command").footer("mark"),
+    row(ANY, "open", &["enter"], Action::Open, "open the row, the node, or the cause of the message").footer("open"),
+    row(LISTS, "mark-all", &["a"], Action::MarkAll, "mark all rows that match the filter, on every page"),
+    row(LISTS, "details", &["i"], Action::Details, "all fields of the row under the cursor"),
+    row(ANY, "back", &["esc"], Action::Back, "close, unmark or clear the filter; then go to the view before")
+        .footer("back"),
+    row(ANY, "up", &["up", "k"], Action::Up, "move up; in Events: scroll back"),
+    row(ANY, "down", &["down", "j"], Action::Down, "move down; in Events: scroll forward"),
+    row(ANY, "left", &["left", "h"], Action::Left, "older log entries; 100 ms back while paused"),
+    row(ANY, "right", &["right", "l"], Action::Right, "newer log entries; 100 ms forward while paused"),
+    row(
+        ANY,
+        "page-up",
+        &["pgup", "ctrl-u"],
+        Action::PageUp,
+        "back by ten lines or twenty log entries; in slow motion, one event",
+    ),
+    row(
+        ANY,
+        "page-down",
+        &["pgdn", "ctrl-d"],
+        Action::PageDown,
+        "forward by ten lines or twenty log entries; in slow motion, one step",
+    ),
+    row(ANY, "oldest", &["g", "home"], Action::Oldest, "go to the first or oldest"),
+    row(ANY, "newest", &["G", "end"], Action::Newest, "go to the last or newest, and follow"),
+    row(EVENTS, "every", &["e"], Action::Every, "Events: only the important ones, or all").footer("every"),
+    row(MESSAGES, "appends", &["a"], Action::Hide(Hidden::Appends), "hide or show appends and commits")
+        .footer("appends"),
+    row(MESSAGES, "votes", &["V"], Action::Hide(Hidden::Votes), "hide or show votes").footer("votes"),
+    row(MESSAGES, "work", &["w"], Action::Hide(Hidden::Jobs), "hide or show job events").footer("work"),
+    row(
+        ANY,
+        "filter",
+        &["/"],
+        Action::Filter,
+        "filter: words, !words, node:n2 kind:vote term>6 state:running; in a log: search",
+    )
+    .footer("filter"),
+    row(
+        When::List(&lists::queues::LIST),
+        "range",
+        &["w"],
+        Action::Range,
+        "next time range of the graphs: 1m, 10m, 1h, 6h, 24h",
+    )
+    .footer("range"),
+    row(LOG, "next", &["n"], Action::NextFound, "next match").footer("next"),
+    row(LOG, "previous", &["N"], Action::PreviousFound, "previous match"),
+    row(LOG, "next-node", &["tab"], Action::NextNode, "log of the next node").footer("node"),
+    row(ANY, "sort", &["o"], Action::Sort, "sort by the next column"),
+    row(ANY, "reverse", &["O"], Action::Reverse, "reverse the order"),
+    row(CLUSTER, "pane", &["tab"], Action::NextPane, "next pane: log entries, links, all events, groups")
+        .footer("pane"),
+    row(CLUSTER, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous pane"),
+    row(CLUSTER, "zoom", &["z"], Action::Zoom, "enlarge the focused pane, and back").footer("zoom"),
+    row(LISTS, "pane", &["tab"], Action::NextPane, "next list of this view").footer("list"),
+    row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
+    row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
+    row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "the overview: problems, nodes, queues, throughput, events"),
+    row(ANY, "raft", &["2"], Action::Raft, "the picture of the cluster; from there, the messages").footer("messages"),
+    row(ANY, "messages", &[], Action::Go(View::Messages), "messages between nodes, in causal order"),
+    row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
+    row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
+    row(ANY, "queues", &["5"], Action::Go(View::Queues), "queues with job counts"),
+    row(ANY, "log", &["6"], Action::Go(View::Log), "details and log of the node under the cursor"),
+    row(ANY, "faults", &["7"], Action::Go(View::Faults), "active faults, and the measured effect of each"),
+    row(ANY, "flow", &["8"], Action::Go(View::Flow), "schedules, limits and the jobs they hold back, workers"),
+    row(ANY, "keys", &["9"], Action::Go(View::Keys), "locks with holders and waiters, keys, watches, leases"),
+    row(
+        ANY,
+        "placement",
+        &["0"],
+        Action::Go(View::Placement),
+        "groups under a hash ring, rendezvous hashing and the table",
+    ),
+    row(
+        ANY,
+        "admin",
+        &["U"],
+        Action::Go(View::Admin),
+        "nodes, groups, log entries, users, tokens, certificates, audit, backups",
+    ),
+    row(
+        ANY,
+        "problems",
+        &["!"],
+        Action::List(&lists::problems::LIST),
+        "problems with their remedies, and failed jobs by error",
+    ),
+    row(ANY, "group-up", &["<"], Action::Group(-1), "select the previous Raft group"),
+    row(ANY, "group-down", &[">"], Action::Group(1), "select the next Raft group"),
+    row(ANY, "pause", &["p"], Action::Pause, "stop and run: the clock in slow motion, or else the screen")
+        .footer("pause"),
+    row(ANY, "slow-replay", &["E"], Action::SlowReplay, "replay the last election or fault slowly, in the picture"),
+    row(
+        NODE,
+        "timeout",
+        &["c"],
+        Action::OnNodes(nodes::TIMEOUT),
+        "let the election timeout of a node expire, so that it campaigns",
+    )
+    .footer("start an election"),
+    row(CLUSTER, "matrix", &["m"], Action::Matrix, "switch between the picture and the matrix of links"),
+    row(CLUSTER, "message", &["i"], Action::NextMessage, "pause, and open the next message in the picture")
+        .footer("message"),
+    row(CLUSTER, "drop-message", &["d"], Action::DropMessage, "in slow motion: drop the opened message"),
+    row(ANY, "live", &["L"], Action::Live, "back to now; in a simulation to the newest, then to the end"),
+    row(ANY, "step-back", &[","], Action::Step(Direction::Back), "100 ms back"),
+    row(
+        ANY,
+        "step-on",
+        &["."],
+        Action::Step(Direction::Forward),
+        "100 ms forward; in slow motion, run the clock that long",
+    ),
+    row(ANY, "event-back", &["["], Action::Event(Direction::Back), "previous event"),
+    row(ANY, "event-on", &["]"], Action::Event(Direction::Forward), "next event; in slow motion, run the clock to it")
+        .footer("step"),
+    row(ANY, "jump-back", &["{"], Action::Jump(Direction::Back), "previous fault or election"),
+    row(ANY, "jump-on", &["}"], Action::Jump(Direction::Forward), "next fault or election"),
+    row(ANY, "slower", &["-"], Action::Slower, "play slower").footer("slower"),
+    row(ANY, "faster", &["+", "="], Action::Faster, "play faster").footer("faster"),
+    row(ANY, "record", &["R"], Action::Record, "start or stop recording to a file"),
+    row(ANY, "dump", &["S"], Action::Dump, "save this screen as text, ANSI and SVG"),
+    row(ANY, "copy", &["y"], Action::Copy, "copy what is under the cursor, the content of a page, or the last command")
+        .footer("copy"),
+    row(ANY, "mouse", &["M"], Action::Mouse, "mouse on or off (while on, shift selects text)"),
+    row(ANY, "theme", &["t"], Action::Theme, "next theme: dark, light, colour-blind safe, mono, the terminal's own"),
+    row(ANY, "repaint", &["ctrl-l"], Action::Repaint, "redraw the screen"),
+    row(ANY, "suspend", &["ctrl-z"], Action::Suspend, "suspend; fg returns"),
+    row(ANY, "palette", &[":"], Action::Palette, "run a command, or open a list: `:workers`, `:users`, `:job 17`")
+        .footer("command"),
+    row(ANY, "help", &["?"], Action::Help, "the keys of this place, and a search of all").footer("help"),
+    row(ANY, "quit", &["q", "ctrl-c"], Action::Quit, "quit").footer("quit"),
+];

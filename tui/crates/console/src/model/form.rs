@@ -1,0 +1,203 @@
+//! Forms: the arguments of a command, filled in one by one.
+//!
+//! A form makes a command line, which is then parsed as always. The words of the line are in the [`FormSpec`]; the options
+//! and which of them are required come from the parser of the command. So a new option of a command is also in
+//! its form.
+
+use clap::Arg;
+use raftdeck_admin::{commands::Command, verbs::Verbs};
+
+use super::{form_hints, text_field::Field};
+use crate::lists::declaration::{FormSpec, Word};
+
+pub(crate) const SUBMIT: FormSpec = FormSpec {
+    options: &["queue", "delay", "priority", "max-attempts", "node"],
+    ..FormSpec::new("Submit a job", "submit _ _", &[("handler", Word::Name), ("payload", Word::Payload)])
+};
+pub(crate) const CUT: FormSpec = FormSpec::new(
+    "Block messages in one direction",
+    "cut _ / _ --one-way",
+    &[("from", Word::Marked), ("to", Word::Others)],
+);
+pub(crate) const LINK: FormSpec =
+    FormSpec::new("Link fault", "link _ _", &[("from", Word::Node(0)), ("to", Word::Node(1))]);
+pub(crate) const DISK: FormSpec = FormSpec::new("Disk fault", "disk _", &[("node", Word::Node(0))]);
+pub(crate) const FREEZE: FormSpec = FormSpec::new("Freeze a node", "freeze _", &[("node", Word::Node(0))]);
+pub(crate) const CLOCK: FormSpec = FormSpec::new("Skew a node's clock", "clock _", &[("node", Word::Node(0))]);
+pub(crate) const ADD: FormSpec = FormSpec::new("Add a node", "add _", &[("name", Word::Text("a new name, e.g. n6"))]);
+
+/// Returns the parser of the command.
+pub(crate) fn parser(verbs: &Verbs, spec: &FormSpec) -> clap::Command {
+    verbs.find(spec.line.split(' ')).map(|(parser, _)| parser.clone()).unwrap_or_default()
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) label: String,
+    /// Shown while the field is empty. Without a hint, the first of the names is.
+    pub(crate) hint: String,
+    pub(crate) text: Field,
+    /// The kind of the names that complete it, such as `node`.
+    pub(crate) kind: String,
+    /// The option that it stands for, such as `--delay`; empty for a word.
+    option: String,
+    /// The option is set or not set, and takes no text.
+    pub(crate) is_flag: bool,
+    /// It has its first value, which typing replaces.
+    pub(crate) is_default: bool,
+    is_required: bool,
+    takes_minus: bool,
+    /// It is a payload or a value: it keeps its spaces and lines, and can be opened in an editor.
+    pub(crate) is_verbatim: bool,
+}
+
+impl Entry {
+    fn word(label: &str, word: Word, nodes: &[String], marked: &[String]) -> Entry {
+        let others = || Vec::from_iter(nodes.iter().filter(|node| !marked.contains(node)).cloned());
+        let (hint, first, kind) = match word {
+            Word::Text(hint) => (hint, String::new(), ""),
+            Word::Name => ("", String::new(), label),
+            Word::Value => ("any text", String::new(), ""),
+            Word::Payload => ("input of the job", String::new(), ""),
+            Word::Node(at) => ("e.g. n1", marked.get(at).cloned().unwrap_or_default(), "node"),
+            Word::Marked => ("e.g. n1,n2", marked.join(","), "node"),
+            Word::Others => ("e.g. n3,n4", others().join(","), "node"),
+        };
+        let (label, hint, text, kind) = (label.to_owned(), hint.to_owned(), Field::new(&first), kind.to_owned());
+        let (is_payload, is_verbatim) = (word == Word::Payload, matches!(word, Word::Value | Word::Payload));
+        Entry {
+            label,
+            hint,
+            text,
+            kind,
+            is_required: !is_payload,
+            takes_minus: is_payload,
+            is_verbatim,
+            ..Entry::default()
+        }
+    }
+
+    fn option(verb: &str, option: &Arg) -> Entry {
+        let is_flag = !option.get_action().takes_values();
+        let first = option.get_default_values().first().filter(|_| !is_flag);
+        Entry {
+            label: label(option),
+            hint: form_hints::of(verb, option.get_long().unwrap_or_default()).to_owned(),
+            text: Field::new(&first.map(|first| first.to_string_lossy()).unwrap_or_default()),
+            kind: option.get_value_names().unwrap_or_default().concat().to_lowercase(),
+            is_verbatim: false,
+            option: format!("--{}", option.get_long().unwrap_or_default()),
+            is_flag,
+            is_default: first.is_some(),
+            is_required: option.is_required_set(),
+            takes_minus: option.is_allow_hyphen_values_set(),
+        }
+    }
+
+    pub(crate) fn value(&self) -> String {
+        if self.is_verbatim { self.text.text() } else { self.text.text().trim().to_owned() }
+    }
+
+    /// Returns the text with its last name completed, if the cursor is at its end.
+    pub(crate) fn completion(&self, names: &[String]) -> Option<String> {
+        let text = self.text.text();
+        let (before, typed) = text.rfind(',').map_or(("", &*text), |comma| text.split_at(comma + 1));
+        let whole =
+            names.iter().find(|name| name.starts_with(typed)).filter(|_| names.iter().all(|name| name != typed))?;
+        (self.text.at_end() && (!typed.is_empty() || self.hint.is_empty())).then(|| format!("{before}{whole}"))
+    }
+}
+
+fn label(option: &Arg) -> String {
+    option.get_long().unwrap_or_default().replace('-', " ")
+}
+
+/// A form that is being filled in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Form {
+    pub(crate) spec: &'static FormSpec,
+    pub(crate) entries: Vec<Entry>,
+    /// The entry that has the keys.
+    pub(crate) at: usize,
+    /// What was wrong when Enter was pressed last.
+    pub(crate) wrong: String,
+}
+
+impl Form {
+    /// Creates a form that is filled in as far as possible: with the marked nodes, and with what is `given` for the name of a field. The
+    /// first empty field has the keys.
+    pub(crate) fn new(
+        spec: &'static FormSpec,
+        verbs: &Verbs,
+        (nodes, marked): (&[String], &[String]),
+        given: impl Fn(&str) -> Option<String>,
+    ) -> Form {
+        let words = spec.words.iter().map(|(label, word)| Entry::word(label, *word, nodes, marked));
+        let parser = parser(verbs, spec);
+        let is_offered = |long: &str| match spec.options {
+            [] => !matches!(long, "json" | "help" | "dry-run" | "yes") && !spec.line.contains(&format!("--{long}")),
+            options => options.contains(&long),
+        };
+        let options = parser.get_arguments().filter(|option| option.get_long().is_some_and(is_offered));
+        let mut entries: Vec<Entry> = words.chain(options.map(|option| Entry::option(spec.verb(), option))).collect();
+        for (at, entry) in entries.iter_mut().enumerate() {
+            if let Some(text) = given(&entry.label.replace(' ', "-")) {
+                entry.takes_minus |= at + 1 == spec.words.len() && !entry.is_verbatim;
+                (entry.text, entry.is_default) = (Field::new(&text), false);
+            }
+        }
+        let first_empty =
+            entries.iter().position(|entry| entry.value().is_empty() && (entry.is_required || !spec.edits));
+        let at = first_empty.unwrap_or(usize::from(spec.edits).min(entries.len() - 1));
+        Form { spec, entries, at, wrong: String::new() }
+    }
+
+    pub(crate) fn words(&self) -> Vec<String> {
+        let mut entries = self.entries.iter();
+        let mut words: Vec<String> = Vec::new();
+        for word in self.spec.line.split(' ') {
+            words.push(if word == "_" {
+                entries.next().map(Entry::value).unwrap_or_default()
+            } else {
+                word.to_owned()
+            });
+        }
+        // Behind `--`, a payload may begin with a minus.
+        let takes_minus = self.spec.words.len().checked_sub(1).is_some_and(|last| self.entries[last].takes_minus);
+        let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_') && takes_minus);
+        for entry in entries.filter(|entry| !entry.value().is_empty()) {
+            words.push(entry.option.clone());
+            words.extend((!entry.is_flag).then(|| entry.value()));
+        }
+        words.extend(dashed.into_iter().flat_map(|word| ["--".to_owned(), word]));
+        words.retain(|word| !word.is_empty());
+        words
+    }
+
+    /// Parses the command line.
+    pub(crate) fn command(&self, verbs: &Verbs) -> Result<Command, String> {
+        let parser = parser(verbs, self.spec);
+        // A text that begins with a minus would be parsed as an option.
+        let is_dashed = |entry: &&Entry| {
+            let is_allowed = parser
+                .get_positionals()
+                .any(|word| word.get_id() == entry.label.as_str() && word.is_allow_hyphen_values_set());
+            entry.value().starts_with('-') && !entry.takes_minus && !is_allowed
+        };
+        if let Some(entry) = self.entries.iter().find(is_dashed) {
+            return Err(format!("{}: {:?} must not begin with -", entry.label, entry.value()));
+        }
+        for group in parser.get_groups().filter(|group| group.is_required_set()) {
+            let options = parser.get_arguments().filter(|option| group.get_args().any(|id| id == option.get_id()));
+            let labels: Vec<String> = options.map(label).collect();
+            if self.entries.iter().all(|entry| entry.value().is_empty() || !labels.contains(&entry.label)) {
+                let count = if group.clone().is_multiple() { "at least one" } else { "one" };
+                return Err(format!("fill in {count} of {}", labels.join(", ")));
+            }
+        }
+        match self.entries.iter().find(|entry| entry.is_required && entry.value().is_empty()) {
+            Some(entry) => Err(format!("fill in: {}", entry.label)),
+            None => verbs.parse(&Vec::from_iter(self.words().iter().map(String::as_str))),
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! The keys in force: the key table with the changes of the config file, and the spelling of keys.
+
+use std::fmt;
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use raftdeck_admin::verbs::Verbs;
+
+use super::{
+    bindings::{ALL, Action, Binding, Place, When},
+    view::View,
+};
+
+/// A key with its modifiers: `K`, `space`, `ctrl-l`, `f1`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Key {
+    code: KeyCode,
+    control: bool,
+}
+
+const NAMED: [(&str, KeyCode); 16] = [
+    ("space", KeyCode::Char(' ')),
+    ("enter", KeyCode::Enter),
+    ("esc", KeyCode::Esc),
+    ("tab", KeyCode::Tab),
+    ("shift-tab", KeyCode::BackTab),
+    ("up", KeyCode::Up),
+    ("down", KeyCode::Down),
+    ("left", KeyCode::Left),
+    ("right", KeyCode::Right),
+    ("pgup", KeyCode::PageUp),
+    ("pgdn", KeyCode::PageDown),
+    ("home", KeyCode::Home),
+    ("end", KeyCode::End),
+    ("del", KeyCode::Delete),
+    ("ins", KeyCode::Insert),
+    ("backspace", KeyCode::Backspace),
+];
+
+impl Key {
+    pub(crate) fn parse(text: &str) -> Result<Key, String> {
+        let (control, name) = text.strip_prefix("ctrl-").map_or((false, text), |rest| (true, rest));
+        let function = || name.strip_prefix('f')?.parse().ok().filter(|n| (1..=12).contains(n)).map(KeyCode::F);
+        let named = NAMED.iter().find(|(word, _)| *word == name).map(|(_, code)| *code);
+        let mut chars = name.chars();
+        let single = match (chars.next(), chars.next()) {
+            (Some(c), None) if !c.is_control() && c != ' ' => Some(KeyCode::Char(c)),
+            _ => None,
+        };
+        match named.or_else(function).or(single) {
+            Some(code) => Ok(Key { code, control }),
+            None => Err(format!(
+                "{text:?} is not a key: expected a character, ctrl-x, f1, space, enter, esc, tab, up, pgdn, .."
+            )),
+        }
+    }
+
+    /// Returns the key of a terminal event.
+    pub(crate) fn event(self) -> KeyEvent {
+        KeyEvent::new(self.code, if self.control { KeyModifiers::CONTROL } else { KeyModifiers::NONE })
+    }
+
+    fn of(event: &KeyEvent) -> Option<Key> {
+        // Shift is part of the character itself; some terminals report it as well. No key uses Alt.
+        let held = event.modifiers.difference(KeyModifiers::SHIFT);
+        let control = held == KeyModifiers::CONTROL;
+        (control || held.is_empty()).then_some(Key { code: event.code, control })
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.control {
+            f.write_str("ctrl-")?;
+        }
+        match (NAMED.iter().find(|(_, code)| *code == self.code), self.code) {
+            (Some((name, _)), _) => f.write_str(name),
+            (None, KeyCode::Char(c)) => write!(f, "{c}"),
+            (None, KeyCode::F(n)) => write!(f, "f{n}"),
+            (None, other) => write!(f, "{other:?}"),
+        }
+    }
+}
+
+/// A row of the key table with its current keys.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    pub(crate) binding: &'static Binding,
+    pub(crate) keys: Vec<Key>,
+}
+
+impl Row {
+    /// Returns the name of the first key; empty if the row has none.
+    pub(crate) fn label(&self) -> String {
+        self.keys.first().map(Key::to_string).unwrap_or_default()
+    }
+
+    pub(crate) fn labels(&self) -> String {
+        self.keys.iter().map(Key::to_string).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Keymap {
+    pub(crate) rows: Vec<Row>,
+}
+
+impl Default for Keymap {
+    fn default() -> Keymap {
+        let keys = |binding: &Binding| binding.keys.iter().map(|k| Key::parse(k).expect("the table spells keys right"));
+        Keymap { rows: ALL.iter().map(|binding| Row { binding, keys: keys(binding).collect() }).collect() }
+    }
+}
+
+impl Keymap {
+    pub(crate) fn named(&self, name: &str) -> Option<&Row> {
+        self.rows.iter().find(|row| row.binding.name == present_name(name))
+    }
+
+    /// Returns the first key of an action; empty if it has none.
+    pub(crate) fn label(&self, name: &str) -> String {
+        self.named(name).map(Row::label).unwrap_or_default()
+    }
+
+    /// Returns the row of a key in this place, whether or not it can be used now.
+    pub(crate) fn find(&self, event: &KeyEvent, place: Place) -> Option<&Row> {
+        self.of(event).find(|row| row.binding.when.holds(place))
+    }
+
+    /// Returns all rows of a key, in any place.
+    pub(crate) fn of(&self, event: &KeyEvent) -> impl Iterator<Item = &Row> {
+        let key = Key::of(event);
+        self.rows.iter().filter(move |row| key.is_some_and(|key| row.keys.contains(&key)))
+    }
+
+    /// Returns where a row works, if it does not work here.
+    pub(crate) fn elsewhere(&self, name: &str, when: When, place: Place) -> String {
+        match when {
+            When::Node if place.view == View::Cluster => {
+                format!("Press {} to end the zoom: {name} works next to the nodes", self.label("zoom"))
+            }
+            When::List(list) if View::of(list).lists().next() != Some(list) => {
+                format!("Open :{}: {name} works there", list.name)
+            }
+            When::In(_) | When::Node | When::List(_) => {
+                let view = if let When::List(list) = when { list.view } else { when.name() };
+                format!("Press {} for {}: {name} works there", self.label(view), when.name())
+            }
+            When::AwayFromPicture => format!("Type :{name}: its key means something else here"),
+            When::Lists => format!("{name} works in lists"),
+            When::Pane(pane) => {
+                format!("Press {} until {} is selected: {name} works there", self.label("pane"), pane.title())
+            }
+            When::Always => format!("{name} works everywhere"),
+        }
+    }
+
+    /// Gives keys to all rows of a name. A row that `yields` loses those of them that it has.
+    pub(crate) fn set(&mut self, name: &str, keys: &[Key], yields: impl Fn(&Binding) -> bool) -> Result<(), String> {
+        let name = present_name(name);
+        let mut places =
+            Vec::from_iter(self.rows.iter().filter(|row| row.binding.name == name).map(|row| row.binding.when));
+        // A list that repeats an action of the cluster view gets only those of its keys that are free there.
+        let repeats = Vec::from_iter(places.extract_if(places.len().min(1).., |when| matches!(when, When::List(_))));
+        if places.is_empty() {
+            return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
+        }
+        let clash = |row: &Row| {
+            let key = keys.iter().find(|key| row.keys.contains(key)).filter(|_| row.binding.name != name);
+            key.filter(|_| places.iter().any(|when| when.meets(row.binding.when)))
+        };
+        let mut firm = self.rows.iter().filter(|row| !yields(row.binding));
+        if let Some((key, other)) = firm.find_map(|row| Some((clash(row)?, row.binding.name))) {
+            return Err(format!("{key} is already the key of {other}; give {other} another key first"));
+        }
+        let others = self.rows.iter().filter(|row| row.binding.name != name);
+        let taken = others.filter(|row| repeats.iter().any(|when| when.meets(row.binding.when)));
+        let taken = Vec::from_iter(taken.flat_map(|row| row.keys.clone()));
+        for row in &mut self.rows {
+            if row.binding.name == name {
+                row.keys = keys.to_vec();
+                row.keys.retain(|key| !repeats.contains(&row.binding.when) || !taken.contains(key));
+            } else if clash(row).is_some() {
+                row.keys.retain(|key| !keys.contains(key));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn reset(&mut self, name: &str) {
+        for (row, first) in self.rows.iter_mut().zip(Keymap::default().rows).filter(|(row, _)| row.binding.name == name)
+        {
+            row.keys = first.keys;
+        }
+    }
+
+    /// Returns all keys: their labels, and the name, the help and the place of what they do.
+    pub(crate) fn table(&self, verbs: &Verbs) -> Vec<[String; 4]> {
+        let row = |row: &Row| {
+            let Binding { name, help, when, action, .. } = row.binding;
+            let off = if action.changes_cluster(verbs) { " (off with `--read-only`)" } else { "" };
+            [row.labels(), (*name).to_owned(), format!("{help}{off}"), when.name().to_owned()]
+        };
+        self.rows.iter().map(row).collect()
+    }
+
+    /// Returns the page of all keys, for the docs.
+    pub(crate) fn page(&self, verbs: &Verbs) -> String {
+        let rows = self.table(verbs).into_iter().map(|[keys, name, help, place]| {
+            let keys = if keys.is_empty() { keys } else { format!("`{}`", keys.replace('|', "\\|")) };
+            format!("| {keys} | {name} | {help} | {place} |\n")
+        });
+        format!("| key | name | does | where |\n|---|---|---|---|\n{}", rows.collect::<String>())
+    }
+}
+
+/// Config files may have the name that an action had in an earlier release. A view also goes by its title in the bar.
+fn present_name(name: &str) -> &str {
+    match name {
+        "pause-node" => "freeze",
+        "waits" => "throttled",
+        "overview" => "cluster",
+        "raft" => "messages",
+        "history" | "elections" => "election",
+        name => name,
+    }
+}
+
+/// The two keys that work in every state, whatever the config says: Ctrl-C and Ctrl-Z.
+pub(crate) fn always(key: &KeyEvent) -> Option<Action> {
+    match key.code {
+        KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Action::Quit),
+        KeyCode::Char('z') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Action::Suspend),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::view::Pane;
+
+    const NODES: Place = Place { view: View::Cluster, focus: Pane::Nodes, zoom: false, list: None };
+
+    fn press(c: char, modifiers: KeyModifiers) -> KeyEvent {
+        KeyEvent::new(KeyCode::Char(c), modifiers)
+    }
+
+    #[test]
+    fn keys_and_names_are_unique() {
+        let map = Keymap::default();
+        for (at, row) in map.rows.iter().enumerate() {
+            for other in &map.rows[at + 1..] {
+                let is_namesake = row.binding.name == other.binding.name;
+                assert!(!is_namesake || !row.binding.when.meets(other.binding.when), "{}", row.binding.name);
+                let shared = row.keys.iter().find(|key| other.keys.contains(key));
+                let can_clash = row.binding.when.meets(other.binding.when);
+                assert!(
+                    !can_clash || shared.is_none(),
+                    "{} and {} share {shared:?}",
+                    row.binding.name,
+                    other.binding.name
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn keys_are_parsed_and_printed() {
+        for text in ["K", "ctrl-l", "space", "f12", "shift-tab", "?", "ctrl-space", "f"] {
+            assert_eq!(Key::parse(text).unwrap().to_string(), text);
+        }
+        for text in ["", "f0", "hyper-x", "ab", "ctrl-", " "] {
+            assert!(Key::parse(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn shift_is_ignored_for_letters_and_control_is_not() {
+        let map = Keymap::default();
+        let found = |key: &KeyEvent| map.find(key, NODES).map(|row| row.binding.action);
+        assert_eq!(found(&press('G', KeyModifiers::SHIFT)), Some(Action::Newest));
+        assert_eq!(found(&press('K', KeyModifiers::SHIFT)), Some(Action::OnNodes(crate::lists::nodes::KILL)));
+        assert_eq!(found(&press('k', KeyModifiers::CONTROL)), None);
+        assert_eq!(found(&press('k', KeyModifiers::ALT)), None);
+    }
+
+    #[test]
+    fn a_configured_key_replaces_the_default_and_must_be_free() {
+        let mut map = Keymap::default();
+        map.set("kill", &[Key::parse("f9").unwrap()], |_| false).unwrap();
+        let f9 = KeyEvent::new(KeyCode::F(9), KeyModifiers::NONE);
+        assert_eq!(
+            map.find(&f9, NODES).map(|row| row.binding.action),
+            Some(Action::OnNodes(crate::lists::nodes::KILL))
+        );
+        assert!(map.find(&press('K', KeyModifiers::NONE), NODES).is_none());
+        let clash = map.set("heal", &[Key::parse("q").unwrap()], |_| false).unwrap_err();
+        assert_eq!(clash, "q is already the key of quit; give quit another key first");
+        assert!(map.set("explode", &[], |_| false).unwrap_err().starts_with("\"explode\" is not an action"));
+        map.set("kill", &[Key::parse("e").unwrap()], |_| false).expect_err("e is a key of a pane of this view");
+    }
+}

@@ -1,0 +1,147 @@
+//! The messages that the model takes, and the commands that it returns.
+//!
+//! Each message carries its time. So a list of messages is a whole session: given to a new model, it makes the same screens.
+
+use std::sync::Arc;
+
+use crossterm::event::KeyEvent;
+use raftdeck_admin::{commands::Command, ledger::Tally, register, submission::Step};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{ClusterClock, JournalPage, SentMessage},
+};
+
+use super::{
+    lesson::{News, Order},
+    listing::Part,
+};
+use crate::{
+    history::simulation::Stretch,
+    lists::{
+        declaration::List,
+        row::Table,
+        source::{Query, Request},
+    },
+    world::fact::{KeysRead, NodeMsg, Slot, Time},
+};
+
+/// Names a command that runs, until its [`Body::Done`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ActId(pub(crate) u64);
+
+#[derive(Clone, Debug)]
+pub struct Msg {
+    pub at: Time,
+    pub body: Body,
+}
+
+#[derive(Clone, Debug)]
+pub enum Body {
+    Key(KeyEvent),
+    Paste(String),
+    /// The editor has ended with this text.
+    Edited(String),
+    /// Lines that the mouse wheel scrolls, up if negative.
+    Wheel(isize),
+    /// The left button was pressed in this column and row.
+    Click(u16, u16),
+    /// The terminal has this many columns and rows.
+    Resize(u16, u16),
+    Node(Slot, NodeMsg),
+    Journal(Arc<JournalPage>),
+    /// A command has printed these lines.
+    Output(ActId, Vec<u8>),
+    /// A command says how far it is.
+    Progress(ActId, String),
+    /// A submit has asked a node, or has got an answer.
+    Submit(ActId, Step),
+    /// The demo has checked its jobs again.
+    Tally(Tally),
+    /// A node has answered a write or a read of `x`.
+    Register(ActId, register::Call, register::Answer),
+    /// The commands of a question are bound to what the cluster has now.
+    Bound(ActId, Result<Vec<Command>, String>),
+    /// A command has ended, with its last lines.
+    Done(ActId, Result<String, String>),
+    /// The answer for a part of the list of this name.
+    Table(&'static str, Part, Query, Result<Arc<Table>, String>),
+    Keys(Slot, Option<KeysRead>),
+    /// The last lines of a node's log.
+    Log(Slot, Result<Vec<String>, String>),
+    /// Something that the console did itself has ended, with one line to show.
+    Notice(Result<String, String>),
+    /// A node has refused a setting of the clock, for this reason.
+    ClockRefused(String),
+    /// Time has passed. It comes at an interval of its own, however much else does.
+    Tick,
+    /// The runner of a lesson reports.
+    Lesson(News),
+    /// A simulation has advanced.
+    Stretch(Box<Stretch>),
+}
+
+/// Something to be done outside of the model. Each command that runs is answered with [`Body::Done`].
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Effect {
+    Quit,
+    /// Give the terminal back and stop the process, as Ctrl-Z does elsewhere.
+    Suspend,
+    Repaint,
+    /// Open this text in the editor. Answered with [`Body::Edited`].
+    Edit(String),
+    /// Write the screen to files.
+    Dump,
+    /// Copy a text to the clipboard.
+    Copy(String),
+    /// Take the mouse, or give it back.
+    Mouse(bool),
+    /// Start to record to a file, or stop.
+    Record(bool),
+    /// Watch the node of a slot at this address.
+    Reach {
+        slot: Slot,
+        api: String,
+    },
+    /// Read what these commands would affect. Answered with [`Body::Bound`].
+    Bind {
+        act: ActId,
+        commands: Vec<Command>,
+    },
+    Run {
+        act: ActId,
+        command: Box<Command>,
+    },
+    /// Show the terminal tab of a node, or close it.
+    Tab {
+        act: ActId,
+        node: NodeId,
+        close: bool,
+    },
+    /// Write or read `x` on the node at this address. Answered with [`Body::Register`].
+    Register {
+        act: ActId,
+        api: String,
+        call: register::Call,
+    },
+    /// Stop a command, or the read for a question.
+    Stop(ActId),
+    /// Send this setting to every node.
+    SetClock(ClusterClock),
+    /// Make the node at this address drop a message. Answered with [`Body::Notice`].
+    DropMessage {
+        api: String,
+        message: SentMessage,
+    },
+    /// Go on to the cluster of this name.
+    Context(String),
+    /// The reader of a lesson goes on.
+    Lesson(Order),
+    /// Answered with [`Body::Table`].
+    Ask(&'static List, Part, Box<Request>),
+    /// Answered with [`Body::Log`].
+    ReadLog {
+        slot: Slot,
+        id: NodeId,
+        api: String,
+    },
+}

@@ -1,0 +1,115 @@
+//! The writes and reads of `x` in the slow demo, and the sentence about each.
+
+use raftdeck_admin::register::{Answer, KEY};
+use raftdeck_shared::{client::ClientError, ids::Index};
+
+use crate::{
+    style::{
+        text::{clean, fit},
+        theme::Tone,
+    },
+    world::{
+        entries::{Entries, EntryId},
+        followed::Phrase,
+        node::Node,
+    },
+};
+
+/// A longer value can only come from another client.
+const VALUE_CELLS_MAX: usize = 4;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Register {
+    /// The value of the last write.
+    pub(crate) written: u64,
+    /// The requests that still wait for an answer, each with its number.
+    pub(crate) open: Vec<(u64, Request)>,
+    /// The newest request with its number, until a job takes its place below the logs.
+    pub(crate) shown: Option<(u64, Request)>,
+    /// The writes that went to a leader and were not refused, oldest first.
+    pub(crate) sent: Vec<SentWrite>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SentWrite {
+    pub(crate) value: u64,
+    /// The term of the leader, and the index at which its log ended before the write.
+    pub(crate) after: EntryId,
+}
+
+impl Register {
+    /// Returns `x=3` for the entry of a write. A node reports only that an entry changes keys. But nobody else writes to the demo, so
+    /// the entries that follow a write in its leader's log are those of the writes, in their order.
+    pub(crate) fn name_of(&self, entries: &Entries, entry: EntryId) -> Option<String> {
+        let earlier =
+            self.sent.iter().map(|write| write.after).filter(|after| after.term == entry.term && *after < entry);
+        let after = earlier.max().filter(|_| entries.has_write(entry))?;
+        let between = (after.index.0 + 1..entry.index.0).map(|index| EntryId { index: Index(index), ..entry });
+        let place = between.filter(|other| entries.has_write(*other)).count();
+        let write = self.sent.iter().filter(|write| write.after == after).nth(place)?;
+        Some(format!("{KEY}={}", write.value))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Request {
+    Write { value: u64, receiver: String, answer: Option<Answer> },
+    Read { node: String, local: Option<Answer>, linearizable: Option<Answer> },
+}
+
+impl Request {
+    pub(crate) fn is_answered(&self) -> bool {
+        match self {
+            Request::Write { answer, .. } => answer.is_some(),
+            Request::Read { local, linearizable, .. } => local.is_some() && linearizable.is_some(),
+        }
+    }
+
+    pub(crate) fn sentence(&self) -> Vec<Phrase> {
+        match self {
+            Request::Write { value, receiver, answer } => {
+                let outcome = match answer {
+                    None => (Tone::You, "waiting for a majority.".to_owned()),
+                    Some(Ok(_)) => (Tone::Good, "committed.".to_owned()),
+                    Some(Err(ClientError::Unknown(_))) => (Tone::Warn, "no answer, the outcome is unknown.".to_owned()),
+                    Some(Err(error)) => (Tone::Bad, refusal(error)),
+                };
+                vec![(Tone::Plain, format!("Write {KEY}={value} to {receiver}:")), outcome]
+            }
+            Request::Read { node, local, linearizable } => {
+                let local = match local {
+                    None => format!("{node} has not answered yet."),
+                    Some(Ok(value)) => format!("{node} has {} locally.", equation(value.as_deref())),
+                    Some(Err(_)) => return vec![(Tone::Bad, format!("{node} does not answer a read."))],
+                };
+                let outcome = match linearizable {
+                    None => (Tone::You, "waiting for a majority.".to_owned()),
+                    Some(Ok(value)) => (Tone::Good, format!("{}.", equation(value.as_deref()))),
+                    Some(Err(ClientError::Unknown(_))) => (Tone::Bad, "no answer.".to_owned()),
+                    Some(Err(error)) => (Tone::Bad, refusal(error)),
+                };
+                vec![(Tone::Plain, format!("{local} Linearizable read:")), outcome]
+            }
+        }
+    }
+}
+
+fn refusal(error: &ClientError) -> String {
+    match error {
+        ClientError::NotDone(why) | ClientError::Unknown(why) | ClientError::Refused { message: why, .. } => {
+            format!("refused, {why}.")
+        }
+    }
+}
+
+fn equation(value: Option<&str>) -> String {
+    value
+        .map_or_else(|| format!("no {KEY}"), |value| format!("{KEY}={}", fit(value, VALUE_CELLS_MAX, false).trim_end()))
+}
+
+/// Returns the value that a running node has applied.
+pub(crate) fn applied(node: &Node) -> Option<String> {
+    let summary = node.keys.as_ref()?.as_ref().ok()?;
+    let row = summary.keys.iter().find(|row| row.key == KEY)?;
+    node.live().then(|| fit(&clean(&row.value), VALUE_CELLS_MAX, false).trim_end().to_owned())
+}

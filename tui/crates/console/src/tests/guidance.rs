@@ -1,0 +1,159 @@
+//! How a newcomer finds the way: the bar, the help, messages, and a demo without questions.
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use raftdeck_admin::submission::{Step, Told};
+use raftdeck_shared::wire;
+
+use super::fixture::{TestConsole, acts, run, split, status, toast};
+use crate::{
+    lists,
+    model::{
+        msg::{ActId, Body, Effect},
+        section::{SECTIONS, Tab},
+        view::View,
+    },
+};
+
+const VIEW_KEYS: &str = "1234567890U!";
+
+#[test]
+fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
+    for (key, view) in VIEW_KEYS.chars().zip(View::ALL) {
+        let mut console = TestConsole::healthy();
+        if view == View::Messages {
+            console.press(KeyCode::Char(key));
+            assert_eq!(console.model.tab(), Tab::Picture, "Raft opens on the picture");
+        }
+        console.press(KeyCode::Char(key));
+        assert_eq!(console.model.tab(), Tab::View(view));
+        assert_eq!(SECTIONS.iter().filter(|section| section.tabs.contains(&Tab::View(view))).count(), 1);
+        assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues  "));
+
+        console.keys("v");
+        assert_eq!(console.model.tab(), Tab::Picture, "from {view:?}");
+        console.keys("1");
+        assert!(console.model.is_overview());
+    }
+}
+
+#[test]
+fn each_section_opens_by_its_title() {
+    let mut console = TestConsole::healthy();
+    for section in SECTIONS.iter().rev() {
+        console.enter(section.title);
+        assert_eq!(console.model.tab().section(), section);
+    }
+}
+
+#[test]
+fn each_list_opens_by_name_and_its_help_is_whole_on_a_small_screen() {
+    for list in lists::ALL {
+        let mut console = TestConsole::healthy();
+        console.enter(list.name);
+        assert_eq!(console.model.list(), Some(*list));
+        console.keys("?");
+        let screen = console.draw(80, 24);
+        assert!(screen.contains("the text is cut here"), "{screen}");
+    }
+}
+
+#[test]
+fn the_help_of_the_cluster_view_ends_with_its_legend_on_a_small_screen() {
+    for (keys, last_line) in [("?", "their jobs may be retried"), ("v?", "without a majority")] {
+        let mut console = TestConsole::healthy();
+        console.keys(keys);
+        let screen = console.draw(80, 24);
+        assert!(screen.contains("from the others") && screen.contains(last_line), "{screen}");
+    }
+}
+
+#[test]
+fn the_search_of_the_help_knows_ordinary_words() {
+    for (word, name) in [("partition", " cut "), ("crash", " kill "), ("search", " filter "), ("color", " theme ")] {
+        let mut console = TestConsole::healthy();
+        console.keys(&format!("?{word}"));
+        let screen = console.draw(80, 24);
+        assert!(screen.lines().nth(3).unwrap().contains(name), "{screen}");
+    }
+}
+
+#[test]
+fn only_a_throwaway_cluster_asks_nothing() {
+    // In this cluster, each of the two faults ends the quorum.
+    for key in ["K", "x", "s"] {
+        for is_throwaway in [false, true] {
+            let mut console = split();
+            console.model.is_throwaway = is_throwaway;
+            let runs = console.keys(key).iter().any(|effect| matches!(effect, Effect::Run { .. }));
+            assert_eq!((runs, console.model.dialog.is_none()), (is_throwaway, is_throwaway), "{key}");
+        }
+    }
+    let mut console = TestConsole::healthy();
+    console.model.is_throwaway = true;
+    assert_eq!(acts(console.keys("vs")), [run(1, "submit echo hello --node n1")]);
+}
+
+#[test]
+fn the_remedy_for_an_own_kill_is_a_restart() {
+    let mut console = TestConsole::healthy();
+    console.keys("Ky");
+    console.lose(1);
+    assert!(console.draw(120, 40).contains("you killed it"));
+    console.model.is_local = true;
+    assert!(console.draw(80, 24).contains("r restarts it"));
+}
+
+#[test]
+fn messages_end_with_their_reason() {
+    let mut console = TestConsole::healthy();
+    console.keys("vpK");
+    assert!(toast(&console).contains("press L first"));
+    console.keys("L");
+    assert_eq!(toast(&console), "");
+
+    console.tell(Body::Submit(ActId(1), Step::Sent { api: "127.0.0.1:7101".into() }));
+    console.tell(Body::Submit(ActId(1), Step::Ended(Told::Refused("n2 is the leader".into()))));
+    assert!(console.draw(80, 24).contains("refused"));
+    console.run_ms = 10_000;
+    console.tell(Body::Tick);
+    assert!(!console.draw(80, 24).contains("refused"));
+}
+
+#[test]
+fn six_nodes_have_full_cards_and_down_never_moves_up() {
+    let mut console = TestConsole::new(6);
+    (1..=6).for_each(|id| console.snapshot(wire::NodeStatus { voters: (1..=6).collect(), ..status(id) }));
+    console.keys("v");
+    let screen = console.draw(80, 24);
+    assert!(console.model.last_frame.cards.iter().all(|(card, _)| card.height == 3), "{screen}");
+    console.keys("g");
+    let mut rows = Vec::new();
+    for _ in 0..8 {
+        let (card, _) = console.model.last_frame.cards[console.model.cursor];
+        rows.push(card.y);
+        console.press(KeyCode::Down);
+    }
+    assert!(rows.is_sorted() && rows[0] < rows[7], "{rows:?}");
+}
+
+#[test]
+fn escape_and_a_quick_second_key_both_count() {
+    let mut console = TestConsole::healthy();
+    console.keys("?");
+    console.tell(Body::Key(KeyEvent::new(KeyCode::Char('4'), KeyModifiers::ALT)));
+    assert_eq!((console.model.dialog, console.model.view), (None, View::Jobs));
+}
+
+#[test]
+fn a_new_cluster_has_not_lost_its_quorum() {
+    let mut console = TestConsole::new(3);
+    for id in [1, 2] {
+        let role = wire::Role::Follower.into();
+        let new =
+            wire::NodeStatus { node: id, name: format!("n{id}"), role, voters: vec![1, 2, 3], ..Default::default() };
+        console.snapshot(wire::NodeStatus { message_delay_ms: 400, cluster_id: "demo-5".into(), ..new });
+    }
+    let screen = console.draw(80, 24);
+    let header = screen.lines().next().unwrap();
+    assert!(header.contains("no leader yet") && !header.contains("LOST"), "{header}");
+}

@@ -1,0 +1,196 @@
+//! Lines that are typed after `:`: those of the command line, such as `kill n3`, and the console's own, such as `job 17`.
+
+use raftdeck_admin::{
+    text::{span_ms, values},
+    verbs::{
+        completion::{self, Hints},
+        split,
+    },
+};
+
+use super::{commands, groups, navigation, playback, rows};
+use crate::{
+    history::simulation::{Goal, Stop},
+    lists,
+    model::{Model, Source, bindings::Direction, msg::Effect, view::View},
+    style::theme::Theme,
+    world::{fact::Slot, order::Order},
+};
+
+/// The console's own commands: each with its usage, and what it does.
+pub(crate) const OWN: [(&str, &str, &str); 10] = [
+    ("node", "<NODE>", "put the cursor on a node"),
+    ("log", "<NODE>", "show the details and the log of a node"),
+    ("group", "<GROUP>", "select a Raft group"),
+    ("job", "<ID>", "show a job"),
+    ("at", "<HH:MM:SS[.mmm]>", "show a time of the day; in a simulation, since its start"),
+    (
+        "until",
+        "election, leader, commit, fault, violation, event, end, or a time such as 12.5s",
+        "go on to the next of these",
+    ),
+    ("sort", "<COLUMN>", "sort the list, or the nodes"),
+    ("theme", "dark, light, colour-blind, mono", "change the colours"),
+    ("filter", "<WORDS>", "filter the list"),
+    ("context", "<NAME>", "go on to a cluster that the config file names"),
+];
+
+/// Returns the usage of the command that is being typed, and what its last word may become.
+pub(crate) fn hints(model: &Model, line: &str) -> Hints {
+    let name = line.split(' ').next().unwrap_or_default();
+    let Some((_, takes, does)) = OWN.iter().find(|(own, ..)| *own == name) else {
+        return completion::hints(&model.verbs, line, &|kind| model.names(kind));
+    };
+    let words = match name {
+        "node" | "log" => model.names("node"),
+        "group" => model.live.listed_groups().iter().map(|group| group.id.to_string()).collect(),
+        "until" => Stop::NAMED.map(|stop| stop.name.to_owned()).into(),
+        "theme" => Theme::ALL.map(|theme| theme.name().to_owned()).into(),
+        "context" => model.contexts.clone(),
+        "sort" => model.list().iter().flat_map(|list| list.columns).map(|(name, _)| (*name).to_owned()).collect(),
+        _ => Vec::new(),
+    };
+    Hints::offer(
+        vec![format!("{name} {takes}"), (*does).to_owned()],
+        words.into_iter().map(|word| (word, String::new())),
+        line,
+    )
+}
+
+pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> {
+    let line = line.strip_prefix("raftdeck ").unwrap_or(line).trim_start();
+    let (name, rest) = line.split_once(' ').map_or((line, ""), |(name, rest)| (name, rest.trim()));
+    if name == "filter" {
+        return navigation::set_filter(model, rest).map(|()| Vec::new());
+    }
+    let words = split(line)?;
+    let words = Vec::from_iter(words.iter().map(String::as_str));
+    let options = words.split(|word| *word == "--").next().unwrap_or_default();
+    if name == "help" || options.iter().any(|word| matches!(*word, "--help" | "-h")) {
+        let found = model.verbs.find(words.iter().copied().skip((name == "help").into()));
+        let help = found
+            .ok_or_else(|| format!("no such command: {}", if name == "help" { rest } else { name }))?
+            .0
+            .clone()
+            .render_long_help();
+        commands::show_text(model, line.to_owned(), help.to_string());
+        return Ok(Vec::new());
+    }
+    match words[..] {
+        ["node", word] => model.cursor = node(model, word)?.0,
+        ["log", word] => {
+            model.cursor = node(model, word)?.0;
+            navigation::go(model, View::Log);
+        }
+        ["job", word] => {
+            let id: u64 = word.parse().map_err(|_| format!("{word:?} is not a job id"))?;
+            rows::open_page(model, &lists::jobs::LIST, id.to_string());
+        }
+        ["group", word] => groups::select_named(model, word)?,
+        ["at", word] => at(model, word)?,
+        ["until", word] => until(model, word)?,
+        ["sort", word] => sort(model, word)?,
+        ["theme", word] => {
+            model.skin.theme = Theme::parse(word)?;
+            return Ok(vec![Effect::Repaint]);
+        }
+        ["context", _] if model.lesson.is_some() || !matches!(model.source, Source::Cluster) => {
+            return Err("this console is bound to what it shows".into());
+        }
+        ["context", word] => return Ok(vec![Effect::Context(word.to_owned())]),
+        ["context"] if model.contexts.is_empty() => {
+            return Err("the config file names no cluster: add [contexts.NAME]".into());
+        }
+        ["context"] => return Err(format!("context needs an argument: {}", model.contexts.join(", "))),
+        _ => {
+            return match OWN.iter().find(|(own, ..)| *own == name && (name != "job" || rest.is_empty())) {
+                Some((_, takes, _)) => Err(format!("{name} needs an argument: {takes}")),
+                None if model.verbs.find([name]).is_none() && model.keys.named(name).is_some() => {
+                    Err(format!("{name} takes no argument"))
+                }
+                None => commands::ask_words(model, &words),
+            };
+        }
+    }
+    Ok(Vec::new())
+}
+
+fn sort(model: &mut Model, word: &str) -> Result<(), String> {
+    let Some(list) = model.list() else { return Order::named(word).map(|order| model.order = order) };
+    let names = Vec::from_iter(list.columns.iter().map(|(name, _)| *name));
+    let column = names
+        .iter()
+        .position(|name| *name == word)
+        .ok_or_else(|| format!("{word:?} is no column: {}", names.join(", ")))?;
+    rows::sort(model, list, Some(column));
+    Ok(())
+}
+
+fn node(model: &Model, word: &str) -> Result<Slot, String> {
+    let known = || model.live.nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", ");
+    model.live.called(word).ok_or_else(|| format!("no node {word:?}: the cluster has {}", known()))
+}
+
+/// Shows a time of the day, or of the simulation.
+fn at(model: &mut Model, word: &str) -> Result<(), String> {
+    let ms = of_day_ms(word).ok_or_else(|| format!("{word:?} is not a time: expected 12:04:21 or 12:04:21.4"))?;
+    if matches!(model.source, Source::Simulation(_)) {
+        playback::hold(model);
+        playback::to(model, ms);
+        return Ok(());
+    }
+    let zone = model.skin.zone;
+    let ms = (ms.cast_signed() - zone.offset_ms(model.shown().now.unix_ms)).rem_euclid(86_400_000).cast_unsigned();
+    match (model.history.run_ms_of_day(ms), model.history.span()) {
+        (Some(run_ms), _) => {
+            playback::to(model, run_ms);
+            Ok(())
+        }
+        (None, Some((first, last))) => {
+            let length = span_ms(last.run_ms.saturating_sub(first.run_ms));
+            let (first, last) = (zone.clock(first.unix_ms), zone.clock(last.unix_ms));
+            Err(format!("{word} is not in the history, which goes from {first} to {last} ({length})"))
+        }
+        (None, None) => Err("the history is empty".into()),
+    }
+}
+
+/// Parses `12:04:21.4` to milliseconds since midnight.
+fn of_day_ms(text: &str) -> Option<u64> {
+    values::moment_ms(&format!("1970-01-01T{text}Z")).ok()
+}
+
+/// Moves to the next event of a kind. A simulation runs until there is one, or until a time.
+fn until(model: &mut Model, word: &str) -> Result<(), String> {
+    if let Some(stop) = Stop::NAMED.into_iter().find(|stop| stop.name == word) {
+        playback::jump(model, Direction::Forward, stop);
+        return Ok(());
+    }
+    let known = Stop::NAMED.map(|stop| stop.name).join(", ");
+    let Source::Simulation(run) = &mut model.source else {
+        return Err(format!("{word:?} is unknown: expected {known}"));
+    };
+    if word == "end" {
+        run.go_on(Goal::End);
+        return Ok(());
+    }
+    let time = values::duration(word).or_else(|_| values::duration(&format!("{word}s")));
+    let time = time.map_err(|_| format!("{word:?} is unknown: expected {known}, end, or a time such as 12.5s"))?;
+    playback::hold(model);
+    playback::to(model, values::ms(time));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_of_day_are_parsed() {
+        assert_eq!(of_day_ms("12:04:21.4"), Some(43_461_400));
+        assert_eq!(of_day_ms("00:00:01"), Some(1000));
+        for text in ["", "12", "24:00:00", "1:2:3.4567", "1:60:0", "a:b:c", "1:2:3."] {
+            assert_eq!(of_day_ms(text), None, "{text:?}");
+        }
+    }
+}

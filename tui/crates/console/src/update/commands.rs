@@ -1,0 +1,411 @@
+//! Commands from the console. Keys, forms and the palette fill in a [`Command`]; its effect is shown, the operator confirms it,
+//! and it runs as it would from the command line.
+//!
+//! Invariants:
+//! - if a command would be refused, the operator sees why instead of a question;
+//! - a question that reads the cluster takes no yes before it shows what it has read, and the yes runs the bound command;
+//! - a command that takes the quorum away is never one key press: its name has to be typed. Only the faults of a
+//!   throwaway cluster are exempt.
+
+use raftdeck_admin::{
+    commands::{
+        Cluster, Command, Impact, Node, Preview, Risk, Runs, Shown,
+        operation::{Operation, only},
+    },
+    failure::Failure,
+    submission::Step,
+    text::{count, shell_line},
+};
+use raftdeck_scenario::action::ActionKind;
+
+use super::{feeds, rows, targets};
+use crate::{
+    lists::{
+        self,
+        commands::Output,
+        declaration::{FormSpec, Word},
+    },
+    model::{
+        Button, Confirm, Dialog, Model, Pending, Source,
+        form::{self, Form},
+        msg::{ActId, Effect},
+        view::View,
+    },
+    style::{text::clean, theme::Tone},
+    world::{fact::Fact, node},
+};
+
+/// Most outputs that are kept of commands that have ended, and their size.
+const OUTPUTS_MAX: usize = 50;
+const OUTPUT_BYTES_MAX: usize = 8 << 20;
+
+/// A longer output does not fit into a message.
+const MESSAGE_BYTES_MAX: usize = 200;
+
+/// After this time the operator has turned to something else, and a form would take their keys.
+const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
+
+/// The cluster as the console sees it now.
+pub(crate) fn cluster(model: &Model) -> Cluster {
+    let world = &model.live;
+    let node = |node: &node::Node| Node {
+        id: node.id,
+        name: node.name.clone(),
+        api: node.api.clone(),
+        takes_faults: node.live_status().map(|status| status.faults_enabled),
+        refusal: None,
+    };
+    Cluster {
+        nodes: world.nodes.iter().map(node).collect(),
+        health: world.health().clone(),
+        shown_group: Some(world.group()),
+        is_local: model.is_local,
+        stopped: std::collections::BTreeSet::new(),
+    }
+}
+
+/// What a command would do now, or why it would be refused by now.
+pub(crate) fn preview(model: &Model, command: &Command) -> Result<Option<Preview>, String> {
+    command.preview(&cluster(model)).map_err(|failure| failure.message().to_owned())
+}
+
+/// Checks a command, and fixes what it means: the node that `leader` stands for, and whether it has to be forced.
+fn prepare(model: &Model, cluster: &Cluster, command: Command) -> Result<Command, Failure> {
+    if command.changes_cluster() {
+        model.check_verb(command.verb)?;
+    } else {
+        model.check_role(command.verb.name, command.verb.roles)?;
+    }
+    check_live(model, command.verb.name)?;
+    let mut command = command.with_leader(cluster, Some(model.live.group()))?;
+    command.default_to_group(model.live.group());
+    command.check_in_console(cluster)?;
+    check_plan(command, cluster)
+}
+
+/// Fails if the plan is refused. The phrase that the operator types for the loss of the quorum takes the place of `--force`.
+fn check_plan(command: Command, cluster: &Cluster) -> Result<Command, Failure> {
+    if command.changes_cluster() {
+        let mut forced = command.clone();
+        forced.force();
+        if matches!(forced.preview(cluster), Ok(Some(preview)) if preview.loses_quorum) {
+            return Ok(forced);
+        }
+    }
+    command.preview(cluster)?;
+    Ok(command)
+}
+
+fn needs_confirmation(model: &Model, command: &Command, cluster: &Cluster) -> bool {
+    let is_experiment = matches!(
+        command.verb.impact,
+        Impact::Changes(ActionKind::Kill | ActionKind::Fault | ActionKind::Repair | ActionKind::Start)
+    );
+    if model.is_throwaway && (is_experiment || command.verb.name == lists::nodes::TIMEOUT.verb()) {
+        return false;
+    }
+    match command.risk() {
+        Risk::ReadOnly => false,
+        Risk::Harmless => matches!(command.preview(cluster), Ok(Some(preview)) if !preview.warnings.is_empty()),
+        Risk::Ordinary => true,
+    }
+}
+
+/// Asks the operator about commands of one kind, or runs them at once if they take nothing away. Fails if one would be refused.
+pub(crate) fn ask(model: &mut Model, all: Vec<Command>, form: Option<Form>) -> Result<Vec<Effect>, String> {
+    let cluster = cluster(model);
+    let prepared: Result<Vec<Command>, Failure> =
+        all.into_iter().map(|command| prepare(model, &cluster, command)).collect();
+    let all = prepared.map_err(|failure| failure.message().to_owned())?;
+    if !all.iter().any(|command| needs_confirmation(model, command, &cluster)) {
+        return Ok(start(model, all, form.as_ref()));
+    }
+    Ok(open_confirmation(model, all, form))
+}
+
+/// The operator has not typed this command, so even a harmless one is shown first.
+pub(crate) fn ask_about_remedy(model: &mut Model, words: &[String]) -> Result<Vec<Effect>, String> {
+    let command = model.verbs.parse(&Vec::from_iter(words.iter().map(String::as_str)))?;
+    let command = prepare(model, &cluster(model), command).map_err(|failure| failure.message().to_owned())?;
+    Ok(open_confirmation(model, vec![command], None))
+}
+
+fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
+    let reads_first = all.iter().any(Command::lacks_facts);
+    let binding = reads_first.then(|| model.next_act());
+    let effects = Vec::from_iter(binding.map(|act| Effect::Bind { act, commands: all.clone() }));
+    let command = all.remove(0);
+    let confirm =
+        Confirm { command, more: all, binding, form, button: Button::Cancel, typed: Default::default(), top: 0 };
+    model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
+    effects
+}
+
+/// Returns the read for which the open question waits.
+pub(crate) fn binding(model: &Model) -> Option<ActId> {
+    match &model.dialog {
+        Some(Dialog::Confirm(confirm)) => confirm.binding,
+        _ => None,
+    }
+}
+
+/// Puts the bound commands into their question, or closes it with the reason. An answer to an earlier question is dropped.
+pub(crate) fn bound(model: &mut Model, act: ActId, bound: Result<Vec<Command>, String>) {
+    let cluster = cluster(model);
+    let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return };
+    if confirm.binding != Some(act) {
+        return;
+    }
+    let check = |command| check_plan(command, &cluster).map_err(|failure| failure.message().to_owned());
+    let checked: Result<Vec<Command>, String> = bound.and_then(|all| all.into_iter().map(check).collect());
+    match checked {
+        Ok(mut all) => {
+            confirm.command = all.remove(0);
+            confirm.more = all;
+            confirm.binding = None;
+        }
+        Err(why) => {
+            model.dialog = confirm.form.take().map(|form| Dialog::Form(Form { wrong: clean(&why), ..form }));
+            model.notify(Tone::Warn, clean(&why));
+        }
+    }
+}
+
+/// Parses the words of a command line, and asks about the command.
+pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>, String> {
+    ask(model, vec![model.verbs.parse(words)?], None)
+}
+
+pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
+    let cluster = cluster(model);
+    let start = |command: Command| {
+        if let Impact::Changes(action) = command.verb.impact
+            && command.changes_cluster()
+        {
+            let title = if command.has_private_title() { command.verb.name.to_owned() } else { command.title() };
+            model.add_fact(Fact::Did { text: clean(&format!("YOU {title}")), action });
+            if action == ActionKind::Kill {
+                model.killed.extend(title.split([' ', ',']).filter_map(|word| model.live.called(word)));
+            }
+        }
+        model.same_as = command.bound_line(&cluster, &model.flags);
+        let pending = Pending {
+            title: clean(&command.title()),
+            is_private: command.has_private_title(),
+            verb: Some(command.verb),
+            begun_run_ms: model.now.run_ms,
+            form: form.cloned(),
+        };
+        let act = begin(model, pending, shell_line(command.words()));
+        if command.changes_cluster()
+            && let Some(lesson) = &mut model.lesson
+        {
+            lesson.reader_has_changed_cluster();
+        }
+        if command.verb.name == "submit" {
+            model.add_fact(Fact::Submit(act.0, Step::Began));
+        }
+        let same_as = model.same_as.clone();
+        if let Some(output) = output(model, act) {
+            output.same_as = Some(same_as);
+            output.title = command.title();
+            output.is_change = command.changes_cluster();
+            if let Ok(Some(preview)) = command.preview(&cluster)
+                && command.changes_cluster()
+            {
+                output.preview = preview.lines(None, "before");
+            }
+        }
+        if command.shown() != Shown::Message {
+            rows::open_page(model, &lists::commands::LIST, act.0.to_string());
+        }
+        Effect::Run { act, command: Box::new(command) }
+    };
+    all.into_iter().map(start).collect()
+}
+
+/// Registers a command, and makes room for its output.
+fn begin(model: &mut Model, pending: Pending, line: String) -> ActId {
+    let act = model.begin(pending);
+    let bytes = |outputs: &[Output]| outputs.iter().flat_map(|output| &*output.lines).map(String::len).sum::<usize>();
+    while (model.outputs.len() > OUTPUTS_MAX || bytes(&model.outputs) > OUTPUT_BYTES_MAX)
+        && let Some(oldest) = model.outputs.iter().position(|output| output.ended.is_some())
+    {
+        model.outputs.remove(oldest);
+    }
+    model.outputs.push(Output { act: act.0, line, at_ms: model.now.unix_ms, ..Output::default() });
+    act
+}
+
+/// Shows a text as the output of a command.
+pub(crate) fn show_text(model: &mut Model, line: String, text: String) {
+    let act = begin(model, Pending::default(), line);
+    rows::open_page(model, &lists::commands::LIST, act.0.to_string());
+    done(model, act, Ok(text));
+}
+
+pub(crate) fn output(model: &mut Model, act: ActId) -> Option<&mut Output> {
+    model.outputs.iter_mut().find(|output| output.act == act.0)
+}
+
+/// Takes the end of a command. A form that is refused at once is opened again; otherwise its key brings it back.
+pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String>) {
+    let Pending { title, is_private, verb, begun_run_ms, form } = model.pending.remove(&act.0).unwrap_or_default();
+    let is_submit = verb.is_some_and(|verb| verb.name == "submit");
+    if is_submit {
+        model.add_fact(Fact::Submit(act.0, Step::Left));
+    }
+    // On the stage, the line below the logs tells why a job was not accepted, and nothing may cover it.
+    let is_told =
+        model.view == View::Cluster && model.is_stage() && model.lesson.is_none() && model.live.followed.has(act.0);
+    let is_prompt = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURN_TIMEOUT_MS;
+    let is_shown =
+        model.list() == Some(&lists::commands::LIST) && model.row().is_some_and(|row| row.id == act.0.to_string());
+    let mut text = outcome.clone().unwrap_or_default();
+    if let Some(output) = output(model, act) {
+        output.add(text.as_bytes());
+        output.progress.clear();
+        output.ended = Some(outcome.clone().map(drop));
+        text = Vec::from_iter(output.lines.iter().take(MESSAGE_BYTES_MAX).map(String::as_str)).join("; ");
+    }
+    feeds::expire(model);
+    // Such output may be a secret, as that of `token create` is.
+    let is_report = verb.is_some_and(|verb| verb.changes_cluster() && verb.shown == Shown::Page);
+    match outcome {
+        Ok(_) if is_shown => {}
+        // The cluster view names an active fault itself, with the key that heals it.
+        Ok(_) if model.view == View::Cluster && verb.is_some_and(|verb| verb.name == lists::nodes::CUT.verb()) => {}
+        Ok(_) if text.len() > MESSAGE_BYTES_MAX || is_report => {
+            model.notify(Tone::Good, format!("{title} is done; :commands has its output"));
+        }
+        Ok(_) => model.notify(Tone::Good, clean(&text)),
+        Err(why) => {
+            let failed = clean(&format!("{title} failed: {why}"));
+            if !is_shown && !is_told {
+                model.notify(Tone::Bad, failed.clone());
+            }
+            let failed = verb.filter(|_| is_private).map_or(failed, |verb| format!("{} failed", verb.name));
+            model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
+            match form.map(|form| Form { wrong: clean(&why), ..form }) {
+                Some(form) if model.dialog.is_none() && is_prompt && !is_told => {
+                    model.dialog = Some(Dialog::Form(form));
+                }
+                form => model.refused = form.or(model.refused.take()),
+            }
+        }
+    }
+}
+
+pub(crate) fn stop(model: &Model, act: ActId) -> Result<Effect, String> {
+    match model.pending.get(&act.0).and_then(|pending| pending.verb).ok_or("it has ended")? {
+        verb if verb.runs == Runs::Uninterrupted => Err(format!("{} cannot be stopped: it ends by itself", verb.name)),
+        _ => Ok(Effect::Stop(act)),
+    }
+}
+
+/// The command whose output is shown, if it only follows something. It ends when the operator leaves it.
+pub(crate) fn followed(model: &Model) -> Option<ActId> {
+    let page =
+        model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
+    let act = page?.id.parse().ok()?;
+    (model.pending.get(&act)?.verb?.shown == Shown::Followed).then_some(ActId(act))
+}
+
+pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Effect>, String>) -> Vec<Effect> {
+    asked.unwrap_or_else(|why| {
+        model.notify(Tone::Warn, why);
+        Vec::new()
+    })
+}
+
+/// Checks that commands can run now: the past, a recording and a simulation cannot be changed.
+pub(crate) fn check_live(model: &Model, name: &str) -> Result<(), String> {
+    match &model.source {
+        Source::Recording => Err(format!("{name}: a recording cannot be changed")),
+        Source::Simulation(run) => Err(format!("{name}: a simulation takes its faults from its {}", run.of.source)),
+        Source::Cluster if model.playback.is_some() => {
+            Err(format!("{name}: you are looking at the past; press L first"))
+        }
+        Source::Cluster => Ok(()),
+    }
+}
+
+/// Asks about an operation on the chosen rows.
+pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effect>, String> {
+    let commands = operation.commands(&targets::rows(model)?, &model.verbs, &cluster(model));
+    let commands = commands.map_err(|failure| failure.message().to_owned())?;
+    ask(model, commands, None)
+}
+
+pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
+    let node = *only("a tab", &targets::nodes(model))?;
+    let name = node.name.clone();
+    if !model.is_local {
+        return Err("this cluster was not started by `up`: its nodes have no tabs here".into());
+    }
+    if close && node.live() {
+        return Err(format!("{name} is running; kill it first"));
+    }
+    let node = node.id.ok_or_else(|| format!("the id of {name} is not known yet"))?;
+    let act = model.begin(Pending {
+        title: format!("{} the tab of {name}", if close { "close" } else { "show" }),
+        ..Pending::default()
+    });
+    Ok(vec![Effect::Tab { act, node, close }])
+}
+
+/// Opens a form, filled in with the marked nodes and with what is `given`; or as it was when it was refused.
+pub(crate) fn open_form(
+    model: &mut Model,
+    spec: &'static FormSpec,
+    given: impl Fn(&str) -> Option<String>,
+) -> Result<(), String> {
+    // Only faults last for a time.
+    let lasts = form::parser(&model.verbs, spec).get_arguments().any(|option| option.get_id() == "lasts");
+    let live: Vec<_> = model.live.nodes.iter().filter(|node| node.live()).collect();
+    if lasts && live.iter().all(|node| node.last_status().is_some_and(|status| !status.faults_enabled)) {
+        return Err(match live.is_empty() {
+            true => "no node is reachable".into(),
+            false => "fault injection is off; set enable_faults = true in cluster.toml and restart the nodes".into(),
+        });
+    }
+    let chosen = Vec::from_iter(targets::nodes(model).iter().map(|node| node.name.clone()));
+    let places = spec.words.iter().filter(|(_, word)| matches!(word, Word::Node(_))).count();
+    if places > 0 && chosen.len() > places {
+        return Err(format!(
+            "{} takes {}, and {} are marked (esc removes the marks)",
+            spec.verb(),
+            count(places, "node"),
+            chosen.len()
+        ));
+    }
+    let refused = model.refused.take_if(|form| form.spec == spec && !spec.edits && !lasts);
+    let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &chosen), given));
+    model.dialog = Some(Dialog::Form(form));
+    Ok(())
+}
+
+/// Submits a sample job. In the picture, it goes to the selected node.
+pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
+    const SAMPLE: [&str; 3] = ["submit", "echo", "hello"];
+    if model.view == View::Cluster && model.is_stage() {
+        let node = only("submit", &targets::nodes(model))?.name.clone();
+        return ask_words(model, &[&SAMPLE[..], &["--node", &node]].concat());
+    }
+    ask_words(model, &SAMPLE)
+}
+
+/// Opens the form of a job for the selected node. Enter alone submits one that any cluster can run.
+pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
+    let node = only("submit", &targets::nodes(model))?.name.clone();
+    let refused = model.refused.take_if(|form| *form.spec == form::SUBMIT);
+    let typed = |field: &str| {
+        let entry = refused.as_ref()?.entries.iter().find(|entry| entry.label.replace(' ', "-") == field)?;
+        Some(entry.value())
+    };
+    open_form(model, &form::SUBMIT, |field| match field {
+        "node" => Some(node.clone()),
+        "handler" => typed(field).or_else(|| Some("echo".into())),
+        _ => typed(field),
+    })
+}

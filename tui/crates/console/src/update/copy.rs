@@ -1,0 +1,58 @@
+//! What `y` copies: what is under the cursor, or the last command. In a question, `c` copies its command.
+
+use raftdeck_admin::text::values::shell_line;
+
+use super::{commands, targets};
+use crate::{
+    lists::row::{Row, Value},
+    model::{Dialog, Model, msg::Effect, view::View},
+    style::{text::clean, theme::Tone},
+    world::fact::Slot,
+};
+
+/// Terminals drop a longer text: 100,000 bytes of base64.
+const BYTES_MAX: usize = 74_994;
+
+pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
+    let text = text(model).filter(|text| !text.is_empty()).ok_or("nothing to copy here")?;
+    if text.len() > BYTES_MAX {
+        return Err(format!("this has {} bytes, and terminals copy {BYTES_MAX}: use the command line", text.len()));
+    }
+    // A secret is not left on the screen.
+    let said = if model.view == View::Page { format!("{} bytes", text.len()) } else { clean(&text) };
+    model.notify(Tone::Good, format!("copied: {said}"));
+    Ok(vec![Effect::Copy(text)])
+}
+
+fn text(model: &Model) -> Option<String> {
+    let log = &model.browse.log;
+    match (&model.dialog, model.view) {
+        (Some(Dialog::Confirm(confirm)), _) => {
+            let cluster = commands::cluster(model);
+            let all = [&confirm.command].into_iter().chain(&confirm.more);
+            Some(Vec::from_iter(all.map(|command| command.bound_line(&cluster, &model.flags))).join("; "))
+        }
+        _ if model.list().is_some() => {
+            Some(Vec::from_iter(targets::rows(model).ok()?.iter().map(|row| of_row(model, row))).join("\n"))
+        }
+        (_, View::Log) => log.held.and_then(|at| log.lines.get(at).cloned()),
+        _ if !model.same_as.is_empty() => Some(model.same_as.clone()),
+        _ => model.shown().node(Slot(model.cursor)).map(|node| format!("{} {}", node.name, node.api)),
+    }
+}
+
+fn of_row(model: &Model, row: &Row) -> String {
+    let lines = |value: &Value| value.whole(model.skin.zone, model.shown().now.unix_ms).join("\n");
+    let fields = |between| {
+        Vec::from_iter(row.fields.iter().map(|(name, value, _)| format!("{name}: {}", lines(value)))).join(between)
+    };
+    let given = |name| row.given(name).map(str::to_owned);
+    if model.view == View::Page {
+        return given("content")
+            .or_else(|| row.get("output").map(|(value, _)| lines(value)))
+            .unwrap_or_else(|| fields("\n"));
+    }
+    let command =
+        given("command").map(|line| format!("raftdeck {line} {}", shell_line(&model.flags)).trim_end().to_owned());
+    given("copy").or(command).unwrap_or_else(|| fields(", "))
+}

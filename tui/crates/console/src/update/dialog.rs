@@ -1,0 +1,223 @@
+//! The keys of an open dialog: question, form and filter. Those of the palette are in [`palette`].
+//!
+//! `y` answers a question with yes, and `n` with no. The focus starts on Cancel. If the question asks for a phrase, these are letters of
+//! it, and Enter does nothing until the phrase is right.
+
+use std::{sync::Arc, time::Duration};
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use raftdeck_admin::commands::Preview;
+
+use super::{commands, copy, leaving, navigation, palette};
+use crate::{
+    model::{
+        Button, Confirm, Dialog, Model,
+        form::Form,
+        msg::Effect,
+        text_field::{BYTES_MAX, Field},
+    },
+    style::theme::Tone,
+    world::filter::Filter,
+};
+
+/// The durations of a fault that the arrow keys offer.
+const DURATIONS_S: [u64; 6] = [15, 30, 60, 120, 300, 600];
+
+const SCROLL_LINES: usize = 5;
+
+pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
+    let Some(open) = model.dialog.take() else { return Vec::new() };
+    if key.code == KeyCode::Esc {
+        if matches!(open, Dialog::Filter(_)) {
+            let _ = navigation::set_filter(model, ""); // The empty filter is valid.
+        }
+        return Vec::new();
+    }
+    match open {
+        Dialog::Palette(palette) => palette::key(model, palette, key),
+        Dialog::Filter(field) => {
+            filter_key(model, field, key);
+            Vec::new()
+        }
+        Dialog::Confirm(confirm) => confirm_key(model, *confirm, key),
+        Dialog::Leaving(_) => {
+            model.dialog = Some(open);
+            leaving::key(key)
+        }
+        Dialog::Form(form) => form_key(model, form, key),
+    }
+}
+
+pub(crate) fn paste(model: &mut Model, text: &str) {
+    if text.len() > BYTES_MAX {
+        return model.notify(Tone::Warn, format!("the pasted text has {} bytes, the limit is {BYTES_MAX}", text.len()));
+    }
+    // Terminals send the line breaks of a paste as carriage returns.
+    let whole = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = whole.trim_end_matches('\n');
+    let has_lines = text.contains('\n');
+    if let Some(Dialog::Form(form)) = &mut model.dialog
+        && form.entries[form.at].is_verbatim
+    {
+        let field = &mut form.entries[form.at].text;
+        let bytes = field.text().len() + whole.len();
+        if bytes > BYTES_MAX {
+            return model.notify(Tone::Warn, format!("the field would have {bytes} bytes, the limit is {BYTES_MAX}"));
+        }
+        return field.insert_verbatim(if has_lines { &whole } else { text });
+    }
+    if has_lines && model.dialog.is_some() {
+        model.notify(Tone::Warn, "the pasted lines were joined by spaces");
+    }
+    match &mut model.dialog {
+        Some(Dialog::Confirm(confirm)) if confirm.binding.is_some() => {}
+        Some(Dialog::Confirm(confirm)) => confirm.typed.insert(text),
+        Some(Dialog::Form(form)) if !form.entries[form.at].is_flag => form.entries[form.at].text.insert(text),
+        Some(Dialog::Palette(palette)) => palette.field.insert(text),
+        Some(Dialog::Filter(field)) => {
+            field.insert(text);
+            let typed = field.text();
+            filtered(model, &typed);
+        }
+        Some(Dialog::Form(_) | Dialog::Leaving(_)) | None => {}
+    }
+}
+
+pub(crate) fn edited(model: &mut Model, text: &str) {
+    if let Some(Dialog::Form(form)) = &mut model.dialog {
+        form.entries[form.at].text = Field::new(text);
+    }
+}
+
+/// Applies the filter while it is typed. The prompt stays open until the text is a valid filter.
+fn filter_key(model: &mut Model, mut field: Field, key: &KeyEvent) {
+    if key.code == KeyCode::Enter && navigation::set_filter(model, &field.text()).is_ok() {
+        return;
+    }
+    if field.key(key) {
+        filtered(model, &field.text());
+    }
+    model.dialog = Some(Dialog::Filter(field));
+}
+
+/// Applies the typed filter. If the text is not valid, the last filter stays in force and the prompt says why.
+fn filtered(model: &mut Model, text: &str) {
+    if !Filter::is_unfinished(text, &model.filtered().unwrap_or_default().1) {
+        let _ = navigation::set_filter(model, text);
+    }
+}
+
+fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Effect> {
+    let needs_phrase = match commands::preview(model, &confirm.command) {
+        Ok(preview) => preview.as_ref().is_some_and(Preview::needs_phrase),
+        Err(why) => return commands::or_notify(model, Err(format!("nothing was done: {why}"))),
+    };
+    match key.code {
+        KeyCode::Char('n') if !needs_phrase => return cancelled(model),
+        _ if confirm.binding.is_some() => {}
+        KeyCode::Char('y') if !needs_phrase => return confirmed(model, confirm),
+        KeyCode::Char('c') if !needs_phrase => {
+            model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
+            return copy::copy(model).unwrap_or_default();
+        }
+        KeyCode::Enter => match confirm.chosen(needs_phrase) {
+            Some(Button::Go) => return confirmed(model, confirm),
+            Some(Button::Cancel) => return cancelled(model),
+            None => {}
+        },
+        KeyCode::PageUp => confirm.top = confirm.top.saturating_sub(SCROLL_LINES),
+        KeyCode::PageDown => {
+            confirm.top = (confirm.top + SCROLL_LINES).min(model.last_frame.top_max.unwrap_or_default());
+        }
+        KeyCode::Up | KeyCode::Down => {
+            if let Some(duration) = confirm.command.duration() {
+                let mut durations = DURATIONS_S.into_iter().map(Duration::from_secs);
+                let longer = durations.clone().find(|one| *one > duration);
+                let shorter = durations.rfind(|one| *one < duration);
+                let chosen = if key.code == KeyCode::Up { longer } else { shorter };
+                confirm.command.set_duration(chosen.unwrap_or(duration));
+            }
+        }
+        _ if needs_phrase => {
+            confirm.typed.key(key);
+        }
+        KeyCode::Tab | KeyCode::BackTab | KeyCode::Left | KeyCode::Right => {
+            confirm.button = match confirm.button {
+                Button::Cancel => Button::Go,
+                Button::Go => Button::Cancel,
+            };
+        }
+        _ => {}
+    }
+    model.dialog = Some(Dialog::Confirm(Box::new(confirm)));
+    Vec::new()
+}
+
+/// Presses a button of the open question.
+pub(crate) fn press(model: &mut Model, button: Button) -> Vec<Effect> {
+    let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return Vec::new() };
+    confirm.button = button;
+    key(model, &if button == Button::Go { KeyCode::Enter } else { KeyCode::Esc }.into())
+}
+
+fn confirmed(model: &mut Model, Confirm { command, more, form, .. }: Confirm) -> Vec<Effect> {
+    let cluster = Arc::new(commands::cluster(model));
+    let mut all = [vec![command], more].concat();
+    for command in &mut all {
+        command.confirm(Arc::clone(&cluster));
+    }
+    commands::start(model, all, form.as_ref())
+}
+
+fn cancelled(model: &mut Model) -> Vec<Effect> {
+    model.notify(Tone::Plain, "cancelled: nothing was done");
+    Vec::new()
+}
+
+impl Confirm {
+    /// Returns what Enter would do now; none until the phrase is right.
+    pub(crate) fn chosen(&self, needs_phrase: bool) -> Option<Button> {
+        match (needs_phrase, self.typed.text().trim()) {
+            (false, _) => Some(self.button),
+            (true, "") => Some(Button::Cancel),
+            (true, typed) => (typed == self.command.phrase()).then_some(Button::Go),
+        }
+    }
+}
+
+fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
+    let count = form.entries.len();
+    let names = model.names(&form.entries[form.at].kind);
+    let entry = &mut form.entries[form.at];
+    match (key.code, entry.completion(&names)) {
+        (KeyCode::Enter, _) => {
+            let asked =
+                form.command(&model.verbs).and_then(|command| commands::ask(model, vec![command], Some(form.clone())));
+            match asked {
+                Ok(effects) => return effects,
+                Err(why) => form.wrong = why,
+            }
+        }
+        (KeyCode::Char('o'), _) if key.modifiers == KeyModifiers::CONTROL && entry.is_verbatim => {
+            let text = entry.value();
+            model.dialog = Some(Dialog::Form(form));
+            return vec![Effect::Edit(text)];
+        }
+        (KeyCode::Tab, Some(completed)) if !entry.value().is_empty() => entry.text = Field::new(&completed),
+        (KeyCode::Tab | KeyCode::Down, _) => form.at = (form.at + 1) % count,
+        (KeyCode::BackTab | KeyCode::Up, _) => form.at = (form.at + count - 1) % count,
+        (KeyCode::Char(_) | KeyCode::Backspace | KeyCode::Delete, _) if entry.is_flag => {
+            let is_set = key.code == KeyCode::Char(' ') && entry.value().is_empty();
+            entry.text = Field::new(if is_set || key.code == KeyCode::Char('y') { "yes" } else { "" });
+        }
+        (KeyCode::Right, Some(completed)) => entry.text = Field::new(&completed),
+        _ => {
+            if std::mem::take(&mut entry.is_default) && matches!(key.code, KeyCode::Char(_)) {
+                entry.text = Field::new("");
+            }
+            entry.text.key(key);
+        }
+    }
+    model.dialog = Some(Dialog::Form(form));
+    Vec::new()
+}

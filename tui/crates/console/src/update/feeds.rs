@@ -1,0 +1,197 @@
+//! Asks the cluster for what the screen shows, and takes its answers.
+//!
+//! Invariants:
+//! - a part of a list has one open question at most, so a slow cluster is not asked more and more;
+//! - the cursor stays on its row. If newer rows would push that off the page, the page stays.
+
+use std::sync::Arc;
+
+use raftdeck_admin::read::{Contact, Routes};
+use raftdeck_shared::ids::GroupId;
+
+use super::targets;
+use crate::{
+    lists::{
+        self,
+        declaration::List,
+        row::Table,
+        source::{Query, Request},
+    },
+    model::{Dialog, LogText, Model, listing::Part, msg::Effect, view::View},
+    world::{
+        World,
+        fact::{Fact, Slot},
+    },
+};
+
+const ASK_EVERY_MS: u64 = 750;
+
+/// The details beside a list may have a large payload.
+const DETAILS_EVERY_MS: u64 = 1_500;
+
+/// A long search takes at most one part in so many of the time of a node.
+const SEARCH_SHARE: u64 = 3;
+
+/// To count, the leaders look at all jobs.
+const COUNT_EVERY_MS: u64 = 10_000;
+
+/// Asks for all that is due.
+pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
+    if model.view == View::Log && model.browse.log.of != Some(Slot(model.cursor)) {
+        model.browse.log = LogText { of: Some(Slot(model.cursor)), ..LogText::default() };
+    }
+    stop_hidden_searches(model);
+    if !model.is_live() {
+        return Vec::new();
+    }
+    let mut parts = Vec::new();
+    for list in model.lists_shown() {
+        match model.view {
+            View::Page if list.read_details.is_some() => parts.push((list, Part::Details)),
+            _ if model.filters.get(list.name).is_none_or(|filter| filter.is_empty()) => parts.push((list, Part::Rows)),
+            _ => parts.extend([(list, Part::Rows), (list, Part::Count)]),
+        }
+    }
+    let mut effects = Vec::from_iter(parts.into_iter().filter_map(|(list, part)| ask(model, list, part, ASK_EVERY_MS)));
+    if let Some(list) = model.list() {
+        if model.listing(list).marking.is_some() {
+            effects.extend(ask(model, list, Part::Marks, 0));
+        }
+        if model.view != View::Page && list.read_details.is_some() && model.row().is_some() {
+            effects.extend(ask(model, list, Part::Details, DETAILS_EVERY_MS));
+        }
+    }
+    effects.extend(log(model));
+    effects
+}
+
+/// A search goes on only while its list is shown.
+fn stop_hidden_searches(model: &mut Model) {
+    let shown = if model.is_live() && model.view != View::Page { model.lists_shown() } else { Vec::new() };
+    let hidden = model.browse.listings.iter_mut().filter(|(name, _)| shown.iter().all(|list| list.name != **name));
+    for feed in hidden.flat_map(|(_, listing)| listing.feeds.values_mut()) {
+        if feed.so_far.take().is_some() {
+            feed.asked = None;
+        }
+    }
+}
+
+/// Asks for the names that complete what is being typed, and for the queues that the preview of a remedy counts.
+pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
+    let is_typed = matches!(model.dialog, Some(Dialog::Form(_) | Dialog::Palette(_))) && model.is_live();
+    if model.view == View::Problems && model.is_live() && !is_typed {
+        return Vec::from_iter(ask(model, &lists::queues::LIST, Part::Rows, COUNT_EVERY_MS));
+    }
+    let lists = [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST];
+    lists.into_iter().filter(|_| is_typed).filter_map(|list| ask(model, list, Part::Rows, COUNT_EVERY_MS)).collect()
+}
+
+fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Option<Effect> {
+    let every_ms = match part {
+        Part::Rows if list.is_costly => Some(COUNT_EVERY_MS),
+        Part::Rows | Part::Marks => list.read.map(|_| every_ms),
+        Part::Count => list.count.map(|_| COUNT_EVERY_MS),
+        Part::Details => list.read_details.map(|_| every_ms),
+    }?;
+    model.check_role("", list.roles).ok()?;
+    let (query, now_ms) = (model.query(list, part), model.now.run_ms);
+    let feed = model.listing_mut(list).feeds.entry(part).or_default();
+    let answered_ms = feed.answer.as_ref().filter(|_| !query.filter.is_empty()).map_or(0, |(.., at_ms)| *at_ms);
+    let is_recent = feed.asked.as_ref().is_some_and(|(asked, at_ms)| {
+        let pause_ms = every_ms.max(SEARCH_SHARE * answered_ms.saturating_sub(*at_ms));
+        *asked == query && now_ms.saturating_sub(*at_ms) < pause_ms
+    });
+    let is_same_query = feed.asked.as_ref().is_some_and(|(asked, _)| *asked == query);
+    let so_far = if is_same_query { feed.so_far.clone() } else { None };
+    if feed.is_open || (is_recent && so_far.is_none()) {
+        return None;
+    }
+    feed.error.take_if(|_| feed.asked.as_ref().is_some_and(|(asked, _)| *asked != query));
+    if so_far.is_none() {
+        feed.asked = Some((query.clone(), now_ms));
+    }
+    feed.is_open = true;
+    Some(Effect::Ask(list, part, Box::new(Request { query, routes: routes(&model.live), so_far })))
+}
+
+fn routes(world: &World) -> Routes {
+    let members = world.nodes.iter().filter(|node| !world.gone(node));
+    let nodes = members.map(|node| Contact {
+        id: node.id,
+        name: node.name.clone(),
+        api: node.api.clone(),
+        answers: node.live(),
+    });
+    let best = world.most_applied().map(|status| status.id());
+    let any = || world.nodes.iter().find(|node| node.live())?.id;
+    let best = best.filter(|id| world.by_id(*id).is_some_and(|node| node.live())).or_else(any);
+    Routes::new(nodes.collect(), world.health(), best)
+}
+
+fn log(model: &mut Model) -> Option<Effect> {
+    let (slot, log, now_ms) = (Slot(model.cursor), &mut model.browse.log, model.now.run_ms);
+    let is_due = log.asked_run_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= ASK_EVERY_MS);
+    let node = model.live.node(slot).filter(|_| model.view == View::Log && log.held.is_none() && is_due)?;
+    log.asked_run_ms = Some(now_ms);
+    Some(Effect::ReadLog { slot, id: node.id?, api: node.api.clone() })
+}
+
+/// Lets everything be asked for again at once, because a command has changed it.
+pub(crate) fn expire(model: &mut Model) {
+    let feeds = model.browse.listings.values_mut().flat_map(|listing| listing.feeds.values_mut());
+    feeds.for_each(|feed| feed.asked = None);
+}
+
+pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answer: Result<Arc<Table>, String>) {
+    let Some(list) = lists::named(name) else { return };
+    let (is_wanted, now_ms) = (query == model.query(list, part), model.now.run_ms);
+    if part == Part::Marks {
+        model.listing_mut(list).feeds.remove(&part);
+        if is_wanted {
+            targets::mark_page(model, list, answer);
+        }
+        return;
+    }
+    // A payload enters the history, and so a recording, only if the operator opens its page.
+    let is_kept = is_wanted && (part != Part::Details || model.view == View::Page);
+    let held = answer
+        .as_ref()
+        .ok()
+        .filter(|_| is_wanted && part == Part::Rows)
+        .and_then(|table| held_page(model, list, table));
+    match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_kept && held.is_none()) {
+        Some(Fact::Jobs(page)) if model.live.jobs.as_ref() == Some(&page) => {}
+        Some(Fact::Job(job)) if model.live.job.as_ref() == Some(&job) => {}
+        Some(fact) => model.add_fact(fact),
+        None => {}
+    }
+    let listing = model.listing_mut(list);
+    let feed = listing.feeds.entry(part).or_default();
+    feed.is_open = false;
+    feed.so_far = answer.as_ref().ok().and_then(|table| table.so_far.clone());
+    let has_whole_answer =
+        feed.answer.as_ref().is_some_and(|(asked, table, _)| *asked == query && table.so_far.is_none());
+    match (answer, held) {
+        _ if !is_wanted => {}
+        // A search that is repeated shows its last result until it has ended.
+        _ if has_whole_answer && feed.so_far.is_some() => {}
+        (_, Some(first)) => listing.pages.push(first),
+        (Ok(table), None) => (feed.answer, feed.error) = (Some((query, table, now_ms)), None),
+        (Err(why), None) => feed.error = Some(why),
+    }
+}
+
+/// Returns the first row of the page that is shown, if a new first page has lost the row of the cursor at its end.
+fn held_page(model: &Model, list: &List, new: &Table) -> Option<String> {
+    let (listing, (old, _)) = (model.listing(list), model.answer(list, Part::Rows)?);
+    let cursor = listing.cursor.as_ref().filter(|_| new.next.is_some() && listing.pages.is_empty())?;
+    let from_cursor = &old.rows[old.rows.iter().position(|row| row.id == *cursor)?..];
+    let has_grown = new.rows.first().is_some_and(|first| old.rows.iter().all(|row| row.id != first.id));
+    (has_grown && from_cursor.iter().all(|row| new.rows.iter().all(|kept| kept.id != row.id)))
+        .then(|| old.rows[0].id.clone())
+}
+
+/// The group of the lists whose scope is the selected one, as an option of a command.
+pub(crate) fn group(model: &Model, list: &List) -> Option<GroupId> {
+    model.query(list, Part::Rows).group
+}

@@ -1,0 +1,74 @@
+//! Quitting while commands change the cluster: the console waits for them, unless the operator abandons them or the cluster is
+//! deleted anyway.
+
+use crossterm::event::{KeyCode, KeyEvent};
+use raftdeck_admin::commands::Runs;
+use raftdeck_types::ordered::Collect as _;
+
+use crate::{
+    lists::commands::Output,
+    model::{Dialog, Model, msg::Effect},
+};
+
+/// No key that quits is this one, so a second press in a hurry abandons nothing.
+pub(crate) const ABANDON: char = 'A';
+
+/// Returns the changes that still run.
+pub(crate) fn unfinished(model: &Model) -> impl Iterator<Item = &Output> {
+    model.outputs.iter().filter(|output| output.is_change && output.ended.is_none())
+}
+
+/// Whether one of them must not be stopped halfway.
+pub(crate) fn has_uninterruptible(model: &Model) -> bool {
+    unfinished(model)
+        .filter_map(|output| model.pending.get(&output.act)?.verb)
+        .any(|verb| verb.runs == Runs::Uninterrupted)
+}
+
+pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
+    if model.is_throwaway || unfinished(model).next().is_none() {
+        return vec![Effect::Quit];
+    }
+    begin(model);
+    Vec::new()
+}
+
+/// Notes which changes run now, so that their ends are reported.
+pub(crate) fn begin(model: &mut Model) {
+    if !matches!(model.dialog, Some(Dialog::Leaving(_))) {
+        model.dialog = Some(Dialog::Leaving(unfinished(model).map(|output| output.act).collect_set()));
+    }
+}
+
+pub(crate) fn key(key: &KeyEvent) -> Vec<Effect> {
+    if key.code == KeyCode::Char(ABANDON) { vec![Effect::Quit] } else { Vec::new() }
+}
+
+pub(crate) fn is_over(model: &Model) -> bool {
+    matches!(model.dialog, Some(Dialog::Leaving(_))) && unfinished(model).next().is_none()
+}
+
+/// Says what has become of each change that ran when the console was told to end.
+pub(crate) fn report(model: &Model) -> Vec<String> {
+    let Some(Dialog::Leaving(awaited)) = &model.dialog else { return Vec::new() };
+    if model.is_throwaway {
+        return Vec::new();
+    }
+    let line = |output: &Output| {
+        let Output { title, progress, .. } = output;
+        match &output.ended {
+            Some(Ok(())) => format!("done: {title}"),
+            Some(Err(why)) => format!("failed: {title}: {why}"),
+            None if progress.is_empty() => format!("left unfinished: {title}"),
+            None => format!("left unfinished: {title} ({progress})"),
+        }
+    };
+    let mut lines = Vec::from_iter(model.outputs.iter().filter(|output| awaited.contains(&output.act)).map(line));
+    if unfinished(model).next().is_some() {
+        lines.push(
+            "a part may have taken effect: check with `raftdeck status`, and repeat the command for the rest"
+                .to_owned(),
+        );
+    }
+    lines
+}

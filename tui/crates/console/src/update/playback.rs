@@ -1,0 +1,248 @@
+//! Moves through time: pause, play, step, jump, and back to the present.
+//!
+//! In a recording, the present is its end. In a simulation it is as far as has been simulated, and a move beyond that makes the
+//! simulation run on.
+
+use raftdeck_admin::text::zone::Zone;
+
+use crate::{
+    history::{
+        facts::History,
+        past::Playback,
+        simulation::{Goal, Run, Simulation, Stop, Stretch},
+    },
+    model::{Model, Source, bindings::Direction},
+    style::theme::Tone,
+    world::{World, fact::Record},
+};
+
+pub(super) const STEP_MS: u64 = 100;
+
+/// About as long as an election at classroom speed.
+const PLAY_TO_MS: u64 = 6_000;
+
+/// The newest time of the history.
+fn end_ms(model: &Model) -> u64 {
+    match &model.source {
+        Source::Simulation(run) => run.upto_ms,
+        Source::Cluster | Source::Recording => model.history.span().map_or(0, |(_, last)| last.run_ms),
+    }
+}
+
+/// The present, or what takes its place. The clock of a node may be ahead of the console's.
+fn present_ms(model: &Model) -> u64 {
+    match &model.source {
+        Source::Cluster => end_ms(model).max(model.live.now.run_ms),
+        Source::Recording | Source::Simulation(_) => end_ms(model),
+    }
+}
+
+/// Moves on what is played. At its end a running cluster is shown live again; a simulation is waited for.
+pub(crate) fn advance(model: &mut Model) {
+    let end_ms = end_ms(model);
+    let Some(playback) = model.playback.as_mut().filter(|playback| playback.playing) else { return };
+    playback.play(&model.history, model.now, end_ms);
+    let waits = matches!(&model.source, Source::Simulation(run) if run.ending.is_none());
+    if playback.at_ms() >= end_ms && !waits && playback.playing && !playback.is_replaying() {
+        end(model);
+    }
+}
+
+/// Shows a recording from its beginning.
+pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
+    (model.history, model.live) = History::of_records(records.into_iter());
+    model.source = Source::Recording;
+    to(model, 0);
+    pause(model);
+}
+
+/// Shows the beginning of a simulation.
+pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: Stretch) {
+    model.skin.zone = Zone::Utc; // Its time of the day is the time since its start.
+    model.live = World::default();
+    model.history = History::of_simulation(model.live.clone());
+    model.source = Source::Simulation(Box::new(Run::new(simulation)));
+    take(model, first);
+    to(model, 0);
+}
+
+/// Whether the simulation has to advance now.
+pub(crate) fn needs_simulation(model: &Model) -> bool {
+    let Source::Simulation(run) = &model.source else { return false };
+    let is_near = model.playback.as_ref().is_some_and(|playback| playback.is_near(run.upto_ms));
+    run.ending.is_none() && (run.goal.is_some() || is_near)
+}
+
+/// Takes what was simulated. Shows the goal once it is reached, and the newest moment until then.
+pub(crate) fn take(model: &mut Model, stretch: Stretch) {
+    for record in stretch.records {
+        model.add_record(record);
+    }
+    let Source::Simulation(run) = &mut model.source else { return };
+    run.upto_ms = run.upto_ms.max(stretch.upto_ms);
+    run.ending = stretch.ending.map(|ending| match ending.ok {
+        true => (Tone::Good, ending.message),
+        false => (Tone::Bad, format!("BROKEN: {}", ending.message)),
+    });
+    let (upto_ms, ending) = (run.upto_ms, run.ending.clone());
+    let Some(goal) = run.goal else { return };
+    let found = match goal {
+        Goal::Stop { stop, from } => {
+            run.goal = Some(Goal::Stop { stop, from: model.history.end() });
+            model.history.find(from, false, stop.fits)
+        }
+        Goal::Time(_) | Goal::End => None,
+    };
+    match (goal, found, ending) {
+        (Goal::Time(ms), ..) if upto_ms >= ms => to(model, ms),
+        (_, Some(position), _) => show_record(model, position),
+        (_, None, ending) => {
+            to(model, upto_ms);
+            let Some((tone, words)) = ending else { return };
+            let missed = match goal {
+                Goal::Stop { stop, .. } if tone == Tone::Good => format!("; no {} came", stop.name),
+                Goal::Stop { .. } | Goal::Time(_) | Goal::End => String::new(),
+            };
+            model.notify(tone, words + &missed);
+        }
+    }
+    hold(model);
+}
+
+/// Pauses, or plays what is paused. A simulation that runs to a goal gives it up.
+pub(crate) fn pause(model: &mut Model) {
+    if let Source::Simulation(run) = &mut model.source
+        && run.goal.take().is_some()
+    {
+        return;
+    }
+    let end_ms = present_ms(model);
+    let Some(playback) = &mut model.playback else {
+        model.playback = Some(Playback::new(&model.history, end_ms, model.now));
+        return;
+    };
+    playback.playing = !playback.playing;
+    playback.moved_run_ms = model.now.run_ms;
+    let is_over = match &model.source {
+        Source::Cluster => false,
+        Source::Recording => true,
+        Source::Simulation(run) => run.ending.is_some(),
+    };
+    if playback.playing && playback.at_ms() >= end_ms && is_over {
+        to(model, 0);
+    }
+}
+
+/// Plays up to a time, so fast that it takes a few seconds at most.
+pub(crate) fn play_to(model: &mut Model, run_ms: u64) {
+    if !model.playing() {
+        pause(model);
+    }
+    if let Some(playback) = &mut model.playback {
+        playback.reach(run_ms, PLAY_TO_MS);
+    }
+}
+
+/// Shows the newest moment. A simulation that already shows it runs to its end.
+pub(crate) fn end(model: &mut Model) {
+    let Some(playback) = &mut model.playback else { return };
+    let was_playing = std::mem::take(&mut playback.playing);
+    let ending = match &mut model.source {
+        Source::Cluster => {
+            model.playback = None;
+            return;
+        }
+        Source::Recording => None,
+        Source::Simulation(run) if run.ending.is_none() && !was_playing && playback.at_ms() >= run.upto_ms => {
+            run.go_on(Goal::End);
+            return;
+        }
+        Source::Simulation(run) => run.ending.clone(),
+    };
+    let end_ms = end_ms(model);
+    to(model, end_ms);
+    if let Some((tone, words)) = ending {
+        model.notify(tone, words);
+    }
+}
+
+/// Goes to a time of the run, within the history. A simulation runs on to it.
+pub(crate) fn to(model: &mut Model, run_ms: u64) {
+    let Some((first, _)) = model.history.span() else { return };
+    let end_ms = present_ms(model);
+    if let Source::Simulation(run) = &mut model.source
+        && run_ms > end_ms
+    {
+        run.go_on(Goal::Time(run_ms));
+    }
+    let run_ms = run_ms.clamp(first.run_ms, end_ms.max(first.run_ms));
+    let playback = model.playback.get_or_insert_with(|| Playback::new(&model.history, run_ms, model.now));
+    playback.show(&model.history, run_ms);
+    playback.moved_run_ms = model.now.run_ms;
+}
+
+fn show_record(model: &mut Model, position: u64) {
+    if let Some(playback) = &mut model.playback {
+        playback.show_record(&model.history, position);
+    }
+}
+
+/// Pauses, and moves by 100 ms.
+pub(crate) fn step(model: &mut Model, way: Direction) {
+    hold(model);
+    let at_ms = model.playback.as_ref().map_or(0, Playback::at_ms);
+    to(model, if way == Direction::Back { at_ms.saturating_sub(STEP_MS) } else { at_ms + STEP_MS });
+}
+
+/// Goes to the next record that fits, or to the one before. A simulation runs until there is one.
+pub(crate) fn jump(model: &mut Model, way: Direction, stop: Stop) {
+    hold(model);
+    let Some(playback) = &model.playback else { return };
+    let found = match way {
+        Direction::Forward => model.history.find(playback.position, false, stop.fits),
+        // The newest record that is shown does not count.
+        Direction::Back => model.history.find(playback.position.saturating_sub(1), true, stop.fits),
+    };
+    if let Some(position) = found {
+        show_record(model, position);
+        return;
+    }
+    let over = match (&mut model.source, way) {
+        (Source::Simulation(run), Direction::Forward) if run.ending.is_none() => {
+            run.go_on(Goal::Stop { stop, from: model.history.end() });
+            return;
+        }
+        (Source::Simulation(run), Direction::Forward) => run.ending.as_ref().map(|(_, words)| format!("{words}; ")),
+        _ => None,
+    };
+    let text = match way {
+        Direction::Back => format!("no earlier {} (start of history)", stop.name),
+        Direction::Forward => format!("{}no later {}", over.unwrap_or_default(), stop.name),
+    };
+    model.notify(Tone::Warn, text);
+}
+
+/// Whether a record that fits follows the moment that is shown, not after this time.
+pub(crate) fn is_followed(model: &Model, stop: Stop, until_ms: u64) -> bool {
+    let Some(playback) = &model.playback else { return false };
+    let next = model.history.find(playback.position, false, stop.fits);
+    next.and_then(|position| model.history.place(position)).is_some_and(|(time, _)| time.run_ms <= until_ms)
+}
+
+pub(crate) fn speed(model: &mut Model, way: Direction) {
+    match &mut model.playback {
+        Some(playback) => playback.change_speed(if way == Direction::Back { -1 } else { 1 }),
+        None => model.notify(Tone::Warn, "only the past has a speed: press p or [ first"),
+    }
+}
+
+/// Pauses, and gives up the goal of a simulation.
+pub(crate) fn hold(model: &mut Model) {
+    if let Source::Simulation(run) = &mut model.source {
+        run.goal = None;
+    }
+    match &mut model.playback {
+        Some(playback) => playback.playing = false,
+        None => pause(model),
+    }
+}

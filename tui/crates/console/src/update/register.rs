@@ -1,0 +1,104 @@
+//! Writes `x` to the selected node of the slow demo, and reads it there.
+
+use raftdeck_admin::{
+    commands::operation::only,
+    register::{Answer, Call},
+};
+use raftdeck_shared::{
+    client::ClientError,
+    ids::{Index, NodeId, Term},
+    wire::Role,
+};
+
+use super::{commands, picture, targets};
+use crate::{
+    model::{
+        Model,
+        msg::{ActId, Effect},
+        register::{Request, SentWrite},
+    },
+    style::{text::clean, theme::Tone},
+    world::{entries::EntryId, fact::Fact, node::Node},
+};
+
+/// Sends the next value. For a follower, it goes to the node that this follower takes for the leader, as after a redirect.
+pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
+    let node = selected(model, "write-x")?;
+    let leader = node.live_status().and_then(|status| model.live.by_id(NodeId(status.leader)));
+    let (receiver, api) = match leader {
+        Some(leader) if leader.id != node.id => (format!("{} (which {} follows)", leader.name, node.name), &leader.api),
+        _ => (node.name.clone(), &node.api),
+    };
+    let (api, knows_leader) = (api.clone(), leader.is_some());
+    let leading = leader.and_then(Node::live_status).filter(|status| status.role() == Role::Leader);
+    let after = leading.map(|status| EntryId { term: Term(status.term), index: Index(status.last) });
+    let register = model.register.get_or_insert_default();
+    register.written += 1;
+    let value = register.written;
+    register.sent.extend(after.map(|after| SentWrite { value, after }));
+    let act = begin(model, Request::Write { value, receiver, answer: None });
+    if !knows_leader {
+        // If the node learned of a leader while the write was under way, it would pass the write on, and repeat it while time stands.
+        answered(model, act, Call::Write(value), Err(ClientError::NotDone("it knows no leader".into())));
+        return Ok(Vec::new());
+    }
+    Ok(vec![Effect::Register { act, api, call: Call::Write(value) }])
+}
+
+pub(super) fn read(model: &mut Model) -> Result<Vec<Effect>, String> {
+    let node = selected(model, "read-x")?;
+    let api = node.api.clone();
+    let act = begin(model, Request::Read { node: node.name.clone(), local: None, linearizable: None });
+    Ok([Call::LocalRead, Call::LinearizableRead].map(|call| Effect::Register { act, api: api.clone(), call }).into())
+}
+
+fn selected<'a>(model: &'a Model, action: &str) -> Result<&'a Node, String> {
+    if model.register.is_none() {
+        return Err(format!("{action} works only in `raftdeck demo --slow`"));
+    }
+    commands::check_live(model, action)?;
+    let node = *only(action, &targets::nodes(model))?;
+    if node.connected() { Ok(node) } else { Err(format!("{} is down", node.name)) }
+}
+
+fn begin(model: &mut Model, request: Request) -> ActId {
+    picture::open(model);
+    model.unmark();
+    let act = model.next_act();
+    let register = model.register.get_or_insert_default();
+    register.shown = Some((act.0, request.clone()));
+    register.open.push((act.0, request));
+    act
+}
+
+pub(super) fn answered(model: &mut Model, act: ActId, call: Call, new: Answer) {
+    let Some(register) = &mut model.register else { return };
+    let Some(at) = register.open.iter().position(|(number, _)| *number == act.0) else { return };
+    let (_, request) = &mut register.open[at];
+    match (&mut *request, call) {
+        (Request::Write { answer, value, .. }, _) => {
+            if matches!(new, Err(ClientError::NotDone(_) | ClientError::Refused { .. })) {
+                register.sent.retain(|write| write.value != *value);
+            }
+            *answer = Some(new);
+        }
+        (Request::Read { local, .. }, Call::LocalRead) => *local = Some(new),
+        (Request::Read { linearizable, .. }, _) => *linearizable = Some(new),
+    }
+    let shown = register.shown.as_mut().filter(|(number, _)| *number == act.0);
+    let is_shown = shown.is_some();
+    if let Some((_, shown)) = shown {
+        shown.clone_from(request);
+    }
+    if !request.is_answered() {
+        return;
+    }
+    let sentence = register.open.remove(at).1.sentence();
+    let text = clean(&Vec::from_iter(sentence.iter().map(|(_, text)| text.as_str())).join(" "));
+    let tone = sentence.last().map_or(Tone::Plain, |(tone, _)| *tone);
+    // A late answer must not replace the request that the presenter has just made.
+    if !is_shown {
+        model.notify(tone, text.clone());
+    }
+    model.add_fact(Fact::Own(tone, text));
+}

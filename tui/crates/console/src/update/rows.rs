@@ -1,0 +1,223 @@
+//! The keys of every list: cursor, pages, order, and the actions that the list declares.
+
+use raftdeck_admin::{cluster::diagnosis::Finding, commands::operation::only};
+use raftdeck_shared::query::Query;
+
+use super::{commands, feeds, navigation, playback, targets};
+use crate::{
+    lists::{
+        self,
+        declaration::{Does, List},
+        problems::Destination,
+        row::Row,
+    },
+    model::{
+        Model,
+        listing::{Page, Part},
+        msg::{ActId, Effect},
+        view::View,
+    },
+    world::{World, filter::Filter},
+};
+
+/// Shows a list, and gives it the keys.
+pub(crate) fn show(model: &mut Model, list: &'static List) {
+    // Marks that the next action would not take must not stay on the screen.
+    if model.list() != Some(list) {
+        model.unmark();
+    }
+    model.browse.focused.insert(View::of(list), list);
+    if model.view != View::of(list) {
+        navigation::go(model, View::of(list));
+    }
+}
+
+/// Gives the keys to the list that is so many places further in its view.
+pub(crate) fn turn(model: &mut Model, list: &List, by: isize) {
+    let all =
+        Vec::from_iter(model.view.lists().filter(|other| *other == list || model.check_role("", other.roles).is_ok()));
+    let at = all.iter().position(|other| *other == list).unwrap_or_default();
+    show(model, all[(at + all.len()).saturating_add_signed(by) % all.len()]);
+}
+
+/// Puts the cursor on a row.
+pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
+    let listed = model.listed(list);
+    let at = at.min(listed.len().saturating_sub(1));
+    let listing = model.listing_mut(list);
+    if let Some(row) = listed.get(at) {
+        (listing.cursor, listing.place) = (Some(row.id.clone()), at);
+        // Other views show the node under the cursor.
+        let node = row.given("node").filter(|_| list.open == Some(Does::Node));
+        model.cursor = node.and_then(|name| model.live.called(name)).map_or(model.cursor, |slot| slot.0);
+    }
+}
+
+/// If the row of a cursor has gone, the cursor takes the one in its place.
+pub(crate) fn settle(model: &mut Model) {
+    for list in model.lists_shown() {
+        let is_loading = list.read.is_some() && model.is_live() && model.answer(list, Part::Rows).is_none();
+        if is_loading || model.view == View::Page {
+            continue;
+        }
+        let listed = model.listed(list);
+        match model.listing(list).cursor {
+            Some(_) => select(model, list, listed.cursor),
+            None => model.listing_mut(list).resting = listed.get(listed.cursor).map(|row| row.id.clone()),
+        }
+    }
+}
+
+/// Moves by some rows. Beyond the ends of a page are the other pages, and beyond those the other lists on the screen.
+pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
+    let (listed, shown) = (model.listed(list), model.lists_shown());
+    let is_at_end = if by < 0 { listed.cursor == 0 } else { listed.cursor + 1 >= listed.len() };
+    let is_loaded = model.answer(list, Part::Rows).is_some();
+    let at = shown.iter().position(|other| *other == list).unwrap_or_default();
+    let has_rows = |other: &&&List| model.listed(other).len() > 0;
+    let beside =
+        if by < 0 { shown[..at].iter().rfind(has_rows) } else { shown[at + 1..].iter().find(has_rows) }.copied();
+    let listing = model.listing_mut(list);
+    let is_beyond = is_at_end && by != isize::MAX;
+    match (&listed.table.next, beside) {
+        _ if by == isize::MIN => (listing.cursor, listing.resting, listing.pages) = (None, None, Vec::new()),
+        // The rows that are shown are still those of the page before.
+        _ if !is_loaded && by > 0 && listing.cursor.as_deref() == Some("") => {}
+        (Some(next), _) if is_beyond && by > 0 => {
+            listing.pages.extend(is_loaded.then(|| next.clone()));
+            (listing.cursor, listing.place) = (Some(String::new()), 0);
+        }
+        _ if is_beyond && by < 0 && !listing.pages.is_empty() => {
+            listing.pages.pop_if(|_| is_loaded);
+            listing.place = usize::MAX;
+        }
+        (_, Some(beside)) if is_beyond => {
+            show(model, beside);
+            select(model, beside, if by < 0 { usize::MAX } else { 0 });
+        }
+        _ => select(model, list, listed.cursor.saturating_add_signed(by)),
+    }
+}
+
+/// Goes back to the first page and its first row. Returns whether it was on another page.
+pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
+    let listing = model.listing_mut(list);
+    (listing.cursor, listing.resting, listing.is_all_marked) = (None, None, false);
+    !std::mem::take(&mut listing.pages).is_empty()
+}
+
+/// Sorts by a column, or as the source does.
+pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
+    let listing = model.listing_mut(list);
+    (listing.sort, listing.is_reversed) = (column.filter(|column| *column < list.columns.len()), false);
+    listing.resting = None;
+}
+
+/// Opens the page of a row.
+pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
+    model.filters.remove(View::Page.name());
+    // The page asks at once, so that the history gets what it shows.
+    if let Some(feed) = model.listing_mut(list).feeds.get_mut(&Part::Details) {
+        feed.asked = None;
+    }
+    model.browse.page = Some(Page { list, id, top: 0 });
+    navigation::go(model, View::Page);
+}
+
+/// Opens the page of the row under the cursor, on which the cursor then stays.
+pub(crate) fn details(model: &mut Model, list: &'static List) {
+    if let Some(row) = model.row().filter(|_| model.view != View::Page) {
+        select(model, list, model.listed(list).cursor);
+        open_page(model, list, row.id);
+    }
+}
+
+/// Runs an action of a list.
+pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<Vec<Effect>, String> {
+    let row = model.row();
+    let none = || format!("no row of {} under the cursor", list.name);
+    let argument = |name| row.as_ref().and_then(|row| row.given(name)).ok_or_else(none);
+    match does {
+        Does::Run(verb) if model.view != View::Page && !model.listing(list).marks.is_empty() => {
+            return Err(format!("{verb} applies to all {}, not to marked ones (esc removes the marks)", list.name));
+        }
+        Does::Run(verb) => return commands::ask_words(model, &Vec::from_iter(verb.split(' '))),
+        Does::Apply(operation) => return commands::apply(model, operation),
+        Does::Form(spec) => {
+            let chosen = if spec.edits { Some(only("this form", &targets::rows(model)?)?.clone()) } else { None };
+            let row = chosen.as_ref();
+            if let Some(why) = row.and_then(|row| row.given("not editable")) {
+                return Err(format!("this cannot be edited here: {why}"));
+            }
+            let group = feeds::group(model, list).map(|group| group.0.to_string());
+            let given = |name: &str| {
+                row.and_then(|row| row.given(name)).map(str::to_owned).or(group.clone().filter(|_| name == "group"))
+            };
+            commands::open_form(model, spec, given)?;
+        }
+        Does::JobsOfRow => {
+            let jobs = row.ok_or_else(none)?.jobs.ok_or("no query selects exactly the jobs of this row")?;
+            toggle_jobs(model, list, jobs);
+        }
+        Does::JobsInState(state) => toggle_jobs(model, list, Query::default().in_states(&[state])),
+        Does::Follow => {
+            let finding = finding(model.shown(), &row.ok_or_else(none)?)?;
+            jump(model, Destination::of(&finding));
+        }
+        Does::Node => {
+            model.cursor = model.live.called(argument("node")?).ok_or_else(none)?.0;
+            navigation::go(model, View::Log);
+        }
+        Does::Moment => {
+            let (at_ms, (start, end)) =
+                argument("at_ms")?.parse::<u64>().ok().zip(model.history.span()).ok_or_else(none)?;
+            if at_ms < start.unix_ms {
+                return Err("this incident is older than the console's replay; Events (1) has its history".into());
+            }
+            playback::to(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
+            navigation::go(model, View::Cluster);
+        }
+        Does::Remedy => return follow_remedy(model),
+        Does::Stop => {
+            let stop = |row: &Row| commands::stop(model, ActId(row.id.parse().map_err(|_| none())?));
+            return targets::rows(model)?.iter().map(stop).collect();
+        }
+    }
+    Ok(Vec::new())
+}
+
+fn jump(model: &mut Model, Destination { list, filter, row }: Destination) {
+    model.filters.insert(list.name, filter);
+    model.unmark();
+    restart(model, list);
+    model.listing_mut(list).cursor = row;
+    show(model, list);
+}
+
+/// Shows these jobs, or all jobs if these are shown already.
+fn toggle_jobs(model: &mut Model, from: &List, jobs: Query) {
+    let is_shown = *from == lists::jobs::LIST && model.filter().is_some_and(|filter| filter.query == jobs);
+    let filter = if is_shown { Filter::default() } else { Filter::of_query(jobs) };
+    jump(model, Destination::filtered(&lists::jobs::LIST, filter));
+}
+
+/// Returns the problem that a row stands for.
+fn finding(world: &World, row: &Row) -> Result<Finding, String> {
+    let problems = world.problems();
+    let found = problems.iter().find(|finding| lists::problems::row_id(finding) == row.id);
+    found.cloned().ok_or_else(|| "this problem has ended".to_owned())
+}
+
+fn follow_remedy(model: &mut Model) -> Result<Vec<Effect>, String> {
+    let finding = finding(&model.live, only("a remedy", &targets::rows(model)?)?)?;
+    if let Some(command) = finding.command() {
+        return commands::ask_about_remedy(model, &command.words());
+    }
+    let destination = Destination::of(&finding);
+    if *destination.list != lists::errors::LIST {
+        return Err(format!("no command does this: {}", finding.remedy()));
+    }
+    // Only the operator knows which of the errors are mended.
+    jump(model, destination);
+    Ok(Vec::new())
+}

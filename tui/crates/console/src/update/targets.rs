@@ -1,0 +1,135 @@
+//! What an action applies to, in every list and pane: the marked rows, or else the one under the cursor.
+
+use std::sync::Arc;
+
+use raftdeck_admin::object::ObjectId;
+use raftdeck_types::{JobState, ordered::Collect as _};
+
+use crate::{
+    lists::{
+        self,
+        declaration::List,
+        row::{self, Row, Table},
+    },
+    model::{Model, listing::Part, view::View},
+    style::theme::Tone,
+    world::{fact::Slot, node::Node},
+};
+
+/// Each marked row may become a command of its own.
+const MARKS_MAX: usize = 10_000;
+
+/// Returns the chosen rows, of which there is at least one. All jobs that match a query count as one row.
+pub(crate) fn rows(model: &Model) -> Result<Vec<Row>, String> {
+    let Some(list) = model.list() else {
+        let rows = Vec::from_iter(nodes(model).into_iter().map(|node| lists::nodes::row(&model.live, node)));
+        return if rows.is_empty() { Err("no node under the cursor".into()) } else { Ok(rows) };
+    };
+    let listing = model.listing(list);
+    // The page of a row shows no marks, so its actions are about that row.
+    if model.view == View::Page || !has_marks(model, list) {
+        return Ok(vec![model.row().ok_or_else(|| format!("no row of {} under the cursor", list.name))?]);
+    }
+    if listing.marking.is_some() {
+        return Err("the other pages are still being marked".into());
+    }
+    if listing.is_all_marked {
+        let query = model.filter().ok_or("the filter of the marked jobs is gone")?.query.clone();
+        return Ok(vec![Row::default().held(query.states() == [JobState::Suspended]).of(ObjectId::Jobs(query))]);
+    }
+    // An object may have changed since it was marked.
+    let mut marks = listing.marks.clone();
+    for row in &model.listed(list).table.rows {
+        if let Some(marked) = marks.get_mut(&row.id) {
+            marked.clone_from(row);
+        }
+    }
+    Ok(marks.into_values().collect())
+}
+
+/// Returns the chosen nodes of the cluster view.
+pub(crate) fn nodes(model: &Model) -> Vec<&Node> {
+    let slots = if model.marked.is_empty() { vec![Slot(model.cursor)] } else { model.marked.iter().copied().collect() };
+    slots.into_iter().filter_map(|slot| model.live.node(slot)).collect()
+}
+
+fn has_marks(model: &Model, list: &List) -> bool {
+    let listing = model.listing(list);
+    listing.is_all_marked || listing.marking.is_some() || !listing.marks.is_empty()
+}
+
+/// Marks the row under the cursor, or removes its mark.
+pub(crate) fn toggle_mark(model: &mut Model, list: &List) -> Result<(), String> {
+    let Some(row) = model.row() else { return Ok(()) };
+    let listing = model.listing_mut(list);
+    if listing.is_all_marked {
+        return Err(format!("all matching jobs are marked; to leave this one out, add !id:{} to the filter", row.id));
+    }
+    if listing.marking.is_some() {
+        return Err("the other pages are still being marked".into());
+    }
+    if listing.marks.remove(&row.id).is_none() {
+        listing.marks.insert(row.id.clone(), row);
+    }
+    Ok(())
+}
+
+/// Marks all rows that match the filter, on every page. If they are marked, removes the marks.
+pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
+    let listed = model.listed(list);
+    let listing = model.listing(list);
+    // The nodes act on all jobs of a query themselves, so the console need not read them.
+    let is_by_query = list.has_query && list.count.is_some();
+    let is_page_marked = !listing.marks.is_empty() && listed.rows().all(|row| listing.marks.contains_key(&row.id));
+    let was_all = listing.is_all_marked
+        || (!is_by_query && is_page_marked && (listed.is_whole || listing.marks.len() > listed.len()));
+    let has_answer = listing.feeds.get(&Part::Rows).is_some_and(|feed| feed.answer.is_some());
+    let is_outdated = has_answer && model.answer(list, Part::Rows).is_none();
+    let has_all = listed.is_whole && !is_outdated && !listed.table.is_partial && listed.table.so_far.is_none();
+    if is_by_query && model.filter().is_none() {
+        return Err("filter the jobs first: press / or f".into());
+    }
+    model.unmark();
+    if was_all {
+        return Ok(());
+    }
+    if is_by_query {
+        model.listing_mut(list).is_all_marked = true;
+    } else if has_all {
+        model.listing_mut(list).marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect_map();
+    } else if list.read.is_some() && model.is_live() {
+        model.listing_mut(list).marking = Some(String::new());
+    } else {
+        return Err("nothing is marked: not all rows are known".into());
+    }
+    Ok(())
+}
+
+/// Marks the rows of the next page. If not all pages can be marked, none is.
+pub(crate) fn mark_page(model: &mut Model, list: &List, page: Result<Arc<Table>, String>) {
+    if model.listing(list).marking.is_some()
+        && let Err(why) = page.and_then(|page| add_marks(model, list, &page))
+    {
+        model.unmark();
+        model.notify(Tone::Bad, format!("nothing is marked: {why}"));
+    }
+}
+
+fn add_marks(model: &mut Model, list: &List, page: &Table) -> Result<(), String> {
+    if page.is_partial || page.so_far.is_some() {
+        return Err("not all rows can be listed; narrow the filter, or mark rows with space".into());
+    }
+    let filter = model.query(list, Part::Marks).filter;
+    let listing = model.listing_mut(list);
+    listing
+        .marks
+        .extend(page.rows.iter().filter(|row| row::matches(row, &filter)).map(|row| (row.id.clone(), row.clone())));
+    listing.marking.clone_from(&page.next);
+    if listing.marks.len() > MARKS_MAX {
+        return Err(format!(
+            "at least {} rows match, the limit is {MARKS_MAX}; narrow the filter",
+            listing.marks.len()
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,267 @@
+//! Messages as a chart: a lane for each node, and one for the clients if wanted; a row for each event. The order is that of hybrid
+//! time, so a cause is above its effect.
+//!
+//! An arrow goes from the sender to the receiver, in the row in which the message was received. A lost message ends in a cross, in the
+//! row in which it was sent. An arrow to the clients is an answer. Acknowledgements are shown together, above the commit that
+//! they allow. An election has the answers of the voters instead of the requests that they received.
+
+use std::collections::BTreeSet;
+
+use raftdeck_admin::cluster::quorum::Voters;
+use raftdeck_shared::{
+    describe::{fault_end, kind},
+    faults,
+    ids::{NodeId, Term},
+    job_events,
+    wire::{self, Role, VoteRefusal, observation::What},
+};
+use raftdeck_types::ordered::{Collect as _, Order as _};
+
+use super::{
+    node_state::mark,
+    widgets::canvas::{Canvas, Line},
+};
+use crate::{
+    model::Model,
+    style::{
+        text::{clean, fit, width},
+        theme::Tone,
+    },
+    world::{
+        fact::Slot,
+        node::Node,
+        overview::Overview,
+        trace::{Answered, Row, acks},
+    },
+};
+
+/// Cells of the time.
+const STAMP: usize = 13;
+
+/// The least width of a lane.
+const LANE_MIN: usize = 8;
+
+pub(super) struct Chart<'a> {
+    pub(super) nodes: Vec<&'a Node>,
+    /// The lanes before those of the nodes: that of the clients, or none.
+    clients: usize,
+    wide: usize,
+    voters: &'a Voters,
+}
+
+impl<'a> Chart<'a> {
+    /// Gives each node a lane. If not all fit, first the leader, those that are down, and those that the rows mention.
+    pub(super) fn new(
+        model: &'a Model,
+        overview: &'a Overview,
+        rows: &[Row<'_>],
+        has_clients: bool,
+        width: usize,
+    ) -> Self {
+        let (clients, room) = (usize::from(has_clients), width.saturating_sub(STAMP + 2));
+        let world = model.shown();
+        let ends = |row: &Row<'_>| match row {
+            Row::Heard(o) | Row::Acks(o) => [Some(NodeId(o.node)), world.trace().sender(o)],
+            Row::Lost(lost) => [Some(lost.from), Some(lost.to)],
+        };
+        let mut nodes: Vec<(usize, &Node)> = world.nodes.iter().enumerate().collect();
+        let lanes = (room / LANE_MIN).max(1 + clients) - clients;
+        if nodes.len() > lanes {
+            let mentioned: BTreeSet<NodeId> = rows.iter().flat_map(ends).flatten().collect_set();
+            nodes.order_by_key(|(at, n)| {
+                (overview.leader != Some(Slot(*at)), n.live(), !n.id.is_some_and(|id| mentioned.contains(&id)), *at)
+            });
+            nodes.truncate(lanes);
+            nodes.order_by_key(|(at, _)| *at);
+        }
+        let nodes: Vec<&Node> = nodes.into_iter().map(|(_, node)| node).collect();
+        Chart { wide: room / (nodes.len() + clients).max(1), nodes, clients, voters: &overview.network.voters }
+    }
+
+    fn lanes(&self) -> usize {
+        self.clients + self.nodes.len()
+    }
+
+    fn middle(&self, lane: usize) -> usize {
+        STAMP + lane * self.wide + self.wide / 2
+    }
+
+    fn find(&self, is_meant: impl Fn(&Node) -> bool) -> Option<usize> {
+        self.nodes.iter().position(|node| is_meant(node)).map(|at| self.clients + at)
+    }
+
+    fn of(&self, id: NodeId) -> Option<usize> {
+        self.find(|node| node.id == Some(id))
+    }
+
+    /// Returns the names of the lanes.
+    pub(super) fn head(&self, model: &Model, overview: &Overview) -> Line<'static> {
+        let skin = &model.skin;
+        let centred = |text: &str| {
+            let indent = (self.wide / 2).saturating_sub(width(text) / 2);
+            fit(&(" ".repeat(indent) + text), self.wide, false)
+        };
+        let nodes = self.nodes.iter().map(|node| {
+            let (mark, tone) = mark(model, overview, node).unwrap_or(("", Tone::Title));
+            let term = node.last_status().map_or(String::new(), |s| Term(s.term).to_string());
+            skin.span(
+                tone,
+                centred(&format!(
+                    "{}{mark} {term}",
+                    model.shown().short_name(&node.name, self.wide.saturating_sub(term.len() + 3).max(3))
+                )),
+            )
+        });
+        let clients = if self.clients > 0 { centred("clients") } else { String::new() };
+        Line::from_iter(std::iter::once(skin.span(Tone::Dim, " ".repeat(STAMP) + &clients)).chain(nodes))
+    }
+
+    /// Returns the text of a row, and the lanes between which its arrow is drawn. Without the second lane, there is nothing to
+    /// draw.
+    fn arrow(&self, model: &Model, row: Row<'_>) -> (String, Tone, Option<usize>, Option<usize>) {
+        let trace = model.shown().trace();
+        let o = match row {
+            Row::Lost(lost) => return (lost.word(), Tone::Bad, self.of(lost.from), self.of(lost.to)),
+            Row::Heard(o) | Row::Acks(o) => o,
+        };
+        let (text, tone) = self.label(o);
+        let Some(own) = self.of(NodeId(o.node)) else { return (text, tone, None, None) };
+        let clients = (self.clients > 0).then_some(0);
+        match trace.answered(o) {
+            None => {
+                let sender = trace.sender(o).and_then(|id| self.of(id));
+                match o.what {
+                    Some(What::VoteCast(_)) if clients.is_none() => (text, tone, Some(own), sender),
+                    _ => (text, tone, sender, Some(own)),
+                }
+            }
+            Some(Answered::Client) => (text, tone, Some(own), clients),
+            Some(Answered::Worker(name, ids)) => match self.find(|node| node.name == name) {
+                Some(lane) => (format!("{} claimed", job_events::jobs(&ids)), tone, Some(own), Some(lane)),
+                // A worker outside of the nodes is a client.
+                None => (text, tone, Some(own), clients),
+            },
+        }
+    }
+
+    /// The short text of a row in its lane.
+    fn label(&self, o: &wire::Observation) -> (String, Tone) {
+        let term = Term(o.term);
+        let Some(what) = &o.what else { return (String::new(), Tone::Plain) };
+        match what {
+            What::VoteCast(vote) => {
+                let kind = if vote.pre { "pre-vote" } else { "vote" };
+                let mark = if self.clients > 0 { '?' } else { ':' };
+                match vote.refusal() {
+                    VoteRefusal::None => (format!("{kind}{mark} yes"), Tone::Good),
+                    _ => (format!("{kind}{mark} no"), Tone::Warn),
+                }
+            }
+            What::VoteReceived(vote) if vote.refusal() == VoteRefusal::None => (format!("yes {term}"), Tone::Good),
+            What::VoteReceived(_) => (format!("no {term}"), Tone::Warn),
+            What::Appended(new) if new.last > new.first => (format!("{}..{}", new.first, new.last), Tone::Plain),
+            What::Appended(new) => (format!("append {}", new.first), Tone::Plain),
+            What::Discarded(old) => (format!("discard {}..", old.from), Tone::Warn),
+            What::Committed(committed) => match acks(o) {
+                [] => (format!("commit {}", committed.index), Tone::Plain),
+                on_disk => {
+                    let disks = self.voters.share(|voter| on_disk.contains(&voter.0));
+                    (format!("commit {}: {} of {}", committed.index, disks.have, disks.of), Tone::Good)
+                }
+            },
+            What::LeaderFound(_) => (format!("leads {term}"), Tone::Plain),
+            What::RoleChanged(new) => match (new.role(), new.cause.as_ref().map_or(0, |cause| cause.votes)) {
+                (Role::Leader, 0) => (format!("LEADER {term}"), Tone::Good),
+                (Role::Leader, votes) => (format!("LEADER {term}: {votes} votes"), Tone::Good),
+                (Role::Candidate, _) => (format!("candidate {term}"), Tone::Warn),
+                (Role::PreCandidate, _) => ("pre-vote?".into(), Tone::Warn),
+                (Role::Follower | Role::Unspecified, _) => (format!("follower {term}"), Tone::Plain),
+            },
+            What::FaultStarted(fault) => {
+                let fault = fault.spec.as_ref().and_then(|spec| spec.fault.as_ref());
+                (format!("fault: {}", fault.map(faults::words).unwrap_or_default()), Tone::Bad)
+            }
+            What::FaultEnded(fault) => (format!("fault ended: {}", fault_end(fault.end())), Tone::Good),
+            What::Job(event) => (clean(&job_events::describe(event).unwrap_or_default()), Tone::Dim),
+            What::DiskDamaged(damage) if damage.record.is_some() => ("corrupt record".into(), Tone::Bad),
+            What::DiskRepaired(repair) if repair.record.is_some() => ("record repaired".into(), Tone::Good),
+            What::DiskDamaged(_) => ("corrupt".into(), Tone::Bad),
+            _ => (kind(what).0.into(), Tone::Dim),
+        }
+    }
+
+    /// Draws a row into the first row of the canvas.
+    pub(super) fn row(&self, model: &Model, shown: Row<'_>, canvas: &mut Canvas<'_>) {
+        let glyphs = &model.skin.glyphs;
+        canvas.text(0, Tone::Dim, &model.skin.zone.stamp(shown.stamp().at_ms));
+        let (text, tone, from, to) = self.arrow(model, shown);
+        let Some(to) = to.map(|lane| self.middle(lane)) else {
+            canvas.text_at(STAMP, 0, Tone::Dim, " of a node that has no lane here");
+            return;
+        };
+        for lane in 0..self.lanes() {
+            canvas.text_at(self.middle(lane), 0, Tone::Dim, glyphs.bar);
+        }
+        if let Row::Acks(o) = shown {
+            self.acks(model, acks(o), to, canvas);
+            return;
+        }
+        let Some(from) = from.map(|lane| self.middle(lane)).filter(|from| *from != to) else {
+            canvas.text_at(to, 0, tone, glyphs.marked);
+            let end = STAMP + self.wide * self.lanes();
+            if to + 2 + width(&text) <= end {
+                canvas.text_at(to + 2, 0, tone, &text);
+            } else {
+                let text = fit(&text, width(&text).min(to - STAMP - 1), false);
+                canvas.text_at(to - width(&text) - 1, 0, tone, &text);
+            }
+            return;
+        };
+        let (left, room) = (from.min(to) + 1, from.abs_diff(to) - 1);
+        canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(room));
+        canvas.text_at(from, 0, Tone::Plain, glyphs.live);
+        let head = if to > from { glyphs.right } else { glyphs.left };
+        let is_lost = matches!(shown, Row::Lost(_));
+        canvas.text_at(to, 0, tone, if is_lost { glyphs.cut } else { head });
+        // In a narrow lane, keep the answer of `vote: yes` and the entry of `append 7`, but the beginning of a loss.
+        let text =
+            match [": ", "? ", "append "].iter().find_map(|at| text.split_once(at)).filter(|_| width(&text) + 1 > room)
+            {
+                Some((what, answer)) => {
+                    if is_lost {
+                        what
+                    } else {
+                        answer
+                    }
+                }
+                None => &text,
+            };
+        let text = match width(text) {
+            wide if wide + 2 <= room => format!(" {text} "),
+            wide if wide <= room => text.to_owned(),
+            _ => fit(text, room.saturating_sub(1), false),
+        };
+        canvas.text_at(left + (room - width(&text)) / 2, 0, tone, &text);
+    }
+
+    /// Draws the acknowledgements of all nodes that the leader, in the column `to`, has counted. Its own disk counts too.
+    fn acks(&self, model: &Model, on_disk: &[u64], to: usize, canvas: &mut Canvas<'_>) {
+        let glyphs = &model.skin.glyphs;
+        let mut from: Vec<usize> =
+            on_disk.iter().filter_map(|node| self.of(NodeId(*node))).map(|lane| self.middle(lane)).collect();
+        // An arrow passes over the lanes of nearer nodes, which are drawn after it.
+        from.order_by_key(|from| std::cmp::Reverse(from.abs_diff(to)));
+        for from in from {
+            let (left, room) = (from.min(to) + 1, from.abs_diff(to).saturating_sub(1));
+            canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(room));
+            canvas.text_at(from, 0, Tone::Good, glyphs.live);
+            if from < to {
+                canvas.text_at(from + self.wide / 2 - 2, 0, Tone::Good, " ack ");
+                canvas.text_at(to - 1, 0, Tone::Good, glyphs.right);
+            } else if from > to {
+                canvas.text_at(from - self.wide / 2 - 2, 0, Tone::Good, " ack ");
+                canvas.text_at(to + 1, 0, Tone::Good, glyphs.left);
+            }
+        }
+    }
+}

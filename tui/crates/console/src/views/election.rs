@@ -1,0 +1,168 @@
+//! One election: the candidates, the answer of each voter and the reason of each refusal; and below, the messages from the first pre-vote
+//! to the new leader's first commit.
+
+use raftdeck_admin::text::span_ms;
+use raftdeck_shared::wire::{Role, VoteRefusal, observation::What};
+use raftdeck_types::ordered::Order as _;
+
+use super::{
+    chart::Chart,
+    in_group, votes,
+    widgets::canvas::{Canvas, Line, Span, labelled},
+};
+use crate::{
+    model::{Model, view::View},
+    style::{text::fit, theme::Tone},
+    world::{lost::Loss, node::Node, overview::Overview, trace::Row, votes::Election},
+};
+
+/// Cells of the first column of the table, and of the column of a voter.
+const WIDTHS: (usize, usize) = (11, 6);
+
+/// Cells behind the columns of the voters.
+const RESULT: usize = 28;
+
+/// The least height of the chart, its head included.
+const CHART_MIN: usize = 4;
+
+pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    let (world, skin) = (model.shown(), &model.skin);
+    let elections = world.elections();
+    let at = model.browse.row(View::Election).min(elections.len().saturating_sub(1));
+    let state = match elections.len() {
+        0 | 1 => String::new(),
+        n => format!("{} of {n} (up, down)", at + 1),
+    };
+    let mut canvas = canvas.frame(&in_group(model, "Election"), Tone::Dim, &state);
+    let width = canvas.width();
+    let Some(election) = elections.get(at) else {
+        let hint = match overview.leader.and_then(|slot| world.node(slot)) {
+            Some(leader) => format!("{} is the leader; no election on record", leader.name),
+            None if world.live() == 0 => "no node answers yet, retrying".into(),
+            None => "no election on record".into(),
+        };
+        let mut hints = vec![hint.as_str()];
+        if model.is_local && !model.read_only {
+            hints.push("to start one, kill the leader: press 1, then K");
+        }
+        canvas.lines(hints.into_iter().flat_map(|hint| labelled(" ".into(), &skin.span(Tone::Dim, hint), width - 1)));
+        return;
+    };
+    let lines = [
+        title(model, overview, election, at == 0),
+        table(model, overview, election, width),
+        votes::refusals(model, election, width),
+    ]
+    .concat();
+    let used = lines.len() + 1;
+    canvas.lines(lines);
+    if canvas.height() >= used + CHART_MIN {
+        messages(model, overview, election, canvas.below(used));
+    }
+}
+
+fn title(model: &Model, overview: &Overview, election: &Election, is_newest: bool) -> Vec<Line<'static>> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let needed = overview.network.voters.needed();
+    let (what, rule) = match election.pre {
+        true => ("Pre-votes for", " they bind no voter, but show whether an election could be won".to_owned()),
+        false => ("Votes for", format!(" each voter has one vote per term; a candidate needs {needed}")),
+    };
+    let mut first = Line::from(vec![
+        skin.span(Tone::Title, format!(" {what} {}", election.term)),
+        skin.span(Tone::Dim, format!("  {}", super::events::time_of(model, election.at_ms))),
+    ]);
+    if let Some((leader, _)) = election.won {
+        let votes = election.granted(leader).len();
+        first.push_span(skin.span(Tone::Good, format!("  {} won with {votes} votes", world.name(leader))));
+    }
+    if let (true, Some(lost)) = (is_newest, world.leadership.lost) {
+        let gap = span_ms(world.age_ms(lost.unix_ms));
+        first.push_span(skin.span(Tone::Bad, format!("  no leader for {gap}")));
+    }
+    vec![first, skin.span(Tone::Dim, rule).into()]
+}
+
+fn has_answered(election: &Election, node: &Node) -> bool {
+    node.id.is_some_and(|id| election.candidates.keys().any(|candidate| election.answer(*candidate, id).is_some()))
+}
+
+fn takes_part(model: &Model, election: &Election, node: &Node) -> bool {
+    model.shown().has_replica(node) || has_answered(election, node)
+}
+
+/// Returns the voters that get a column: if not all fit, those that answered.
+fn voters<'a>(model: &'a Model, election: &Election, width: usize) -> Vec<&'a Node> {
+    let world = model.shown();
+    let room = width.saturating_sub(WIDTHS.0 + RESULT) / WIDTHS.1;
+    let mut nodes: Vec<&Node> = world.nodes.iter().filter(|node| takes_part(model, election, node)).collect();
+    if nodes.len() > room {
+        nodes.retain(|n| has_answered(election, n));
+        nodes.truncate(room);
+    }
+    nodes
+}
+
+fn table(model: &Model, overview: &Overview, election: &Election, width: usize) -> Vec<Line<'static>> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let voters = voters(model, election, width);
+    let head = fit(" candidate", WIDTHS.0, false) + &votes::head(&voters, WIDTHS.1) + "   votes  its log ends at";
+    let mut lines: Vec<Line<'_>> = vec![skin.span(Tone::Dim, head).into()];
+    for candidate in election.candidates.keys() {
+        let mut row = votes::row(model, (election, *candidate), &voters, WIDTHS);
+        let granted = election.granted(*candidate);
+        let share = overview.network.voters.share(|voter| granted.contains(&voter));
+        let tone = if share.is_majority() { Tone::Good } else { Tone::Plain };
+        row.push(skin.span(tone, format!("{:>8}", format!("{} of {}", share.have, share.of))));
+        let log = world.leadership.logs.get(&(election.term, *candidate));
+        row.push(Span::raw(log.map_or(String::new(), |(term, last)| format!("  entry {last} of {term}"))));
+        lines.push(row.into());
+    }
+    let is_late = |voter: &&Node| {
+        election.won.zip(voter.id).is_some_and(|((winner, _), id)| {
+            election.is_late(winner, id)
+                && election.answer(winner, id).is_some_and(|vote| vote.refusal() == VoteRefusal::None)
+        })
+    };
+    if voters.iter().any(is_late) {
+        lines.push(skin.span(Tone::Dim, " (yes): granted after the win").into());
+    }
+    let hidden = world.nodes.iter().filter(|node| takes_part(model, election, node)).count() - voters.len();
+    if hidden > 0 {
+        let nodes = if hidden == 1 { "node" } else { "nodes" };
+        lines.push(skin.span(Tone::Dim, format!(" +{hidden} {nodes} (widen the terminal)")).into());
+    }
+    lines
+}
+
+/// Draws the messages. If there is not enough room, the pre-votes are left out, and then the first rows.
+fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas: Canvas<'_>) {
+    let world = model.shown();
+    let room = canvas.height() - 1;
+    let mut rows = world.trace().election(election);
+    let is_of = |request: &raftdeck_shared::wire::Observation| {
+        let is_pre = request.new_role() == Some(Role::PreCandidate);
+        let term = request.term.saturating_add(is_pre.into());
+        term == election.term.0 && (is_pre || !election.pre)
+    };
+    let lost = world.losses.kept.iter().filter(|lost| lost.stamp >= election.begun());
+    rows.extend(lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if is_of(request))).map(Row::Lost));
+    rows.order_by_key(|row| row.stamp());
+    if rows.len() > room && !election.pre {
+        let is_pre_vote = |row: &Row<'_>| match row {
+            Row::Heard(o) => match &o.what {
+                Some(What::VoteCast(vote)) => vote.pre,
+                _ => o.new_role() == Some(Role::PreCandidate),
+            },
+            Row::Lost(lost) => matches!(&lost.what, Loss::Request(o) if o.new_role() == Some(Role::PreCandidate)),
+            Row::Acks(_) => false,
+        };
+        rows.retain(|row| !is_pre_vote(row));
+    }
+    let rows = &rows[rows.len().saturating_sub(room)..];
+    let chart = Chart::new(model, overview, rows, false, canvas.width());
+    canvas.line(0, chart.head(model, overview));
+    for (at, row) in rows.iter().enumerate() {
+        chart.row(model, *row, &mut canvas.below(1 + at));
+    }
+}

@@ -1,0 +1,122 @@
+//! The links: a row for each node, a column for each peer, for the messages that the row's node receives; and below them the votes of the
+//! newest election.
+
+use raftdeck_admin::text::span_ms;
+use raftdeck_shared::wire::LinkState;
+
+use super::{
+    is_lit,
+    nodes::listed,
+    votes,
+    widgets::canvas::{Canvas, Line},
+};
+use crate::{
+    model::{Hit, Model, view::Pane},
+    style::{
+        text::{fit, width as cells},
+        theme::Tone,
+    },
+    world::{fault, node::Node, overview::Overview, status::SLOW_MS},
+};
+
+/// Cells of a column with its space.
+const COLUMN: usize = 7;
+
+fn label(model: &Model) -> usize {
+    model.shown().nodes.iter().map(|n| cells(&n.name)).max().unwrap_or(2).clamp(2, 12) + 3
+}
+
+pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    let (world, skin) = (model.shown(), &model.skin);
+    let label = label(model);
+    // Only whole columns.
+    let all = world.nodes.len();
+    let room = (canvas.width().saturating_sub(2 + label) / COLUMN).min(all);
+    let peers: Vec<&Node> = listed(model, overview, room, |_| true).map(|(_, node)| node).collect();
+    let state = match all - peers.len() {
+        0 => "row hears column, ms ago".to_owned(),
+        hidden => format!("row hears column; {hidden} of {all} columns not shown"),
+    };
+    let mut canvas = canvas.frame(Pane::Links.title(), Tone::Dim, &state);
+    canvas.text(0, Tone::Dim, &(" ".repeat(label) + &votes::head(&peers, COLUMN)));
+    let (width, height) = (canvas.width(), canvas.height());
+    let rows = all.min(height.saturating_sub(1));
+    let nodes = Vec::from_iter(listed(model, overview, rows, |_| true));
+    nodes.iter().enumerate().for_each(|(at, (slot, _))| canvas.hit(1 + at, 0..usize::MAX, Hit::Node(*slot)));
+    canvas.below(1).lines(nodes.into_iter().map(|(slot, node)| {
+        let is_chosen = slot.0 == model.cursor && model.focus == Pane::Links;
+        let name = format!(
+            "{}{}",
+            if is_chosen { skin.glyphs.cursor } else { " " },
+            fit(&model.shown().short_name(&node.name, label - 1), label - 1, false)
+        );
+        let links = peers.iter().map(|peer| link(model, overview, node, peer));
+        let links = links.map(|(text, tone)| skin.span(tone, fit(&text, COLUMN - 1, true) + " "));
+        let tone = if is_lit(model, node) { Tone::Cursor } else { Tone::Title };
+        Line::from_iter(std::iter::once(skin.span(tone, name)).chain(links))
+    }));
+    let legend = skin.glyphs.legend(&["cut", "down", "slow", "unknown"]);
+    let mut legend = vec![skin.span(Tone::Dim, format!(" {legend}")).into()];
+    let missed = world.nodes.iter().fold(0_u64, |sum, n| sum.saturating_add(n.dropped));
+    if missed > 0 {
+        legend.push(skin.span(Tone::Warn, format!(" console missed {missed} events")).into());
+    }
+    // The votes are between the table and the legend, as far as there is room, with an empty line before and after them.
+    let end = height.saturating_sub(legend.len()).max(rows + 2);
+    canvas.below(end).lines(legend);
+    let votes = newest_votes(model, &peers, (label, COLUMN), width);
+    // A title without a row of votes is of no use.
+    let room = Some(end.saturating_sub(rows + 3)).filter(|room| *room > 1).unwrap_or(0);
+    canvas.below(rows + 2).lines(votes.into_iter().take(room));
+}
+
+fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String, Tone) {
+    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
+    let (Some(id), Some(other)) = (node.id, peer.id) else { return ("?".into(), Tone::Dim) };
+    if id == other {
+        return (glyphs.missing.into(), Tone::Dim);
+    }
+    if world.gone(node) || world.gone(peer) {
+        return ("gone".into(), Tone::Dim);
+    }
+    let down = (glyphs.down.to_owned(), Tone::Bad);
+    let Some(status) = node.last_status().filter(|_| node.live()).and_then(|s| s.peer(other)) else {
+        return if overview.up(id) { ("?".into(), Tone::Dim) } else { down };
+    };
+    let leader = overview.leader.and_then(|slot| world.node(slot)?.id);
+    // A node reports the state of its outgoing links, so the sender knows whether messages reach this row.
+    let incoming = match peer.live_status().and_then(|sender| sender.peer(id)) {
+        _ if node.last_status().is_some_and(|own| own.faults.iter().any(|f| fault::cut(f) == Some(other))) => {
+            LinkState::Cut
+        }
+        Some(outgoing) => outgoing.link(),
+        None => status.link(),
+    };
+    match (incoming, status.heard_ms) {
+        (LinkState::Cut, _) => (glyphs.cut.into(), Tone::Bad),
+        (LinkState::Down, _) => down,
+        (LinkState::Up | LinkState::Unspecified, Some(ms)) if ms <= SLOW_MS => (ms.to_string(), Tone::Plain),
+        // Followers do not exchange messages.
+        (LinkState::Up | LinkState::Unspecified, Some(ms))
+            if leader.is_some_and(|leader| [id, other].contains(&leader))
+                && world.has_replica(node)
+                && world.has_replica(peer) =>
+        {
+            (format!("!{}", span_ms(ms)), Tone::Warn)
+        }
+        (LinkState::Up | LinkState::Unspecified, _) => ("idle".into(), Tone::Dim),
+    }
+}
+
+/// Returns the votes of the newest election in the columns of the links, and the reasons of refusals. Empty if none was seen.
+fn newest_votes(model: &Model, voters: &[&Node], widths: (usize, usize), width: usize) -> Vec<Line<'static>> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let elections = world.elections();
+    let Some(election) = elections.first() else { return Vec::new() };
+    let title = format!(" {} {}", if election.pre { "Pre-votes" } else { "Votes" }, election.term);
+    let when = format!(", {}: row asks column", super::events::time_of(model, election.at_ms));
+    let mut lines = vec![vec![skin.span(Tone::Title, title), skin.span(Tone::Dim, when)].into()];
+    lines.extend(election.candidates.keys().map(|of| votes::row(model, (election, *of), voters, widths).into()));
+    lines.extend(votes::refusals(model, election, width));
+    lines
+}

@@ -1,0 +1,310 @@
+//! Draws lists: those of a view one below the other, or one of them alone.
+
+use std::collections::BTreeMap;
+
+use raftdeck_admin::text::{count, span_ms};
+use ratatui::layout::Rect;
+
+use super::{
+    depth,
+    details::Details,
+    in_group,
+    widgets::{
+        canvas::{Canvas, Line, Span, window},
+        table::{self, Column, MARGIN, Table},
+    },
+};
+use crate::{
+    lists::{
+        declaration::{List, Scope},
+        row::{Row, Value},
+    },
+    model::{
+        Hit, Model, Source,
+        bindings::Action,
+        listing::{FRESH_MS, Listed, Part},
+        view::View,
+    },
+    style::{
+        text::{clean, fit, fit_name, width},
+        theme::Tone,
+    },
+};
+
+/// The greatest width of a column while others need the room. The last column usually has a long text, of which less has to show.
+const COLUMN_MAX: usize = 28;
+const LAST_COLUMN_MAX: usize = 20;
+
+/// The widths of the columns follow from so many rows around the cursor.
+const MEASURED_MAX: usize = 200;
+
+/// The width from which the row under the cursor has its details beside the lists.
+const WIDTH_DETAILS: u16 = 160;
+
+/// Details below the lists need so many rows, with their title.
+const DETAILS_ROWS_MIN: usize = 3;
+
+pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let area = canvas.area;
+    let beside = Rect { width: area.width - area.width / 3, ..area };
+    let is_wide = area.width >= WIDTH_DETAILS && !model.zoom;
+    let details = |lists: Rect| {
+        let (list, row) = model.list().zip(model.row())?;
+        let table = fitted(model, list, &model.listed(list), lists.width.saturating_sub(2).into());
+        let is_whole = |column: &&Column<usize>| width(&cell(model, list, &row, column.key).0) <= column.width;
+        let in_row = Vec::from_iter(table.columns.iter().filter(is_whole).map(|column| list.columns[column.key].0));
+        Details::new(model, list, &row, &in_row)
+    };
+    if is_wide && let Some(details) = details(beside) {
+        details.draw(canvas.part(Rect { x: beside.right(), ..area }));
+        return lists(model, None, canvas.part(beside));
+    }
+    lists(model, details(area), canvas);
+}
+
+/// The rows that the lists leave free show the details of the selected row.
+fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
+    let (shown, focus) = (model.lists_shown(), model.list());
+    let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
+    if model.view.lists().count() > shown.len() {
+        top = siblings(model, canvas.below(0));
+    }
+    let lists = Vec::from_iter(shown.into_iter().map(|list| (list, model.listed(list))));
+    // A list needs its title. The other rows go to them in turn, more to the one that has the keys, and what none wants to the last.
+    let wanted = Vec::from_iter(
+        lists
+            .iter()
+            .map(|(list, listed)| 1 + notes(model, list, listed).len() + listed.len() + usize::from(listed.len() > 0)),
+    );
+    let room = canvas.height().saturating_sub(top + 1);
+    let free = room.saturating_sub(wanted.iter().sum());
+    let below = match &selected {
+        // A long list leaves a third to details that its columns lack, unless it is enlarged.
+        Some(details) if !details.list.details.is_empty() && !model.zoom => free.max(room / 3),
+        Some(_) => free,
+        None => 0,
+    };
+    let below = if below < DETAILS_ROWS_MIN { 0 } else { below };
+    let mut heights = vec![1; lists.len()];
+    let mut left = room.saturating_sub(below + lists.len());
+    while left > 0 {
+        let needy = (0..lists.len()).filter(|at| heights[*at] < wanted[*at]);
+        let share = |at: &usize| if Some(lists[*at].0) == focus { heights[*at] } else { 2 * heights[*at].max(2) - 3 };
+        let next = needy.min_by_key(share).unwrap_or(lists.len() - 1);
+        heights[next] += 1;
+        left -= 1;
+    }
+    for (at, ((list, listed), height)) in lists.iter().zip(heights).enumerate() {
+        let area = Rect { height: height as u16 + 1, ..canvas.below(top).area };
+        let is_focused = Some(*list) == focus;
+        let mut part = canvas.part(area).with_focus(is_focused && lists.len() > 1);
+        part.drawn.hits.push((area, Hit::Action(Action::List(list))));
+        one(model, list, listed, is_focused, part.below(0));
+        if at > 0 {
+            part.join_to_frame_above();
+        }
+        top += height;
+    }
+    if let Some(details) = selected
+        && below > 0
+    {
+        details.draw(canvas.below(top));
+        canvas.below(top).join_to_frame_above();
+    }
+}
+
+/// Names the lists of a view that shows one of them. Returns the rows that this takes.
+fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
+    let mut line = Line::default();
+    for list in model.view.lists().filter(|list| model.allows(Action::List(list))) {
+        let style = if model.list() == Some(list) { model.skin.selection() } else { model.skin.style(Tone::Dim) };
+        canvas.hit(0, line.width() + 1..line.width() + 1 + list.name.len(), Hit::Action(Action::List(list)));
+        line.extend([Span::raw(" "), Span::styled(list.name, style)]);
+    }
+    canvas.line(0, line);
+    1
+}
+
+/// Says what is wrong with a part of a list: it is refused, missing or old.
+pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, String)> {
+    if !model.is_live() {
+        let when = if matches!(model.source, Source::Cluster) {
+            "the past does not have them (L shows now)"
+        } else {
+            "only a running cluster has them"
+        };
+        if list.has_query && part == Part::Rows && model.filters.get(list.name).is_some_and(|filter| !filter.is_empty())
+        {
+            return Some((
+                Tone::Warn,
+                "the page as it was shown then: only a running cluster applies the filter".into(),
+            ));
+        }
+        return list.known.is_none().then(|| (Tone::Dim, when.into()));
+    }
+    if let Err(why) = model.check_role(list.name, list.roles) {
+        return Some((Tone::Warn, why));
+    }
+    let feed = model.listing(list).feeds.get(&part)?;
+    if model.is_time_stopped() && (feed.error.is_some() || feed.answer.is_none()) {
+        // Before it answers, a leader has its followers confirm that it still leads.
+        return Some((
+            Tone::Warn,
+            format!("this read waits while time stands; {} lets it run", model.keys.label("pause")),
+        ));
+    }
+    if list.has_query && part == Part::Rows && feed.error.is_none() && model.answer(list, part).is_none() {
+        return Some((Tone::Dim, "loading".into()));
+    }
+    let last_ms = feed.answer.as_ref().map(|(.., at_ms)| model.now.run_ms.saturating_sub(*at_ms));
+    let age_ms = model.answer(list, part).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| part == Part::Rows));
+    let fresh_ms = if list.is_costly { 10 * FRESH_MS } else { FRESH_MS };
+    let old = age_ms.filter(|age_ms| *age_ms > fresh_ms).map(|age_ms| format!("{} old", span_ms(age_ms)));
+    let is_long_search = list.has_query && model.filter().is_some() && (!feed.is_open || feed.so_far.is_some());
+    match (old, &feed.error) {
+        (Some(old), Some(why)) => Some((Tone::Bad, format!("{old}: {why}"))),
+        (Some(old), None) if is_long_search => {
+            Some((Tone::Plain, format!("{old}: a long search is repeated less often")))
+        }
+        (Some(old), None) => Some((Tone::Warn, format!("{old}: waiting for the cluster"))),
+        (None, Some(why)) => Some((Tone::Bad, why.clone())),
+        (None, None) => age_ms.is_none().then(|| (Tone::Dim, "loading".into())),
+    }
+}
+
+/// The lines above the rows. What a list without rows has to say is in its title.
+fn notes(model: &Model, list: &List, listed: &Listed) -> Vec<(Tone, String)> {
+    let trouble = trouble(model, list, Part::Rows).filter(|(tone, _)| *tone != Tone::Dim);
+    let counted = model.answer(list, Part::Count).into_iter().flat_map(|(table, _)| &table.notes);
+    let is_order_refused = !listed.is_whole && (model.listing(list).sort.is_some() || model.listing(list).is_reversed);
+    let unsorted =
+        is_order_refused.then(|| (Tone::Warn, "not sorted: there are other pages; narrow the filter (/) first".into()));
+    trouble
+        .into_iter()
+        .chain(unsorted)
+        .chain(listed.table.notes.iter().chain(counted).map(|(tone, text)| (*tone, clean(text))))
+        .collect()
+}
+
+/// Names a list or the page of a row, with the group and the node that it is about.
+pub(super) fn title(model: &Model, list: &List, name: &str) -> String {
+    let name = format!("{}{}", name[..1].to_uppercase(), &name[1..]);
+    match list.scope {
+        Scope::Cluster => name,
+        Scope::Group => in_group(model, &name),
+        Scope::Replica => in_group(model, &format!("{name} of {}", model.query(list, Part::Rows).node)),
+    }
+}
+
+fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
+    let (listing, filter) = (model.listing(list), model.filters.get(list.name).filter(|filter| !filter.is_empty()));
+    let notes = notes(model, list, listed);
+    let empty = match trouble(model, list, Part::Rows) {
+        _ if listed.len() > 0 => String::new(),
+        Some((Tone::Dim, text)) => text,
+        Some(_) => String::new(),
+        None if listed.table.so_far.is_some() => "no match so far".into(),
+        None if listed.table.next.is_some() => "no match so far (down looks further)".into(),
+        None if filter.is_some() => format!("no matching {} (esc clears the filter)", list.name),
+        None => list.empty.into(),
+    };
+    let more = if listed.table.next.is_some() { "+" } else { "" };
+    let is_whole = listed.table.next.is_none() && listing.pages.is_empty();
+    let state = [
+        filter.map(|filter| format!("/{}", filter.text)),
+        Some(empty.clone()).filter(|_| canvas.height() < 3),
+        (listed.len() > 0).then(|| count(listed.len(), "row").replacen(' ', &format!("{more} "), 1)),
+        model.answer(list, Part::Count).filter(|_| !is_whole).map(|(table, _)| table.state.clone()),
+        (!listing.pages.is_empty()).then(|| "further down (g: top)".into()),
+        if listed.is_whole { listing.sort.map(|at| format!("by {}", list.columns[at].0)) } else { None },
+        (listed.is_whole && listing.is_reversed).then(|| "reversed".into()),
+        Some(clean(&listed.table.state)),
+    ];
+    let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");
+    let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
+    let (above, room) = (
+        notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX }),
+        canvas.width().saturating_sub(1),
+    );
+    canvas.lines(
+        notes
+            .iter()
+            .take(above)
+            .map(|(tone, text)| model.skin.span(*tone, format!(" {}", fit(text, room, false))).into()),
+    );
+    let mut canvas = canvas.below(above);
+    if listed.len() == 0 {
+        return canvas.text(0, Tone::Dim, &format!(" {empty}"));
+    }
+    draw_table(model, list, listed, is_focused, canvas);
+}
+
+fn cell(model: &Model, list: &List, row: &Row, column: usize) -> (String, Tone) {
+    let (value, tone) = row.get(list.columns[column].0).unwrap_or((&Value::None, Tone::Plain));
+    (value.brief(model.skin.zone, model.shown().now.unix_ms), tone)
+}
+
+fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
+    let (skin, listing) = (&model.skin, model.listing(list));
+    let table = fitted(model, list, listed, canvas.width());
+    let has_head = canvas.height() > 1;
+    if has_head {
+        let title = |column: &Column<usize>| {
+            skin.span(if listing.sort == Some(column.key) { Tone::Focus } else { Tone::Dim }, column.title.clone())
+                .into()
+        };
+        canvas.line(0, table.row(table::margin(skin, false, false), title));
+        for (start, column) in table.places() {
+            canvas.hit(0, start..start + column.width, Hit::Column(list, column.key));
+        }
+    }
+    let mut canvas = canvas.below(has_head.into());
+    let start = window(listed.len(), canvas.height(), listed.cursor);
+    let rows = Vec::from_iter(listed.rows().skip(start).take(canvas.height()));
+    let texts = |column: usize| Vec::from_iter(rows.iter().map(|row| cell(model, list, row, column).0));
+    let neighbours = BTreeMap::from_iter(table.columns.iter().map(|column| (column.key, texts(column.key))));
+    for (line, row) in rows.iter().enumerate() {
+        let is_chosen = is_focused && start + line == listed.cursor;
+        let is_marked = listing.is_all_marked || listing.marks.contains_key(&row.id);
+        let own_cell = |column: &Column<usize>| {
+            let (text, tone) = cell(model, list, row, column.key);
+            skin.span(tone, fit_name(&text, &neighbours[&column.key], column.width, column.is_number)).into()
+        };
+        canvas.line(line, table.row(table::margin(skin, is_chosen, is_marked), own_cell));
+        canvas.hit(line, 0..usize::MAX, Hit::Row(list, row.id.clone()));
+        if is_chosen {
+            canvas.cursor(line);
+        }
+    }
+}
+
+/// Returns the columns that fit, each with its place among those of the list. Long texts share the cells that are left.
+fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usize> {
+    let measured = listed.rows().skip(window(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
+    let mut wanted = BTreeMap::new();
+    let mut columns = Vec::new();
+    for (key, (name, weight)) in list.columns.iter().copied().enumerate() {
+        let widest = measured.clone().map(|row| width(&cell(model, list, row, key).0)).max().unwrap_or(0);
+        if widest == 0 && weight > 0 {
+            continue;
+        }
+        let is_number = measured.clone().filter_map(|row| row.get(name)).any(|(value, _)| value.is_number());
+        let limit = if key + 1 == list.columns.len() { LAST_COLUMN_MAX } else { COLUMN_MAX };
+        wanted.insert(key, widest.max(name.len()));
+        columns.push(Column { key, title: name.to_owned(), width: wanted[&key].min(limit), is_number, weight });
+    }
+    // The last cell of a row need not stay empty.
+    let mut table = Table::new(columns, 1, room + 1);
+    let cells = |table: &Table<usize>| MARGIN + table.columns.iter().map(|column| column.width + 1).sum::<usize>();
+    for _ in room + 1..cells(&table) {
+        table.columns.iter_mut().max_by_key(|column| column.width).into_iter().for_each(|widest| widest.width -= 1);
+    }
+    for _ in 0..table.spare() {
+        let cut = table.columns.iter_mut().filter(|column| column.width < wanted[&column.key]);
+        cut.min_by_key(|column| column.width).into_iter().for_each(|narrowest| narrowest.width += 1);
+    }
+    if table.spare() >= table.columns.len() {
+        table.gap = 2;
+    }
+    table
+}

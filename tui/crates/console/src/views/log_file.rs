@@ -1,0 +1,110 @@
+//! The page of a node: its details, and below them its log, wrapped, with the matches of the search marked. If the console cannot read
+//! the log, what the node observed is shown instead.
+
+use raftdeck_admin::text::{span_ms, values::moment_ms};
+use raftdeck_shared::ids::NodeId;
+
+use super::widgets::canvas::{Canvas, Line, Span};
+use crate::{
+    lists::nodes,
+    model::{Model, listing::FRESH_MS},
+    style::{
+        text::{fit, fold, width},
+        theme::Tone,
+    },
+    world::{fact::Slot, node::Node},
+};
+
+/// Cells of the time of a line.
+const STAMP: usize = 9;
+
+pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let log = &model.browse.log;
+    let Some(node) = model.shown().node(Slot(model.cursor)) else { return };
+    let details = details(model, node, canvas.width().saturating_sub(2));
+    let top = (details.len() + 2).min(canvas.height() / 2);
+    canvas.above(canvas.height() - top).frame(&format!("Node {}", node.name), Tone::Dim, "").lines(details);
+    let mut canvas = canvas.below(top);
+    if (!log.why.is_empty() && log.lines.is_empty()) || !model.is_live() {
+        return observed(model, &node.name, canvas);
+    }
+    let search = model.filter().map_or(String::new(), |f| format!("/{}  ", f.text));
+    let age_ms = log.read_run_ms.map_or(0, |at_ms| model.now.run_ms.saturating_sub(at_ms));
+    let (tone, state) = match log.held {
+        Some(at) => (Tone::Warn, format!("{search}held at line {} of {} (G)", at + 1, log.lines.len())),
+        None if age_ms > FRESH_MS => (Tone::Bad, format!("{search}{} old  {}", span_ms(age_ms), log.why)),
+        None => (Tone::Dim, format!("{search}newest last")),
+    };
+    let mut canvas = canvas.frame(&format!("Log of {}", node.name), tone, &state);
+    if log.lines.is_empty() {
+        canvas.text(0, Tone::Dim, if log.read_run_ms.is_some() { " the log is empty" } else { " loading" });
+    }
+    let (room, height) = (canvas.width().saturating_sub(STAMP), canvas.height());
+    let rows_of = |at: usize| rows(model, &log.lines[at], room).into_iter().map(move |row| (at, row));
+    // The line under the cursor is in the upper half, and the end of the log at the bottom.
+    let held = log.held.unwrap_or(log.lines.len()).min(log.lines.len());
+    let later = Vec::from_iter((held..log.lines.len()).flat_map(rows_of).take(height));
+    let mut shown =
+        Vec::from_iter((0..held).rev().flat_map(|at| rows_of(at).rev()).take((height - later.len()).max(height / 3)));
+    shown.reverse();
+    for (row, (at, line)) in shown.into_iter().chain(later).enumerate() {
+        canvas.line(row, line);
+        if log.held == Some(at) {
+            canvas.cursor(row);
+        }
+    }
+}
+
+/// The fields of the node, as many to a row as fit.
+fn details(model: &Model, node: &Node, room: usize) -> Vec<Line<'static>> {
+    let (skin, mut lines) = (&model.skin, vec![Line::default()]);
+    for (label, value, tone) in nodes::row(model.shown(), node).fields.iter().skip(1) {
+        let text = value.brief(skin.zone, 0);
+        for (at, part) in fold(&text, room.saturating_sub(label.len() + 2)).into_iter().enumerate() {
+            if at > 0 || lines.last().is_some_and(|line| line.width() + label.len() + width(part) + 2 > room) {
+                lines.push(Line::default());
+            }
+            let spans = [skin.span(Tone::Dim, format!(" {label} ")), skin.span(*tone, part.to_owned()), Span::raw(" ")];
+            lines.last_mut().into_iter().for_each(|line| line.extend(spans.clone()));
+        }
+    }
+    lines
+}
+
+/// The rows of a line of the log. Its time is short and local, and the level INFO goes without saying.
+fn rows(model: &Model, line: &str, room: usize) -> Vec<Line<'static>> {
+    let skin = &model.skin;
+    let stamped = line
+        .split_once(' ')
+        .filter(|(first, _)| first.contains('T'))
+        .and_then(|(first, rest)| Some((moment_ms(first).ok()?, rest.trim_start())));
+    let (mut stamp, text) = stamped.map_or((String::new(), line), |(at_ms, text)| {
+        (skin.zone.clock(at_ms), text.strip_prefix("INFO ").unwrap_or(text))
+    });
+    let tone = match () {
+        () if model.filter().is_some_and(|filter| filter.wants(line, |_| None)) => Tone::You,
+        () if line.contains("ERROR") || line.contains("error:") => Tone::Bad,
+        () if line.contains("WARN") => Tone::Warn,
+        () => Tone::Plain,
+    };
+    let row = |text: &str| {
+        vec![skin.span(Tone::Dim, fit(&std::mem::take(&mut stamp), STAMP, false)), skin.span(tone, text.to_owned())]
+            .into()
+    };
+    fold(text, room).into_iter().map(row).collect()
+}
+
+fn observed(model: &Model, name: &str, mut canvas: Canvas<'_>) {
+    let skin = &model.skin;
+    let why = if model.browse.log.why.is_empty() { "the past has no logs" } else { &model.browse.log.why };
+    let mut canvas = canvas.frame(&format!("What {name} observed"), Tone::Dim, why);
+    let world = model.shown();
+    let mut lines = world.wanted(true, model.filter());
+    lines.retain(|line| world.name(NodeId(line.stamp.node)) == name);
+    let room = canvas.width().saturating_sub(14);
+    let newest = lines.iter().skip(lines.len().saturating_sub(canvas.height()));
+    canvas.lines(newest.map(|line| {
+        let stamp = skin.span(Tone::Dim, format!(" {} ", model.skin.zone.stamp(line.stamp.at_ms)));
+        vec![stamp, skin.span(line.tone, fit(&line.text, room, false))].into()
+    }));
+}

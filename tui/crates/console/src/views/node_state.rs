@@ -1,0 +1,89 @@
+//! What the table, the logs and the picture all say about a node: its role, its side of a partition, and its election timer.
+
+use raftdeck_admin::cluster::quorum::is_frozen;
+use raftdeck_shared::wire::Role;
+
+use crate::{
+    model::Model,
+    style::theme::Tone,
+    world::{
+        fact::Slot,
+        node::{Conn, Disconnect, Node},
+        overview::Overview,
+        status::Status,
+    },
+};
+
+/// Returns the tone of a node's side in a partition. A side that can have a leader is good.
+pub(super) fn side(overview: &Overview, node: &Node) -> Option<Tone> {
+    let has_quorum = overview.sides[overview.side(node)?].iter().any(|node| overview.network.can_lead(*node));
+    Some(if has_quorum { Tone::Good } else { Tone::Bad })
+}
+
+/// Returns the mark of a node that leads, is down, is cut off from the majority, or has another fault.
+pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
+    let (world, glyphs) = (model.shown(), &model.skin.glyphs);
+    if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
+        Some((glyphs.leader, Tone::Good))
+    } else if node.failed && !world.gone(node) {
+        Some((glyphs.down, Tone::Bad))
+    } else if let Some(tone) = side(overview, node) {
+        (tone == Tone::Bad).then_some((glyphs.cut, tone))
+    } else if node.last_status().is_some_and(|status| !status.faults.is_empty()) {
+        Some((glyphs.cut, Tone::Bad))
+    } else {
+        None
+    }
+}
+
+pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, Tone) {
+    let node = &model.shown().nodes[slot.0];
+    let glyphs = &model.skin.glyphs;
+    let is_connected_to_others = node.id.is_some_and(|id| overview.up(id));
+    let (text, tone) = match (&node.conn, node.last_status()) {
+        _ if model.shown().gone(node) => ("gone", Tone::Dim),
+        (Conn::Live, Some(_)) if model.shown().removed(node) => ("removed", Tone::Dim),
+        (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
+        (Conn::Live, Some(_)) if !model.shown().has_replica(node) => ("no replica", Tone::Dim),
+        (Conn::Live, Some(status)) => match status.role() {
+            Role::Leader if overview.stale.contains(&slot) => ("stale leader", Tone::Warn),
+            Role::Leader => return (format!("LEADER {}", glyphs.leader), Tone::Good),
+            Role::Candidate => ("CANDIDATE", Tone::Warn),
+            Role::PreCandidate => ("pre-candidate", Tone::Warn),
+            _ if !status.groups.is_empty() && !overview.network.voters.contains(status.id()) => {
+                ("learner", Tone::Plain)
+            }
+            Role::Follower | Role::Unspecified => ("follower", Tone::Plain),
+        },
+        (Conn::Foreign(_) | Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("foreign", Tone::Bad),
+        (Conn::Retrying { cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired), .. }, _) => {
+            ("unknown", Tone::Warn)
+        }
+        (Conn::Silent { .. }, _) => ("no answer", Tone::Warn),
+        (Conn::Connecting | Conn::Live, None) if !node.failed => ("waiting", Tone::Warn),
+        (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) if is_connected_to_others => {
+            ("unreachable", Tone::Warn)
+        }
+        (Conn::Connecting | Conn::Live | Conn::Retrying { .. }, _) => {
+            return (format!("DOWN {}", glyphs.down), Tone::Bad);
+        }
+    };
+    (text.to_owned(), tone)
+}
+
+/// Returns the time until a node would start an election, and its timeout.
+pub(super) fn until_election(status: &Status) -> Option<(u64, u64)> {
+    let timeout = status.election_timeout_ms;
+    (timeout > 0 && status.role() != Role::Leader).then(|| (status.election_left_ms.min(timeout), timeout))
+}
+
+/// Returns how many of the cells of an election timer are filled, and their tone.
+pub(super) fn election_bar(model: &Model, status: &Status, cells: usize) -> Option<(usize, Tone)> {
+    let (left, timeout) = until_election(status)?;
+    // On the stage all bars have one scale, so the shortest one ends first.
+    let timeouts = model.shown().nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
+    let scale = if model.is_stage() { timeouts.fold(timeout, u64::max) } else { timeout };
+    let filled = (left.saturating_mul(cells as u64).div_ceil(scale) as usize).min(cells);
+    // The last quarter is a warning.
+    Some((filled, if left < timeout / 4 { Tone::Warn } else { Tone::Plain }))
+}

@@ -1,0 +1,104 @@
+//! The panes of the cluster view, for both of its layouts: the dashboard and the stage.
+
+use raftdeck_admin::cluster::diagnosis::{Finding, Kind, injected};
+use raftdeck_shared::ids::NodeId;
+
+use super::{events, groups, links, log_entries, nodes, picture::Picture, problems, verdict, widgets::canvas::Canvas};
+use crate::{
+    model::{Hit, Model, bindings::Action, view::Pane},
+    style::theme::Tone,
+    world::{node::Node, overview::Overview},
+};
+
+#[derive(Clone, Copy)]
+pub(super) struct Panes<'a> {
+    pub(super) model: &'a Model,
+    pub(super) overview: &'a Overview,
+    /// Lessons and simulations have no diagnosis.
+    pub(super) findings: Option<&'a [Finding]>,
+}
+
+impl Panes<'_> {
+    pub(super) fn draw(self, which: Pane, canvas: Canvas<'_>) {
+        let Panes { model, overview, .. } = self;
+        // On the stage, the picture stands for both the nodes and the links.
+        let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_stage());
+        let has_focus = model.focus == which || (is_picture(which) && is_picture(model.focus));
+        // The nodes have the focus nearly always, and their cursor shows it.
+        let canvas = canvas.with_focus(has_focus && model.focus != Pane::Nodes);
+        canvas.drawn.hits.push((canvas.area, Hit::Pane(which)));
+        match which {
+            _ if is_picture(which) && model.shows_matrix => links::draw(model, overview, canvas),
+            _ if is_picture(which)
+                && let Some(picture) = Picture::new(model, overview, canvas.area) =>
+            {
+                picture.draw(self.picture_state(), canvas);
+            }
+            Pane::Nodes => nodes::draw(model, overview, canvas),
+            Pane::Logs => log_entries::draw(model, overview, self.has_job_line(), canvas),
+            Pane::Links => links::draw(model, overview, canvas),
+            Pane::Groups => groups::draw(model, overview, canvas),
+            Pane::Events => events::draw(model, canvas),
+        }
+    }
+
+    /// The text of a lesson tells of its jobs itself.
+    pub(super) fn has_job_line(self) -> bool {
+        self.model.is_stage() && self.model.lesson.is_none()
+    }
+
+    /// The stage has no pane for problems, so the title of the picture names the faults, or else the worst problem.
+    fn picture_state(self) -> (Tone, String) {
+        let Panes { model, overview, findings } = self;
+        let world = model.shown();
+        let key = |name| model.keys.label(name);
+        if !model.is_stage() {
+            return (Tone::Dim, format!("{} replays  {} enlarges", key("slow-replay"), key("stage")));
+        }
+        let statuses = Vec::from_iter(world.nodes.iter().filter_map(Node::live_status).map(|status| &**status));
+        let faults = injected::describe(&statuses, &|id| world.name(NodeId(id)));
+        let problem = findings.into_iter().flatten().find(|finding| finding.kind != Kind::FaultInjected);
+        let may_heal = model.is_live() && model.lesson.is_none() && model.allows(Action::Heal);
+        // The picture itself shows a partition, so its title needs only the remedy.
+        let is_only_partition = !world.seating.sides.is_empty() && world.faults().1 == 0;
+        let mut down = world.slots().filter(|(_, node)| world.is_down(overview, node));
+        let restart =
+            down.find_map(|(slot, _)| problems::restart_advice(model, slot)).filter(|_| model.lesson.is_none());
+        if let Some(change) = nodes::change_of_members(model, overview) {
+            (Tone::Warn, change)
+        } else if !faults.is_empty() && is_only_partition {
+            (Tone::Plain, if may_heal { format!("{} heals", key("heal")) } else { String::new() })
+        } else if !faults.is_empty() && may_heal {
+            (Tone::Bad, format!("{faults} ({} heals)", key("heal")))
+        } else if !faults.is_empty() {
+            (Tone::Bad, faults)
+        } else if let Some(advice) = restart {
+            (Tone::Plain, advice)
+        } else if let Some(problem) = problem {
+            (verdict::tone(problem), format!("{}: {}", problem.object, problem.headline()))
+        } else {
+            (Tone::Dim, if world.is_slow_motion() { "slow motion".into() } else { String::new() })
+        }
+    }
+}
+
+/// The rows that no pane has yet.
+pub(super) struct Spare(pub(super) usize);
+
+impl Spare {
+    pub(super) fn grow(&mut self, height: &mut usize, wanted: usize) {
+        let more = wanted.saturating_sub(*height).min(self.0);
+        // A border alone is of no use.
+        if *height + more >= 2 {
+            *height += more;
+            self.0 -= more;
+        }
+    }
+
+    /// Grows a pane only if it gets all that it wants.
+    pub(super) fn grow_fully(&mut self, height: &mut usize, wanted: usize) {
+        if *height + self.0 >= wanted {
+            self.grow(height, wanted);
+        }
+    }
+}

@@ -1,0 +1,379 @@
+//! One node of the picture: its name and role on a coloured bar, and below that its term, what it is doing, and its timer.
+//!
+//! A large card also shows one value in large digits: that of `x` in the slow demo, and otherwise the term. A theme without
+//! backgrounds draws a frame instead.
+
+use raftdeck_admin::{cluster::quorum::is_frozen, register::KEY};
+use raftdeck_look::font;
+use raftdeck_shared::{
+    ids::{Index, NodeId},
+    wire::Role,
+};
+use ratatui::{
+    layout::{Margin, Rect},
+    style::Style,
+};
+
+use crate::{
+    model::{Hit, Model, register},
+    style::{
+        text::{fit, grouped, width},
+        theme::{Skin, Surface, Tone},
+    },
+    views::{
+        is_lit, node_state,
+        widgets::canvas::{Canvas, Line, Span},
+    },
+    world::{
+        entries::{EntryId, Fate},
+        fact::Slot,
+        fault,
+        node::Node,
+        overview::Overview,
+        status::Status,
+    },
+};
+
+/// A card of this height has large digits and a line at its foot.
+const LARGE_HEIGHT: usize = 6;
+
+/// The cells that the lines of a large card keep beside its digits.
+const TEXT_CELLS_MIN: usize = 14;
+
+const OTHER_NAME_CELLS: usize = 6;
+const TIMER_CELLS_MAX: usize = 14;
+
+/// The foot of a card looks at this many of the newest entries.
+const RECENT_ENTRIES: u64 = 4;
+
+pub(super) struct Card<'a> {
+    pub(super) model: &'a Model,
+    pub(super) overview: &'a Overview,
+    pub(super) slot: Slot,
+    pub(super) node: &'a Node,
+}
+
+impl Card<'_> {
+    fn skin(&self) -> &Skin {
+        &self.model.skin
+    }
+
+    pub(super) fn draw(&self, mut canvas: Canvas<'_>) {
+        canvas.drawn.hits.push((canvas.area, Hit::Node(self.slot)));
+        canvas.drawn.cards.push((canvas.area, self.slot));
+        let (role, tone) = node_state::role(self.model, self.overview, self.slot);
+        let is_framed = !self.skin().is_painted() && canvas.height() >= 3;
+        self.draw_background(tone, is_framed, &mut canvas);
+        let has_role = self.draw_title(&role, tone, is_framed, canvas.row(0));
+
+        let margin = if canvas.height() >= LARGE_HEIGHT { 2 } else { 1 };
+        let mut body = canvas.part(canvas.area.inner(Margin::new(margin, 0)));
+        let cells = body.width();
+        match body.height() {
+            LARGE_HEIGHT.. => self.draw_large(canvas),
+            _ if !has_role => {
+                body.overlay(0, 2, self.with_value(cells, |room| self.activity(room)));
+                // Without a frame, a long role may use the margins.
+                let room = if is_framed { cells } else { canvas.width() };
+                let role = fit(&role, width(&role).min(room), false);
+                let indent = (canvas.width() - width(&role)).min(1);
+                canvas.overlay(indent, 1, self.skin().span(tone, role).into());
+            }
+            3.. => {
+                let term = self.term();
+                let note = self.note(cells.saturating_sub(term.width() + 1));
+                body.overlay(0, 1, term.into());
+                body.overlay_right(0, 1, note);
+                body.overlay(0, 2, self.with_value(cells, |room| self.activity(room)));
+            }
+            _ => {
+                let mut line = Line::from(vec![self.short_term(), Span::raw(" ")]);
+                let room = cells.saturating_sub(line.width());
+                line.extend(
+                    self.with_value(room, |room| self.votes(room).unwrap_or_else(|| self.activity(room))).spans,
+                );
+                body.overlay(0, 1, line);
+            }
+        }
+    }
+
+    fn draw_background(&self, tone: Tone, is_framed: bool, canvas: &mut Canvas<'_>) {
+        let skin = self.skin();
+        let is_neutral = matches!(tone, Tone::Plain | Tone::Dim);
+        // While cards slide, one passes over another.
+        let surface = if is_neutral { skin.surface(Surface::Card) } else { skin.tint(tone, 18) };
+        for position in canvas.area.positions() {
+            canvas.cell(position, surface, ' ');
+        }
+        if is_framed {
+            let is_stopped = self.node.live_status().is_none_or(|status| is_frozen(status));
+            let border = match tone {
+                _ if is_stopped => skin.glyphs.card_stopped,
+                Tone::Good => skin.glyphs.card_leader,
+                _ => skin.glyphs.card,
+            };
+            canvas.border(border, if is_neutral { skin.frame() } else { skin.shade(tone, 100) });
+        }
+    }
+
+    /// Draws the name, and the role if there is room for it. Otherwise it draws the term, and returns false.
+    fn draw_title(&self, role: &str, tone: Tone, is_framed: bool, mut row: Canvas<'_>) -> bool {
+        let (model, skin) = (self.model, self.skin());
+        let is_neutral = matches!(tone, Tone::Plain | Tone::Dim);
+        let bar = match tone {
+            _ if is_framed => skin.style(tone),
+            _ if is_neutral => skin.surface(Surface::Title),
+            _ => skin.solid(tone),
+        };
+        let mut row = row.part(row.area.inner(Margin::new(is_framed.into(), 0)));
+        if !is_framed {
+            row.fill(bar);
+        }
+        let is_selected = self.slot.0 == model.cursor;
+        let marks = if model.marked.contains(&self.slot) { skin.glyphs.marked } else { " " };
+        let role_cells = width(role) + 2;
+        let has_role = width(marks) + width(&self.node.name).min(OTHER_NAME_CELLS) + role_cells <= row.width();
+        let right = if has_role { role.to_owned() } else { self.short_term().content.into_owned() };
+        let name_cells = row.width().saturating_sub(width(marks) + width(&right) + 2).max(2);
+        let name = model.shown().short_name(&self.node.name, name_cells);
+        // A name that a lesson points at stands out against its bar. So does the selected one in a frame, which has less weight.
+        let name_style = match ((is_selected && is_framed) || is_lit(model, self.node), is_framed || is_neutral) {
+            (true, true) => skin.solid(Tone::Plain),
+            (true, false) => skin.style(Tone::You).patch(skin.tint(tone, 0)),
+            (false, _) => skin.style(Tone::Title).patch(bar),
+        };
+        row.overlay_right(0, 0, Span::styled(format!(" {right} "), bar).into());
+        row.overlay(0, 0, Span::styled(format!("{marks}{name} "), name_style).into());
+        has_role
+    }
+
+    fn draw_large(&self, mut canvas: Canvas<'_>) {
+        let skin = self.skin();
+        let foot = canvas.height() - 1;
+        let cells = canvas.width() - 4;
+        let scale = if foot >= 7 { 2 } else { 1 };
+        let (label, number, tone) = self.large_value();
+        let digits = (1..=scale).rev().filter_map(|scale| font::large(&number, scale));
+        let digits = digits.filter(|_| skin.glyphs.has_blocks).find(|rows| width(&rows[0]) + TEXT_CELLS_MIN < cells);
+        let digit_cells = digits.as_ref().map_or(0, |rows| width(&rows[0]) + 1);
+        let top = (foot - 1) / 2;
+
+        let text_cells = cells - digit_cells;
+        let mut lines = [self.term().into(), self.relation(text_cells), self.timer(text_cells)];
+        if let Some(digits) = &digits {
+            let first = top + 1 - digits.len() / 2;
+            for (row, line) in digits.iter().enumerate() {
+                canvas.overlay_right(2, first + row, Span::styled(line.clone(), skin.shade(tone, 100)).into());
+            }
+            if self.model.register.is_none() {
+                lines[0] = self.commit();
+            }
+            // The label stands beside the digits, in a row that has room for it.
+            let has_room = |row: &usize| lines[*row].width() + label.len() < text_cells;
+            if let Some(row) = [1, 0, 2].into_iter().find(has_room) {
+                canvas.overlay_right(2 + digit_cells, top + row, skin.span(tone, label).into());
+            }
+        } else if let Some(value) = self.value() {
+            canvas.overlay_right(2, top, value.into());
+        }
+        for (row, line) in lines.into_iter().enumerate() {
+            canvas.overlay(2, top + row, line);
+        }
+
+        if let Some((tone, text)) = self.fault().map(|text| (Tone::Bad, text)).or_else(|| self.newest_entry(cells)) {
+            canvas.row(foot).fill(skin.tint(tone, 32));
+            let text = format!(" {} ", fit(&text, width(&text).min(cells), false));
+            let tone = if skin.is_painted() { Tone::Title } else { tone };
+            canvas
+                .part(Rect { x: canvas.area.x + 1, width: canvas.area.width - 2, ..canvas.area })
+                .overlay_centred(foot, skin.span(tone, text).into());
+        }
+    }
+
+    /// Returns the label, the number and the tone of what a large card shows in large digits.
+    fn large_value(&self) -> (String, String, Tone) {
+        if self.model.register.is_some() {
+            let number =
+                register::applied(self.node).unwrap_or_else(|| if self.node.live() { "-" } else { "?" }.into());
+            return (format!("{KEY} ="), number, self.value_tone());
+        }
+        match self.node.last_status() {
+            Some(status) if self.node.live() => ("term".into(), status.term.to_string(), Tone::Term(status.term)),
+            Some(status) => ("term".into(), status.term.to_string(), Tone::Dim),
+            None => (String::new(), "?".into(), Tone::Dim),
+        }
+    }
+
+    /// A value is dim if another node has applied a newer one.
+    fn value_tone(&self) -> Tone {
+        let newest = self.model.shown().key_summary().map(|keys| keys.revision);
+        let own = self.node.keys.as_ref().and_then(|read| Some(read.as_ref().ok()?.revision));
+        if register::applied(self.node).is_some() && own >= newest { Tone::You } else { Tone::Dim }
+    }
+
+    /// In the slow demo, the value of `x` that the node has applied.
+    fn value(&self) -> Option<Span<'static>> {
+        self.model.register.as_ref()?;
+        Some(self.skin().span(self.value_tone(), format!("{KEY}={}", register::applied(self.node)?)))
+    }
+
+    /// Returns a line of up to `cells` cells that ends with the value, if there is one.
+    fn with_value(&self, cells: usize, before: impl Fn(usize) -> Line<'static>) -> Line<'static> {
+        let Some(value) = self.value() else { return before(cells) };
+        let mut line = before(cells.saturating_sub(value.width() + 1));
+        line.push_span(" ".repeat(cells.saturating_sub(line.width() + value.width())));
+        line.push_span(value);
+        line
+    }
+
+    fn term(&self) -> Span<'static> {
+        let Some(status) = self.node.last_status() else { return Span::raw("") };
+        self.skin().span(Tone::Term(status.term), format!("term {}", status.term))
+    }
+
+    fn short_term(&self) -> Span<'static> {
+        let Some(status) = self.node.last_status() else { return Span::raw("") };
+        self.skin().span(Tone::Term(status.term), format!("T{}", status.term))
+    }
+
+    fn commit(&self) -> Line<'static> {
+        self.node
+            .last_status()
+            .map_or_else(Line::default, |status| self.labelled("commit ", grouped(status.commit), usize::MAX))
+    }
+
+    /// Returns a value after its label, or without the label if both do not fit.
+    fn labelled(&self, label: &'static str, value: impl Into<Span<'static>>, cells: usize) -> Line<'static> {
+        let value = value.into();
+        let label = if label.len() + value.width() <= cells { label } else { "" };
+        if value.width() > cells {
+            return Line::default();
+        }
+        Line::from(vec![self.skin().span(Tone::Dim, label), value])
+    }
+
+    /// The last row of a small card.
+    fn activity(&self, cells: usize) -> Line<'static> {
+        match self.node.live_status() {
+            Some(status) if status.role() != Role::Leader => self.timer(cells),
+            _ => self.relation(cells),
+        }
+    }
+
+    /// Says whom the node reaches, follows or has voted for.
+    fn relation(&self, cells: usize) -> Line<'static> {
+        let skin = self.skin();
+        let Some(status) = self.node.last_status() else { return Line::default() };
+        let has_led = status.role() == Role::Leader;
+        if !self.node.live() || is_frozen(status) {
+            let words = ["was the leader", "was leader"].into_iter().find(|words| has_led && words.len() <= cells);
+            return skin.span(Tone::Dim, words.unwrap_or_default()).into();
+        }
+        if has_led {
+            let share = self.overview.network.share_of(status.id());
+            let tone = if share.is_majority() { Tone::Plain } else { Tone::Bad };
+            return self.labelled("reaches ", skin.span(tone, format!("{} of {}", share.have, share.of)), cells);
+        }
+        match (self.votes(cells), self.other(status, status.leader)) {
+            (Some(votes), _) => votes,
+            (None, Some(leader)) => self.labelled("follows ", leader, cells),
+            (None, None) => self.vote(cells).unwrap_or_else(|| skin.span(Tone::Dim, "no leader").into()),
+        }
+    }
+
+    /// What stands beside the term on a small card.
+    fn note(&self, cells: usize) -> Line<'static> {
+        let fault =
+            self.fault().filter(|text| width(text) <= cells).map(|text| self.skin().span(Tone::Bad, text).into());
+        // The overview mentions a vote only during the election.
+        let has_leader = self.node.live_status().is_some_and(|status| status.leader != 0);
+        let vote = || self.vote(cells).filter(|_| self.model.is_stage() || !has_leader);
+        self.votes(cells).or(fault).or_else(vote).unwrap_or_default()
+    }
+
+    fn timer(&self, cells: usize) -> Line<'static> {
+        const LABEL: &str = "timer ";
+        let skin = self.skin();
+        let label = if cells >= 2 * LABEL.len() { LABEL } else { "" };
+        let cells = (cells - label.len()).min(TIMER_CELLS_MAX);
+        let Some((filled, tone)) =
+            self.node.live_status().and_then(|status| node_state::election_bar(self.model, status, cells))
+        else {
+            return skin.span(Tone::Dim, if label.is_empty() { "" } else { "timer off" }).into();
+        };
+        let drained = if skin.is_painted() { skin.glyphs.gauge } else { skin.glyphs.missing };
+        let style: Style = if tone == Tone::Plain { skin.shade(tone, 85) } else { skin.style(tone) };
+        Line::from(vec![
+            skin.span(Tone::Dim, label),
+            Span::styled(skin.glyphs.gauge.repeat(filled), style),
+            Span::styled(drained.repeat(cells - filled), skin.frame()),
+        ])
+    }
+
+    /// For a candidate: a filled mark for each vote that it has, and an empty one for each that it still needs.
+    fn votes(&self, cells: usize) -> Option<Line<'static>> {
+        let skin = self.skin();
+        let status =
+            self.node.live_status().filter(|status| matches!(status.role(), Role::Candidate | Role::PreCandidate))?;
+        let votes = self.model.shown().votes(status.id());
+        let share = self.overview.network.voters.share(|voter| votes.contains(&voter));
+        // The first election of a cluster needs the pre-votes of all.
+        let needed = if status.role() == Role::PreCandidate && status.last == 0 { share.of } else { share.needed() };
+        let missing = needed.saturating_sub(share.have);
+        let mut line = Line::from(vec![
+            skin.span(Tone::Good, skin.glyphs.live.repeat(share.have)),
+            Span::raw(skin.glyphs.waiting.repeat(missing)),
+        ]);
+        let count = skin.span(Tone::Title, format!(" {} of {needed}", share.have));
+        if line.width() + count.width() <= cells {
+            line.push_span(count);
+        }
+        Some(line)
+    }
+
+    fn vote(&self, cells: usize) -> Option<Line<'static>> {
+        let status = self.node.live_status()?;
+        let name = self.other(status, status.voted_for)?;
+        let label = ["voted for ", "voted ", "for "].into_iter().find(|label| label.len() + width(&name) <= cells)?;
+        Some(self.labelled(label, name, cells))
+    }
+
+    /// Returns the name of a node that a status mentions, unless that is none or this one.
+    fn other(&self, status: &Status, id: u64) -> Option<String> {
+        let world = self.model.shown();
+        (![0, status.node].contains(&id)).then(|| world.short_name(&world.name(NodeId(id)), OTHER_NAME_CELLS))
+    }
+
+    /// Describes a fault of the node that no tear shows.
+    fn fault(&self) -> Option<String> {
+        let world = self.model.shown();
+        let status = self.node.live_status()?;
+        let id = status.id();
+        let peers = || status.peers.iter().map(|peer| NodeId(peer.node)).filter(|peer| self.overview.up(*peer));
+        let is_mute = peers().all(|peer| world.is_cut(id, peer));
+        let is_deaf = peers().all(|peer| world.is_cut(peer, id));
+        let own = status.faults.iter().find(|own| fault::peer(own).is_none() && !fault::freezes(own));
+        match (is_mute, is_deaf) {
+            (true, false) => Some("cannot send".into()),
+            (false, true) => Some("hears nobody".into()),
+            _ => own.map(fault::describe),
+        }
+    }
+
+    /// Says what has become of the newest job or write in the log: on a leader's card, and on any card if it is doomed.
+    fn newest_entry(&self, cells: usize) -> Option<(Tone, String)> {
+        let world = self.model.shown();
+        let status = self.node.live_status().filter(|_| world.is_slow_motion())?;
+        let recent = (status.last.saturating_sub(RECENT_ENTRIES)..=status.last).rev().map(Index);
+        let mut entries = recent.filter_map(|index| Some(EntryId { term: self.node.log.term_at(index)?, index }));
+        let entry = entries.find(|entry| world.entries.noun(*entry).is_some())?;
+        let name = self.model.entry_name(entry, cells / 2)?;
+        let is_own = status.role() == Role::Leader && entry.term.0 == status.term;
+        match world.fate(self.overview, entry)? {
+            Fate::Superseded(_) => Some((Tone::Bad, format!("{name} will never commit"))),
+            Fate::Committed(_) if is_own => Some((Tone::Good, format!("{} {name} committed", self.skin().glyphs.good))),
+            Fate::Stored(_) if is_own => Some((Tone::Warn, format!("{name} is not committed"))),
+            Fate::Committed(_) | Fate::Stored(_) | Fate::Overwritten => None,
+        }
+    }
+}
