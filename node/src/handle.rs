@@ -21,7 +21,7 @@ pub use raftdeck_replica::scheduler::{Control, Proposal};
 use raftdeck_replica::{
     group::{self, Applied, Outcome, Refused, Replica, Reply, recovery::Order},
     scheduler::{Answer, Health, Request, Response},
-    storage::{StorageError, recovery::Kept, sealed::Sealed},
+    storage::{StorageError, rescue::recovery::Kept, snapshot::sealed::Sealed},
 };
 use raftdeck_shared::wire::DiskSpace;
 use raftdeck_state_machine::LogFormat;

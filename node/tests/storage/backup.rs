@@ -5,8 +5,8 @@ use std::fs;
 use raftdeck_raft::{Index, Membership, NodeId, Term};
 use raftdeck_replica::storage::{
     Directory, Identity, Opened, Outlook, StorageError,
-    backup::{self, BackupError},
-    restore::{self, SKIPPED, Start, recover, survey},
+    rescue::restore::{self, SKIPPED, Start, recover, survey},
+    snapshot::backup::{self, BackupError},
 };
 use raftdeck_shared::wire::BackupHeader;
 

@@ -5,7 +5,7 @@ use std::{fs, sync::Arc};
 use raftdeck_jobs::{Cancel, Delete, FinishedJobs, JobId, JobState, NewJob, Op, Submit};
 use raftdeck_replica::{
     group::Command,
-    storage::{Opened, StateStore, search},
+    storage::{Opened, StateStore, jobs::search},
 };
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 use raftdeck_state_machine::Call;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use raftdeck_replica::storage::{Directory, advance_generation, restore};
+use raftdeck_replica::storage::{Directory, advance_generation, rescue::restore};
 
 use super::home::{Home, append, entries, with_entries, write};
 

@@ -9,8 +9,8 @@ use raftdeck_replica::{
     group::{self, Command},
     storage::{
         Directory, Files, GroupFiles, Opened, Record, StateStore,
-        repair::{Verdict, read_copy, repair},
-        scrub::{self, Cursor},
+        rescue::repair::{Verdict, read_copy, repair},
+        state::scrub::{self, Cursor},
         tasks::{GroupDisk, StateDone, StateTask},
     },
 };

@@ -8,9 +8,12 @@ use raftdeck_raft::{Entry, EntryKind, GroupId, Index, Term, Write};
 use raftdeck_replica::{
     group::{self, Command},
     storage::{
-        BACKUP, Directory, Files, Opened, Record, STATE, backup,
-        repair::read_copy,
-        salvage::{Losses, Scope},
+        BACKUP, Directory, Files, Opened, Record, STATE,
+        rescue::{
+            repair::read_copy,
+            salvage::{Losses, Scope},
+        },
+        snapshot::backup,
     },
 };
 use raftdeck_state_machine::LogFormat;

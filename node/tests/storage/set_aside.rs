@@ -11,10 +11,12 @@ use raftdeck_replica::{
         recovery::{Order, Source},
     },
     storage::{
-        Directory, Files, GroupFiles, Opened, STATE, StateStore, StorageError, backup, open, open_groups,
-        recovery::{self, Before, Recovered},
-        salvage::Scope,
-        sealed, snapshot,
+        Directory, Files, GroupFiles, Opened, STATE, StateStore, StorageError, open, open_groups,
+        rescue::{
+            recovery::{self, Before, Recovered},
+            salvage::Scope,
+        },
+        snapshot::{self, backup, sealed},
     },
 };
 use tokio_rusqlite::rusqlite::Connection;

@@ -5,8 +5,10 @@ use std::fs;
 use raftdeck_raft::{Chunk, SnapshotMeta, Write};
 use raftdeck_replica::storage::{
     Directory, Files, Opened, STATE, StateStore,
-    sealed::{self, Sealed},
-    snapshot,
+    snapshot::{
+        self,
+        sealed::{self, Sealed},
+    },
 };
 use tokio_rusqlite::rusqlite::Connection;
 

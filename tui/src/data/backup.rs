@@ -32,7 +32,7 @@ use raftdeck_admin::{
     signals::Signals,
     text::{ms, now_ms},
 };
-use raftdeck_replica::storage::{Directory, backup, salvage::Losses};
+use raftdeck_replica::storage::{Directory, rescue::salvage::Losses, snapshot::backup};
 use raftdeck_shared::{
     client::ClientError,
     ids::GroupId,

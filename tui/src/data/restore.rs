@@ -31,8 +31,8 @@ use raftdeck_admin::{
 };
 use raftdeck_replica::storage::{
     BACKUP, Directory, Files as _, Identity, Outlook, StorageError,
-    backup::{self, BackupError},
-    restore,
+    rescue::restore,
+    snapshot::backup::{self, BackupError},
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, GroupSettings, NODES_MAX, NodeEntry},

@@ -1,7 +1,7 @@
 //! What `recover` and a backup without a quorum share: the choice among running replicas, and the words for what is lost.
 
 use raftdeck_admin::text::count;
-use raftdeck_replica::storage::salvage::Losses;
+use raftdeck_replica::storage::rescue::salvage::Losses;
 use raftdeck_shared::{plain::plain, wire::GroupStatus};
 
 /// The maximum of ids in a line, unless the command cannot be repeated.

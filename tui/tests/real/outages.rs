@@ -171,9 +171,9 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
 
     // The same backup as release 0.2.0 wrote it.
     let bytes = fs::read(&backup).unwrap();
-    let mut header = raftdeck_replica::storage::backup::read(&bytes[..], |_, _, _| Ok(())).unwrap().remove(0);
+    let mut header = raftdeck_replica::storage::snapshot::backup::read(&bytes[..], |_, _, _| Ok(())).unwrap().remove(0);
     header.cluster_file.clear();
-    let mut of_format_1 = raftdeck_replica::storage::backup::preface(&header);
+    let mut of_format_1 = raftdeck_replica::storage::snapshot::backup::preface(&header);
     of_format_1[15] = 1;
     of_format_1.extend(&bytes[bytes.len() - usize::try_from(header.bytes).unwrap()..]);
     fs::write(&backup, of_format_1).unwrap();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use raftdeck_jobs::{Condition, Job, JobId, JobState, Lookup, Selection};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::storage::dependents;
+use raftdeck_replica::storage::jobs::dependents;
 use raftdeck_shared::{
     client::{BulkAction, Revived},
     groups::GroupSet,

@@ -6,7 +6,7 @@
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use raftdeck_jobs::{Job, JobId, ReadAt};
-use raftdeck_replica::storage::search::{self, Searched};
+use raftdeck_replica::storage::jobs::search::{self, Searched};
 use raftdeck_shared::query::{Query, QueryError};
 use tonic::Status;
 

@@ -9,7 +9,11 @@ use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     group::Refused,
-    storage::{BACKUP, Files, STATE, StorageError, Tail, backup, salvage::Losses, sealed::Sealed},
+    storage::{
+        BACKUP, Files, STATE, StorageError, Tail,
+        rescue::salvage::Losses,
+        snapshot::{backup, sealed::Sealed},
+    },
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, RetentionScope},

@@ -5,7 +5,7 @@ use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{
     group::recovery::{Order, Source},
-    storage::recovery::Kept,
+    storage::rescue::recovery::Kept,
 };
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use raftdeck_state_machine::Feature;

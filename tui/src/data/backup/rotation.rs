@@ -14,7 +14,7 @@ use std::{
 use anyhow::Context as _;
 use raftdeck_admin::text::{clock, day};
 use raftdeck_raft::{NodeId, Origin};
-use raftdeck_replica::storage::backup::read_header;
+use raftdeck_replica::storage::snapshot::backup::read_header;
 use raftdeck_shared::wire::BackupHeader;
 use tempfile::NamedTempFile;
 
@@ -138,7 +138,7 @@ mod tests {
                 let header =
                     BackupHeader { origin, at_ms: day * day_ms, index: day, jobs: 1, ..BackupHeader::default() };
                 let path = series.path_at(header.at_ms);
-                fs::write(&path, raftdeck_replica::storage::backup::preface(&header)).unwrap();
+                fs::write(&path, raftdeck_replica::storage::snapshot::backup::preface(&header)).unwrap();
                 series.prune(&path).unwrap();
                 path
             });
@@ -152,7 +152,7 @@ mod tests {
         let series = Series::new(directory.path(), "shop", 1);
         let group = |origin| {
             let header = BackupHeader { origin, bytes: 4, ..BackupHeader::default() };
-            [&raftdeck_replica::storage::backup::preface(&header)[..], b"data"].concat()
+            [&raftdeck_replica::storage::snapshot::backup::preface(&header)[..], b"data"].concat()
         };
         let paths = [(1, 7), (2, 7), (3, 8), (4, 8)].map(|(at_ms, origin)| {
             let path = series.path_at(at_ms);

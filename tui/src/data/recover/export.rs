@@ -11,10 +11,11 @@ use raftdeck_admin::{
 use raftdeck_raft::Index;
 use raftdeck_replica::storage::{
     Directory, Files, MARK, acknowledged_in_mark,
-    backup::{self, Exported},
-    salvage::Scope,
-    sealed::Sealed,
-    set_aside,
+    rescue::{salvage::Scope, set_aside},
+    snapshot::{
+        backup::{self, Exported},
+        sealed::Sealed,
+    },
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, RetentionScope},

@@ -14,7 +14,7 @@ use raftdeck_admin::{
     failure::{Failure, print_to_stderr},
     text::count,
 };
-use raftdeck_replica::storage::salvage::Losses;
+use raftdeck_replica::storage::rescue::salvage::Losses;
 use raftdeck_shared::{
     ids::GroupId,
     wire::{GroupStatus, NodeStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use raftdeck_admin::{failure::Failure, text::count};
 use raftdeck_replica::storage::{
     Directory, Files, Identity,
-    merge::{GroupOutcome, Merge},
+    rescue::merge::{GroupOutcome, Merge},
 };
 use raftdeck_shared::cluster::{ClusterFile, NodeEntry};
 use serde_json::{Value, json};

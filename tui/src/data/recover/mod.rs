@@ -25,8 +25,10 @@ use raftdeck_admin::{
 };
 use raftdeck_replica::storage::{
     Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
-    restore::{Survivor, recover, survey},
-    salvage::Scope,
+    rescue::{
+        restore::{Survivor, recover, survey},
+        salvage::Scope,
+    },
 };
 use raftdeck_shared::{
     cluster::{ClusterFile, NodeEntry},

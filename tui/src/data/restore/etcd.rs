@@ -10,7 +10,7 @@ use raftdeck_admin::text::count;
 use raftdeck_keys::Keys;
 use raftdeck_platform::resources::memory;
 use raftdeck_raft::GroupId;
-use raftdeck_replica::storage::{Directory, backup};
+use raftdeck_replica::storage::{Directory, snapshot::backup};
 use raftdeck_shared::{
     cluster::ClusterFile,
     wire::{BackupHeader, BackupSource},

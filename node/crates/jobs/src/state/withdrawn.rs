@@ -1,6 +1,6 @@
 //! Finished jobs whose records leave the state: they went back to their queue, or were deleted by id.
 //!
-//! The sums of all jobs that ever finished keep them, as they keep those that are too old (`node/crates/replica/src/storage/deletion.rs`). The
+//! The sums of all jobs that ever finished keep them, as they keep those that are too old (`node/crates/replica/src/storage/jobs/deletion.rs`). The
 //! record may be in the state database, on its way there, or only in memory; which of them differs from replica to replica, and
 //! no reply depends on it.
 

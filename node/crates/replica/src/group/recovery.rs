@@ -264,7 +264,7 @@ mod tests {
                 let drawn = raftdeck_state_machine::digest(&(seed, second)) as usize;
                 let mut machine = states[drawn / 2 % states.len()].clone();
                 if drawn.is_multiple_of(2) {
-                    machine.await_epoch(crate::storage::restore::SKIPPED);
+                    machine.await_epoch(crate::storage::rescue::restore::SKIPPED);
                 } else {
                     let order = order(machine.service().placement.origin().generation + 1);
                     order.begin(&mut machine, &LogStart::default(), (Term(1), StorageId(1))).unwrap();

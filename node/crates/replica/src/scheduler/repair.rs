@@ -1,4 +1,4 @@
-//! Asks the peers for records that are corrupt here, and answers their requests. [`repair`](crate::storage::repair) verifies and
+//! Asks the peers for records that are corrupt here, and answers their requests. [`repair`](crate::storage::rescue::repair) verifies and
 //! writes a copy.
 //!
 //! The peers are asked in turn, at growing intervals, for as long as a record stays corrupt. Nothing else waits for it, except
@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::{context::Context, message::Message, request::Answer};
 use crate::{
     group::{Event, Refused, Ticket},
-    storage::{Record, repair::Verdict, tasks::StateTask},
+    storage::{Record, rescue::repair::Verdict, tasks::StateTask},
 };
 
 /// Maximum of the records that are being repaired. Further ones are found again later.

@@ -14,7 +14,7 @@ use crate::{
     group::{Machine, Ticket, placement, recovery::Order},
     storage::{
         StorageError, new_machine,
-        recovery::{Before, Kept},
+        rescue::recovery::{Before, Kept},
         tasks::{Done, LogDone, LogTask, StateDone, StateTask, Task},
     },
 };

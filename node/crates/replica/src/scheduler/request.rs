@@ -9,7 +9,7 @@ use raftdeck_users::audit::Note;
 
 use crate::{
     group::{Applied, Call, Change, ChangeMode, Op, Refused, Reply, recovery::Order},
-    storage::{Record, recovery::Kept, sealed::Sealed},
+    storage::{Record, rescue::recovery::Kept, snapshot::sealed::Sealed},
 };
 
 /// Each kind of request has the [`Answer`] at the same place.

@@ -1,10 +1,10 @@
-//! Spreads the steps of [`scrub`](crate::storage::scrub) over time, at the rate of the settings.
+//! Spreads the steps of [`scrub`](crate::storage::state::scrub) over time, at the rate of the settings.
 
 use raftdeck_raft::Index;
 use raftdeck_state_machine::Feature;
 
 use super::context::Context;
-use crate::storage::{scrub::Cursor, tasks::StateTask};
+use crate::storage::{state::scrub::Cursor, tasks::StateTask};
 
 /// A step is short, because reads for clients wait for it.
 const STEP_BYTES: u64 = 256 << 10;

@@ -1,4 +1,4 @@
-//! Lends the state database to followers as a snapshot, or to an operator as a backup ([`sealed`](crate::storage::sealed)).
+//! Lends the state database to followers as a snapshot, or to an operator as a backup ([`sealed`](crate::storage::snapshot::sealed)).
 //!
 //! While the database is frozen, its write-ahead log grows, and for a follower the Raft log too. The receiver pays for that,
 //! and no client does. It is given up when:
@@ -23,7 +23,7 @@ use crate::{
     group::{Full, Input, LogHold, Refused, Ticket},
     storage::{
         StorageError,
-        sealed::Sealed,
+        snapshot::sealed::Sealed,
         tasks::{FileTask, StateTask},
     },
 };

@@ -12,11 +12,11 @@ use raftdeck_raft::{Entry, EntryKind, Index, Membership, Term};
 
 /// The hash of a log up to some entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Chain(pub(super) [u8; 16]);
+pub(crate) struct Chain(pub(super) [u8; 16]);
 
 /// An entry in its stored form, which checksum and chain cover.
 #[derive(Clone, Debug)]
-pub(super) struct Raw<'a> {
+pub(crate) struct Raw<'a> {
     pub(super) index: Index,
     pub(super) term: Term,
     pub(super) kind: i64,

@@ -21,7 +21,7 @@ use tracing::warn;
 use super::{
     GENERATION, GroupFiles, INSTALLING, LOG, MARK, STATE,
     error::StorageError,
-    mark::{FileMark, MarkFile},
+    log::mark::{FileMark, MarkFile},
     sqlite::checkpoint_beside_writes,
 };
 

@@ -25,47 +25,17 @@
 //!
 //! A start reads neither payloads, long values nor finished jobs. [`scrub`] checks them, and [`repair`] rewrites them.
 
-pub mod backup;
 mod checksum;
-mod compression;
-mod copy;
-mod damaged_files;
-mod deletion;
-pub mod dependents;
 mod directory;
 mod error;
-mod expiries;
-mod finished_bytes;
-mod generation;
 mod group_files;
-mod job_blocks;
-mod job_rows;
-mod job_store;
-mod log_read;
-mod log_rows;
-mod log_store;
-mod mark;
-pub mod merge;
-mod opening;
-mod outlook;
-mod payloads;
-pub mod read_errors;
-mod record;
-pub mod recovery;
-pub mod repair;
-pub mod restore;
-mod restored_from;
-mod retention;
-pub mod salvage;
-pub mod scrub;
-pub mod sealed;
-pub mod search;
-pub mod set_aside;
+pub mod jobs;
+mod log;
+pub mod rescue;
 pub mod snapshot;
 mod sqlite;
-mod state_copy;
-mod state_store;
-mod tail;
+mod startup;
+pub mod state;
 pub mod tasks;
 mod transaction;
 
@@ -76,19 +46,23 @@ use raftdeck_raft::NodeId;
 pub use self::{
     directory::{Directory, Files},
     error::StorageError,
-    expiries::Expired,
-    generation::advance_generation,
     group_files::GroupFiles,
-    log_store::{Found, LogStore},
-    mark::{FileMark, MARK_SYNCED_AFTER_MS, Mark, MarkFile, acknowledged_in_mark},
-    opening::{Opened, OpenedGroup, OpenedNode, give_up, new_machine, open, open_groups, open_with_budget},
-    outlook::Outlook,
-    record::{Record, RowKey},
-    restored_from::RestoredFrom,
-    retention::general_queues,
+    jobs::{expiries::Expired, retention::general_queues},
+    log::{
+        mark::{FileMark, MARK_SYNCED_AFTER_MS, Mark, MarkFile, acknowledged_in_mark},
+        store::{Found, LogStore},
+        tail::Tail,
+    },
+    rescue::outlook::Outlook,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
-    state_store::StateStore,
-    tail::Tail,
+    startup::{
+        Opened, OpenedGroup, OpenedNode, generation::advance_generation, give_up, new_machine, open, open_groups,
+        open_with_budget, restored_from::RestoredFrom,
+    },
+    state::{
+        record::{Record, RowKey},
+        store::StateStore,
+    },
 };
 
 /// Term, vote and log.

@@ -16,12 +16,17 @@ use tracing::warn;
 
 use super::{
     DatabaseSize, Expired, Files, GroupFiles, Record, STATE, StateStore, StorageError, Tail, give_up,
-    read_errors::unreadable_blocks,
-    recovery::{self, Before, Recovered},
-    repair::{self, Verdict},
-    scrub::{self, Cursor, Scrubbed},
-    sealed::{self, Sealed},
-    set_aside, snapshot,
+    rescue::{
+        read_errors::unreadable_blocks,
+        recovery::{self, Before, Recovered},
+        repair::{self, Verdict},
+        set_aside,
+    },
+    snapshot::{
+        self,
+        sealed::{self, Sealed},
+    },
+    state::scrub::{self, Cursor, Scrubbed},
 };
 use crate::group::{Changes, Machine, Refused, recovery::Order};
 

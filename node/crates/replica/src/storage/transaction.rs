@@ -53,7 +53,7 @@ impl Database for Connection {
 }
 
 /// A transaction that is rolled back unless [`Transaction::commit`] succeeds.
-pub(super) struct Transaction<'a> {
+pub(crate) struct Transaction<'a> {
     conn: &'a Connection,
     /// The code and the text of the first error. Each later call fails with them, so that a full disk is never taken for
     /// corruption.

@@ -191,7 +191,7 @@ impl Cluster {
     /// Ends a node's process and returns its drive, to be damaged.
     ///
     /// The mark is synced before. A node whose log and mark both lose the last few milliseconds cannot notice it: the
-    /// documentation says so (`node/crates/replica/src/storage/mark.rs`), and the simulator proves everything else.
+    /// documentation says so (`node/crates/replica/src/storage/log/mark.rs`), and the simulator proves everything else.
     pub fn damage(&mut self, id: NodeId, by_corruption: bool) -> Option<&Drive> {
         self.sync_mark(id);
         self.crash(id);

@@ -2,8 +2,9 @@
 
 use raftdeck_raft::{GroupId, LogStart};
 use raftdeck_replica::storage::{
-    Files as _, LOG, STATE, backup,
-    salvage::{Losses, Scope},
+    Files as _, LOG, STATE,
+    rescue::salvage::{Losses, Scope},
+    snapshot::backup,
 };
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 

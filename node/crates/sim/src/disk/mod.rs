@@ -17,8 +17,9 @@ use raftdeck_replica::{
     storage::{
         self, BACKUP, Files, GENERATION, GroupFiles, INSTALLING, Identity, LOG, LogStore, StateStore, StorageError,
         Tail,
-        backup::{self, BackupError},
-        restore,
+        jobs::search,
+        rescue::restore,
+        snapshot::backup::{self, BackupError},
         tasks::{Done, GroupDisk, LogDone, LogTask, StateTask, Task},
     },
 };
@@ -180,16 +181,10 @@ impl Disk {
     pub(crate) fn search(&self, jobs: &Jobs, query: &Query) -> Result<Vec<JobId>, StorageError> {
         let open = self.open.as_ref().expect("the node is up");
         let mut found = Vec::new();
-        storage::search::step(
-            &open.state_conn,
-            &jobs.excerpt(JobId(u64::MAX), &query.states()),
-            query,
-            0,
-            &mut |job| {
-                found.push(job.id);
-                if found.len() < 20 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            },
-        )?;
+        search::step(&open.state_conn, &jobs.excerpt(JobId(u64::MAX), &query.states()), query, 0, &mut |job| {
+            found.push(job.id);
+            if found.len() < 20 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
         Ok(found)
     }
 

@@ -2,7 +2,7 @@
 
 use raftdeck_replica::storage::{
     Files as _,
-    restore::{recover, survey},
+    rescue::restore::{recover, survey},
 };
 use raftdeck_shared::cluster::ClusterFile;
 use raftdeck_sim::disk::vfs::Drive;

@@ -195,7 +195,7 @@ async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Re
 #[cfg(test)]
 mod tests {
     use raftdeck_jobs::ReadAt;
-    use raftdeck_replica::storage::search::Searched;
+    use raftdeck_replica::storage::jobs::search::Searched;
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, convert::Infallible, sync::Mutex};
 
 use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{Job, JobId, Jobs};
-use raftdeck_replica::storage::search::newest_finished;
+use raftdeck_replica::storage::jobs::search::newest_finished;
 use tonic::Status;
 
 use crate::api::jobs::group::Group;

@@ -1,0 +1,118 @@
+//! Finds the jobs that a parent has cancelled, by each condition for which they waited.
+//!
+//! The index exists from the first write of a log with [`Feature::CancelCauses`]. Older jobs then enter it in steps. A reader checks
+//! each job that it finds there.
+
+use raftdeck_jobs::{Condition, Job, JobId, JobRecords, JobState};
+use raftdeck_state_machine::Feature;
+use tokio_rusqlite::{
+    params,
+    rusqlite::{self, Connection},
+};
+
+use super::rows::read_job;
+use crate::storage::{
+    STATE,
+    error::StorageError,
+    transaction::{Database as _, Transaction},
+};
+
+/// Maximum of the older jobs that one step reads, and of their bytes.
+const STEP_JOBS: usize = 2_000;
+const STEP_BYTES: usize = 8 << 20;
+
+pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> rusqlite::Result<()> {
+    if !records.format.has(Feature::CancelCauses) {
+        return Ok(());
+    }
+    if !tx.has_table("dependents")? {
+        tx.execute_batch(
+            "create table dependents (job integer not null, condition text not null, primary key (job, condition)) strict;
+             create index dependents_by_condition on dependents (condition, job);
+             create table dependents_backlog (after_job integer not null) strict;
+             insert into dependents_backlog values (0);",
+        )?;
+    }
+    records.jobs.iter().try_for_each(|job| add(tx, job))
+}
+
+fn add(tx: &Transaction<'_>, job: &Job) -> rusqlite::Result<()> {
+    if job.state != JobState::Cancelled || job.cancelled_by().is_none() {
+        return Ok(());
+    }
+    let rows = job.conditions().map(|condition| (job.id.0.cast_signed(), condition.key()));
+    tx.execute_each("insert or ignore into dependents values (?, ?)", rows)
+}
+
+pub(crate) fn remove(tx: &Transaction<'_>, jobs: impl Iterator<Item = i64>) -> rusqlite::Result<()> {
+    if tx.has_table("dependents")? && tx.value("select exists (select 1 from dependents)")? {
+        tx.execute_each("delete from dependents where job = ?", jobs.map(|job| [job]))?;
+    }
+    Ok(())
+}
+
+/// Adds the next older jobs. Returns whether more are left.
+pub(crate) fn continue_backlog(tx: &Transaction<'_>) -> rusqlite::Result<bool> {
+    if !tx.has_table("dependents_backlog")? {
+        return Ok(false);
+    }
+    let [cancelled, completed] = [JobState::Cancelled, JobState::Completed].map(JobState::number);
+    let sql = format!(
+        "select record, crc, id from finished
+         where state = {cancelled} and state > {completed} and id > (select after_job from dependents_backlog) order by id"
+    );
+    let stopped_at = tx.with_statement(&sql, |select| {
+        let mut rows = select.query([])?;
+        let mut jobs = 0;
+        let mut bytes = 0;
+        while let Some(row) = rows.next()? {
+            // A corrupt record is reported when a client reads it.
+            if let Ok(job) = read_job(row) {
+                add(tx, &job)?;
+                bytes += job.payload.len();
+            }
+            jobs += 1;
+            if jobs >= STEP_JOBS || bytes >= STEP_BYTES {
+                return row.get::<_, i64>(2).map(Some);
+            }
+        }
+        Ok(None)
+    })?;
+    match stopped_at {
+        Some(job) => tx.execute("update dependents_backlog set after_job = ?", [job])?,
+        None => tx.execute_batch("drop table dependents_backlog")?,
+    }
+    Ok(stopped_at.is_some())
+}
+
+/// For each condition, its first `limit` jobs after `after`. `None` while the index lacks cancelled jobs.
+///
+/// # Errors
+/// The disk failed.
+pub fn find(
+    conn: &Connection,
+    conditions: &[Condition],
+    after: JobId,
+    limit: u32,
+) -> Result<Option<Vec<JobId>>, StorageError> {
+    let read = || {
+        if !conn.has_table("dependents")? || conn.has_table("dependents_backlog")? {
+            let [cancelled, completed] = [JobState::Cancelled, JobState::Completed].map(JobState::number);
+            let sql =
+                format!("select exists (select 1 from finished where state = {cancelled} and state > {completed})");
+            return Ok(if conn.value(&sql)? { None } else { Some(Vec::new()) });
+        }
+        let mut select =
+            conn.prepare_cached("select job from dependents where condition = ? and job > ? order by job limit ?")?;
+        let mut found = Vec::new();
+        for condition in conditions {
+            for job in
+                select.query_map(params![condition.key(), after.0.cast_signed(), limit], |row| row.get::<_, i64>(0))?
+            {
+                found.push(JobId(job?.cast_unsigned()));
+            }
+        }
+        Ok(Some(found))
+    };
+    read().map_err(StorageError::sqlite(STATE))
+}

@@ -1,0 +1,310 @@
+//! The bound on the disk space of finished jobs: how much they take, and which of them go.
+//!
+//! A bound that the user has set covers all finished jobs. The default bound covers only completed jobs of queues without their own
+//! retention, because a default must never delete work that was not done, or override a setting.
+//!
+//! Counting begins only when the whole database is larger than the bound, so a cluster that is far from it pays nothing. The table
+//! `finished_bytes` then has the sum of the covered jobs up to a position in the order of finishing. They are counted again if that
+//! sum is corrupt, or if the bound now covers other jobs.
+
+use std::{collections::BTreeSet, ops::ControlFlow};
+
+use raftdeck_jobs::{Expiry, JobState, Queues};
+use raftdeck_shared::cluster::JobSettings;
+use raftdeck_state_machine::{decode_record, encode_record};
+use tokio_rusqlite::{
+    params,
+    rusqlite::{self, Connection, Row},
+};
+
+use super::{
+    expiries::{self, Expired, ExpiryCursor},
+    payloads::{PIECE_IDS_PER_JOB, PIECES},
+    retention::general_queues,
+};
+use crate::storage::{
+    sqlite::{DatabaseSize, runs},
+    transaction::{Database, Transaction},
+};
+
+/// What the rows of a job take beside its record, its payload and its names.
+const ROW_BYTES: u64 = 64;
+
+/// A step counts so many jobs more than were just written.
+const COUNTED_JOBS: usize = 5_000;
+
+/// A deletion ends this far below the bound, so that not every write needs an entry.
+const HEADROOM_PERCENT: u64 = 5;
+
+/// The newest jobs stay, up to this share of the bound. So results can be read even if failed jobs take all the rest.
+const NEWEST_PERCENT: u64 = 10;
+const NEWEST_JOBS_MAX: usize = 10_000;
+
+fn all_jobs() -> Queues {
+    Queues::AllBut(BTreeSet::new())
+}
+
+fn completed_in(queues: Queues) -> Queues {
+    Queues::CompletedIn(Box::new(queues))
+}
+
+/// The jobs that count towards the bound, and that it may delete.
+fn covered_jobs(keep: &JobSettings) -> Queues {
+    if keep.keep_finished_mb.is_some() { all_jobs() } else { completed_in(general_queues(keep)) }
+}
+
+struct Sum {
+    /// It has a table of its own, because release 0.6.0 may get this database as a snapshot, and writes rows without it.
+    covered: Queues,
+    through_seq: i64,
+    bytes: u64,
+}
+
+impl Sum {
+    /// Release 0.6.0 always covers all jobs. To that release, any other sum looks corrupt.
+    fn checksum(&self) -> u32 {
+        let covered = if self.covered == all_jobs() { Vec::new() } else { encode_record(&self.covered) };
+        crc32fast::hash(&[&self.through_seq.to_le_bytes()[..], &self.bytes.to_le_bytes(), &covered].concat())
+    }
+
+    /// `None` if nothing is counted, or the row is corrupt.
+    fn read(db: &impl Database) -> rusqlite::Result<Option<Sum>> {
+        if !db.has_table("finished_bytes")? {
+            return Ok(None);
+        }
+        let mut covered = None;
+        if db.has_table("covered_jobs")? {
+            let decode = |row: &Row<'_>| decode_record(&row.get::<_, Vec<u8>>(0).ok()?).ok();
+            covered = db.first_row("select queues from covered_jobs", [], |row| Ok(decode(row)))?.flatten();
+        }
+        let intact = |row: &Row<'_>| {
+            let (through_seq, bytes, crc): (i64, i64, u32) = row.try_into().ok()?;
+            let sum = Sum { covered: covered.unwrap_or_else(all_jobs), through_seq, bytes: bytes.cast_unsigned() };
+            (sum.checksum() == crc).then_some(sum)
+        };
+        Ok(db.first_row("select through_seq, bytes, crc from finished_bytes", [], |row| Ok(intact(row)))?.flatten())
+    }
+
+    /// As [`Sum::read`], but also `None` if it was counted for other settings.
+    fn read_for(db: &impl Database, keep: &JobSettings) -> rusqlite::Result<Option<Sum>> {
+        Ok(Sum::read(db)?.filter(|sum| sum.covered == covered_jobs(keep)))
+    }
+
+    /// Stores an empty sum for these settings.
+    fn begin(tx: &Transaction<'_>, keep: &JobSettings) -> rusqlite::Result<Sum> {
+        let sum = Sum { covered: covered_jobs(keep), through_seq: 0, bytes: 0 };
+        tx.execute_batch(
+            "create table if not exists finished_bytes (through_seq integer not null, bytes integer not null, crc integer not null) strict;
+             create table if not exists covered_jobs (queues blob not null) strict;
+             delete from covered_jobs;",
+        )?;
+        tx.execute("insert into covered_jobs values (?)", [encode_record(&sum.covered)])?;
+        sum.write(tx)?;
+        Ok(sum)
+    }
+
+    fn write(&self, tx: &Transaction<'_>) -> rusqlite::Result<()> {
+        tx.execute("delete from finished_bytes", [])?;
+        tx.execute(
+            "insert into finished_bytes values (?, ?, ?)",
+            params![self.through_seq, self.bytes.cast_signed(), self.checksum()],
+        )
+    }
+}
+
+struct FinishedJob<'a> {
+    seq: i64,
+    bytes: u64,
+    queue: &'a str,
+    is_completed: bool,
+}
+
+impl FinishedJob<'_> {
+    fn is_in(&self, queues: &Queues) -> bool {
+        queues.contains(self.queue, self.is_completed)
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Order {
+    OldestFirst,
+    NewestFirst,
+}
+
+/// Visits the jobs from one position to another. It reads the lengths of their payloads, and not the payloads.
+fn scan(
+    db: &impl Database,
+    seqs: [i64; 2],
+    order: Order,
+    mut visit: impl FnMut(&FinishedJob<'_>) -> ControlFlow<()>,
+) -> rusqlite::Result<()> {
+    let order = match order {
+        Order::OldestFirst => "asc",
+        Order::NewestFirst => "desc",
+    };
+    let of_pieces = if db.has_table(PIECES)? {
+        format!(
+            "select ifnull(sum(length(piece.bytes)), 0) from {PIECES} as piece
+             where piece.id >= job * {PIECE_IDS_PER_JOB} and piece.id < (job + 1) * {PIECE_IDS_PER_JOB}"
+        )
+    } else {
+        "0".to_owned()
+    };
+    let sql = format!(
+        "select seq, queue, state, length(record) + length(queue) + length(handler) + iif(payloads.id is null, 0,
+             length(payloads.bytes) + ({of_pieces}))
+         from finish_order cross join finished on finished.id = job left join payloads on payloads.id = job
+         where seq between ? and ? order by seq {order}"
+    );
+    db.with_statement(&sql, |select| {
+        let mut rows = select.query(seqs)?;
+        while let Some(row) = rows.next()? {
+            let job = FinishedJob {
+                seq: row.get(0)?,
+                queue: row.get_ref(1)?.as_str().unwrap_or_default(),
+                is_completed: row.get(2) == Ok(JobState::Completed.number()),
+                bytes: ROW_BYTES + row.get::<_, u32>(3).map_or(0, u64::from),
+            };
+            if visit(&job).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    })
+}
+
+fn until(is_done: bool) -> ControlFlow<()> {
+    if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+}
+
+/// Adds the next jobs to the sum, if the bound is near. Returns whether more are left.
+pub(crate) fn count_next(
+    tx: &Transaction<'_>,
+    keep: &JobSettings,
+    bytes_max: Option<u64>,
+    written_jobs: usize,
+) -> rusqlite::Result<bool> {
+    let Some(bytes_max) = bytes_max else { return Ok(false) };
+    let database_bytes = DatabaseSize::of(tx)?.used_bytes;
+    if database_bytes <= bytes_max {
+        return Ok(false);
+    }
+    let mut sum = match Sum::read_for(tx, keep)? {
+        Some(sum) => sum,
+        None => Sum::begin(tx, keep)?,
+    };
+    let counted_seq = sum.through_seq;
+    let mut jobs_left = COUNTED_JOBS + written_jobs;
+    scan(tx, [counted_seq + 1, i64::MAX], Order::OldestFirst, |job| {
+        sum.through_seq = job.seq;
+        if job.is_in(&sum.covered) {
+            sum.bytes += job.bytes;
+        }
+        jobs_left -= 1;
+        until(jobs_left == 0)
+    })?;
+    if sum.through_seq > counted_seq {
+        sum.write(tx)?;
+    }
+    Ok(jobs_left == 0)
+}
+
+/// Takes the jobs at these positions out of the sum, before they are deleted.
+pub(crate) fn subtract(tx: &Transaction<'_>, seqs: impl Iterator<Item = i64>) -> rusqlite::Result<()> {
+    let Some(mut sum) = Sum::read(tx)? else { return Ok(()) };
+    let counted = Vec::from_iter(seqs.filter(|seq| *seq <= sum.through_seq));
+    if counted.is_empty() {
+        return Ok(());
+    }
+    for run in runs(counted) {
+        scan(tx, [*run.start(), *run.end()], Order::OldestFirst, |job| {
+            if job.is_in(&sum.covered) {
+                sum.bytes = sum.bytes.saturating_sub(job.bytes);
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    sum.write(tx)
+}
+
+/// Finds the next jobs that must go for the bound. A bound that the user has set takes completed jobs before failed ones, and of each,
+/// those without a rule of their own first. It looks at up to `jobs_max` for each of these kinds.
+pub(crate) fn expired(
+    conn: &Connection,
+    keep: &JobSettings,
+    logged: &[ExpiryCursor],
+    bytes_max: u64,
+    jobs_max: usize,
+) -> rusqlite::Result<Expired> {
+    let mut expired = Expired::default();
+    let bytes = Sum::read_for(conn, keep)?.map_or(0, |sum| sum.bytes);
+    if bytes <= bytes_max {
+        return Ok(expired);
+    }
+    let surplus_bytes = bytes - bytes_max + bytes_max / 100 * HEADROOM_PERCENT;
+    let last_seq = first_of_newest(conn, bytes_max / 100 * NEWEST_PERCENT)? - 1;
+    let mut kinds = vec![completed_in(general_queues(keep))];
+    if keep.keep_finished_mb.is_some() {
+        kinds.extend([completed_in(all_jobs()), general_queues(keep), all_jobs()]);
+        kinds.dedup();
+    }
+
+    let mut found_bytes = 0;
+    for (rank, queues) in kinds.iter().enumerate() {
+        let mut through_seq = 0;
+        let mut searched = 0;
+        scan(conn, [expiries::after_seq(logged, queues) + 1, last_seq], Order::OldestFirst, |job| {
+            through_seq = job.seq.cast_unsigned();
+            searched += 1;
+            if kinds.iter().position(|kind| job.is_in(kind)) == Some(rank) {
+                found_bytes += job.bytes;
+                if rank > 0 {
+                    expired.early_seqs.insert(through_seq);
+                }
+            }
+            until(found_bytes >= surplus_bytes || searched == jobs_max)
+        })?;
+        // An entry that deletes nothing still lets the next search begin behind the jobs of other kinds.
+        if searched > 0 {
+            expired.expiries.push(Expiry { queues: queues.clone(), through_seq, before_ms: 0 });
+        }
+        if found_bytes >= surplus_bytes || searched == jobs_max {
+            break;
+        }
+    }
+    Ok(expired)
+}
+
+/// About how many jobs a bound deletes from a database that has had none.
+pub(crate) fn count_beyond(conn: &Connection, keep: &JobSettings, bytes_max: u64) -> rusqlite::Result<u64> {
+    if DatabaseSize::of(conn)?.used_bytes <= bytes_max {
+        return Ok(0);
+    }
+    let covered = covered_jobs(keep);
+    let mut bytes = 0;
+    let mut jobs = 0;
+    for is_completed in [false, true] {
+        scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {
+            if job.is_completed == is_completed && job.is_in(&covered) {
+                bytes += job.bytes;
+                jobs += u64::from(bytes > bytes_max - bytes_max / 100 * HEADROOM_PERCENT);
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    Ok(if bytes > bytes_max { jobs } else { 0 })
+}
+
+/// The position from which on the jobs take so many bytes.
+fn first_of_newest(conn: &Connection, bytes_min: u64) -> rusqlite::Result<i64> {
+    let mut first_seq = 0;
+    let mut bytes = 0;
+    let mut jobs = 0;
+    scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {
+        first_seq = job.seq;
+        bytes += job.bytes;
+        jobs += 1;
+        until(bytes >= bytes_min || jobs == NEWEST_JOBS_MAX)
+    })?;
+    Ok(first_seq)
+}

@@ -1,0 +1,12 @@
+//! The tables of `state.db` that hold jobs, and the searches and deletions that run on them.
+
+pub(super) mod blocks;
+pub(super) mod deletion;
+pub mod dependents;
+pub(super) mod expiries;
+pub(super) mod finished_bytes;
+pub(super) mod payloads;
+pub(super) mod retention;
+pub(super) mod rows;
+pub mod search;
+pub(super) mod store;

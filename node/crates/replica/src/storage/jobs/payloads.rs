@@ -1,0 +1,148 @@
+//! The long payloads of jobs. Each has a row in `payloads`, and the digest in the job's record is its checksum.
+//!
+//! SQLite fills whole overflow pages with a long row, and keeps the remainder in a leaf page, which it shares only with rows that
+//! fit in whole. A remainder of just over half a page would waste the other half. So a large remainder is cut off, and stored as
+//! small *pieces* in `payload_pieces`. That table exists once every member reads it.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use raftdeck_jobs::{Job, JobId, Payload};
+use tokio_rusqlite::{params, rusqlite};
+
+use crate::storage::{
+    STATE,
+    error::StorageError,
+    sqlite::{blob, delete_ranges, read_with, runs},
+    state::compression::{COMPRESSED, decompress},
+    transaction::{Database, Transaction},
+};
+
+pub(crate) const PIECES: &str = "payload_pieces";
+
+/// The first byte of a payload that is not compressed.
+const PLAIN: u8 = 0;
+
+/// A row that has pieces begins with this byte and their number.
+const HAS_PIECES: u8 = 0xC3;
+
+/// So many pieces fill a page.
+const PIECES_PER_PAGE: usize = 6;
+
+/// The row ids that each job has for its pieces. It is part of the format.
+pub(crate) const PIECE_IDS_PER_JOB: i64 = 8;
+
+/// The maximum that a row takes beside its bytes.
+const ROW_OVERHEAD_BYTES: usize = 18;
+
+/// Decides where the payloads of one database are cut.
+#[derive(Clone, Copy)]
+pub(crate) struct Layout {
+    page_bytes: usize,
+    has_pieces: bool,
+}
+
+impl Layout {
+    pub(crate) fn of(tx: &Transaction<'_>) -> rusqlite::Result<Layout> {
+        Ok(Layout { page_bytes: tx.value::<u32>("pragma page_size")? as usize, has_pieces: tx.has_table(PIECES)? })
+    }
+
+    fn piece_bytes(self) -> usize {
+        self.page_bytes / PIECES_PER_PAGE - ROW_OVERHEAD_BYTES
+    }
+
+    /// Returns how many of so many bytes stay in the payload's own row. The numbers are those of SQLite's file format, section 1.6.
+    fn row_bytes(self, bytes: usize) -> usize {
+        let leaf_min = (self.page_bytes - 12) * 32 / 255 - 23;
+        let overflow_bytes = self.page_bytes - 4;
+        let surplus = (bytes + ROW_OVERHEAD_BYTES).saturating_sub(leaf_min) % overflow_bytes;
+        // A remainder that no leaf holds goes to one more overflow page, and almost fills it.
+        let wastes_space = (self.piece_bytes()..self.page_bytes).contains(&(leaf_min + surplus));
+        if self.has_pieces && wastes_space { bytes - surplus } else { bytes }
+    }
+}
+
+pub(crate) fn allow_pieces(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    if tx.has_table(PIECES)? {
+        return Ok(());
+    }
+    tx.execute_batch("create table payload_pieces (id integer primary key, bytes blob not null) strict")
+}
+
+/// Returns the row ids of the pieces of these jobs.
+pub(crate) fn piece_ids(jobs: RangeInclusive<i64>) -> RangeInclusive<i64> {
+    // An id from a corrupt page may be any number.
+    let first_of = |job: &i64| job.saturating_mul(PIECE_IDS_PER_JOB);
+    first_of(jobs.start())..=first_of(jobs.end()).saturating_add(PIECE_IDS_PER_JOB - 1)
+}
+
+/// Returns the digest of the payload that is stored for a job, or 0 if that column is corrupt.
+pub(crate) fn digest(tx: &Transaction<'_>, job: JobId) -> rusqlite::Result<Option<u64>> {
+    let sql = "select digest from payloads where id = ?";
+    tx.first_row(sql, [job.0.cast_signed()], |row| Ok(row.get(0).map_or(0, i64::cast_unsigned)))
+}
+
+pub(crate) fn insert(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlite::Result<()> {
+    assert_eq!(job.absent_bytes, 0, "job {} would lose its payload", job.id);
+    let id = job.id.0.cast_signed();
+    // A payload is still plain if it comes from an older entry, a schedule or a stored record.
+    let payload = job.payload.compressed();
+    let form = if payload.is_compressed() { COMPRESSED } else { PLAIN };
+    let mut bytes = [&[form], payload.stored()].concat();
+    let row_bytes = layout.row_bytes(bytes.len());
+    if row_bytes < bytes.len() {
+        let pieces = bytes[row_bytes..].chunks(layout.piece_bytes());
+        let count = pieces.len();
+        assert!(count <= PIECE_IDS_PER_JOB as usize, "job {id} would lose pieces of its payload");
+        tx.execute_each("insert or replace into payload_pieces values (?, ?)", piece_ids(id..=id).zip(pieces))?;
+        bytes.truncate(row_bytes);
+        bytes.splice(..0, [HAS_PIECES, count as u8]);
+    }
+    tx.execute("insert or replace into payloads values (?, ?, ?)", params![id, job.payload_digest.cast_signed(), bytes])
+}
+
+pub(crate) fn replace(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlite::Result<()> {
+    delete(tx, vec![job.id.0.cast_signed()])?;
+    insert(tx, layout, job)
+}
+
+pub(crate) fn delete(tx: &Transaction<'_>, jobs: Vec<i64>) -> rusqlite::Result<()> {
+    let jobs = runs(jobs);
+    delete_ranges(tx, "payloads", &jobs)?;
+    if tx.has_table(PIECES)? {
+        delete_ranges(tx, PIECES, &Vec::from_iter(jobs.into_iter().map(piece_ids)))?;
+    }
+    Ok(())
+}
+
+/// The caller must compare the result with the digest: that also shows a missing piece.
+pub(crate) fn read(db: &impl Database, job: JobId) -> Result<Option<Payload>, StorageError> {
+    let id = job.0.cast_signed();
+    let mut rows =
+        read_with(db, "select bytes from payloads where id = ?", vec![id.into()], |row| match blob(row, 0)? {
+            [HAS_PIECES, count, first @ ..] => decode(&join(db, id, first, *count)?),
+            bytes => decode(bytes),
+        })?;
+    Ok(rows.pop().map(Payload::Plain))
+}
+
+fn join(db: &impl Database, job: i64, first: &[u8], count: u8) -> Result<Vec<u8>, StorageError> {
+    if !db.has_table(PIECES).map_err(StorageError::sqlite(STATE))? {
+        return Err(StorageError::Corrupt(format!("{STATE}: the payload of job {job} has no pieces")));
+    }
+    let first_id = *piece_ids(job..=job).start();
+    let bounds = vec![first_id.into(), (first_id + i64::from(count)).into()];
+    let mut bytes = first.to_vec();
+    read_with(db, "select bytes from payload_pieces where id >= ? and id < ? order by id", bounds, |row| {
+        bytes.extend_from_slice(blob(row, 0)?);
+        Ok(())
+    })?;
+    Ok(bytes)
+}
+
+fn decode(bytes: &[u8]) -> Result<Bytes, StorageError> {
+    match bytes {
+        [COMPRESSED, compressed @ ..] => decompress(compressed).map(Bytes::from),
+        _ => Ok(Bytes::copy_from_slice(bytes.get(1..).unwrap_or_default())),
+    }
+}

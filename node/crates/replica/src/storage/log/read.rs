@@ -1,0 +1,575 @@
+//! The tables of `log.db`, and reading the log up to the first entry that is missing or corrupt.
+//!
+//! Every entry that is returned matches its checksum and the hash chain. If the file is damaged, the reason is returned
+//! beside the entries that were read. [`crate::storage::startup`] compares them with the mark and decides whether acknowledged
+//! entries are lost.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term};
+use tokio_rusqlite::{
+    params,
+    rusqlite::{Connection, OptionalExtension as _, Row},
+};
+
+use super::{
+    mark::LogEnd,
+    rows::Row as EntryRow,
+    tail::{Tail, newest_membership},
+};
+use crate::storage::{
+    Identity, LOG,
+    checksum::{Chain, Raw, membership_bytes, membership_from},
+    error::StorageError,
+    sqlite::prepare,
+    transaction::{Database as _, Transaction},
+};
+
+/// The format of the whole data directory. It is stored in the owner's row, because every release reads that row first, and
+/// refuses a higher number before it changes a file. Without that guard, it would take newer records for corrupt ones.
+///
+/// Each release has its own number. Formats 2 and 3 only said whether the entries have the column `place`.
+pub(crate) const FORMAT: i64 = 6;
+
+/// How often a scan of a damaged file begins again.
+const SCANS_MAX: usize = 150;
+
+/// Bits of the index in the key of an entry.
+const INDEX_BITS: u32 = 48;
+
+/// The tables of format 1, from before release 0.1.0. [`migrate`] adds the columns of format 2.
+const SCHEMA: &str = "
+    create table if not exists identity (
+        one integer primary key check (one = 1), format integer not null, cluster_id text not null,
+        node integer not null, storage_id text not null
+    ) strict;
+    create table if not exists hard (
+        grp integer primary key, term integer not null, voted_for integer not null, crc integer not null
+    ) strict;
+    create table if not exists entries (
+        key integer primary key, term integer not null, kind integer not null, payload blob not null,
+        crc integer not null, chain blob not null
+    ) strict;
+    create table if not exists starts (
+        grp integer primary key, idx integer not null, term integer not null, chain blob not null,
+        membership blob not null, crc integer not null
+    ) strict;
+";
+
+/// Columns that format 2 added.
+const ADDED: &str = "
+    alter table hard add column damage_until integer not null default 0;
+    alter table hard add column damage_term integer not null default 0;
+    alter table identity add column joins integer not null default 0;
+    alter table identity add column instead_of text not null default '';
+    alter table identity add column crc integer not null default 0;
+    update identity set format = 2;
+";
+
+/// The group and the index of an entry in one number. A row without a `place` has it as its key.
+pub(crate) fn place(group: GroupId, index: Index) -> i64 {
+    assert!(index.0 < 1 << INDEX_BITS && group.0 < 1 << 15, "group {group} index {index} do not fit a key");
+    i64::try_from(group.0 << INDEX_BITS | index.0).expect("15 and 48 bits fit an i64")
+}
+
+/// SQLite has only signed integers. The bits stay the same.
+pub(crate) fn signed(number: u64) -> i64 {
+    number.cast_signed()
+}
+
+/// The node and the data directory that a log belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Owner {
+    pub(crate) identity: Identity,
+    pub(crate) storage_id: String,
+    /// A new member began the log: it belongs to no group until an entry makes it a member.
+    pub(crate) joins: bool,
+    /// The storage id that the node had before it started as a new member; empty if it had none.
+    pub(crate) instead_of: String,
+}
+
+impl Owner {
+    pub(crate) fn checksum(&self, format: i64) -> u32 {
+        let Owner { identity: Identity { cluster_id, node }, storage_id, joins, instead_of } = self;
+        crc32fast::hash(format!("{format} {cluster_id} {node} {storage_id} {joins} {instead_of}").as_bytes())
+    }
+}
+
+/// Where a stored log begins.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Beginning {
+    pub(crate) start: LogStart,
+    pub(crate) chain: Chain,
+}
+
+impl Beginning {
+    /// A log after a snapshot.
+    pub(crate) fn after(start: LogStart) -> Beginning {
+        let chain = if start.index == Index(0) { Chain::default() } else { Chain::begun(start.index, start.term) };
+        Beginning { start, chain }
+    }
+
+    pub(crate) fn checksum(&self, group: GroupId) -> u32 {
+        let Beginning { start: LogStart { index, term, membership }, chain } = self;
+        let numbers = [group.0, index.0, term.0].map(u64::to_le_bytes).concat();
+        crc32fast::hash(&[&numbers[..], &chain.0, &membership_bytes(membership)].concat())
+    }
+
+    /// The end of a log without entries.
+    pub(crate) fn end(&self) -> LogEnd {
+        let LogStart { index, term, .. } = self.start;
+        LogEnd { last: index, last_term: term, chain: self.chain, hard: HardState::default() }
+    }
+}
+
+/// The part of the stored log that could be read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LogRead {
+    pub(crate) owner: Option<Owner>,
+    /// `None` if it was never written or cannot be read.
+    pub(crate) hard: Option<HardState>,
+    pub(crate) beginning: Beginning,
+    /// The chain of the beginning is to be taken from the row of its entry. The next entry proves it.
+    pub(crate) lacks_first_chain: bool,
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) memory: EntryMemory,
+    /// The hash chain at each entry.
+    pub(crate) chains: Vec<Chain>,
+    /// The rows of the entries, behind those from before the start that are still there.
+    pub(crate) rows: Vec<EntryRow>,
+    /// The damage that was found first. A damaged file must not be written to.
+    pub(crate) trouble: Option<String>,
+}
+
+/// Bounds the memory of a log that is being read. The oldest entries are checked, and then *unloaded*: their commands stay on disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct EntryMemory {
+    bytes_max: Option<usize>,
+    bytes: usize,
+    unloaded_entries: usize,
+}
+
+impl LogRead {
+    fn push(&mut self, entry: Entry, chain: Chain, row: EntryRow) {
+        self.memory.bytes += entry.weight_bytes();
+        self.entries.push(entry);
+        self.chains.push(chain);
+        self.rows.push(row);
+        while self.memory.bytes_max.is_some_and(|bytes_max| self.memory.bytes > bytes_max) {
+            let oldest = &mut self.entries[self.memory.unloaded_entries];
+            self.memory.unloaded_entries += 1;
+            self.memory.bytes -= oldest.weight_bytes();
+            if let EntryKind::Command(command) = &mut oldest.kind {
+                *command = Bytes::new();
+            }
+        }
+    }
+
+    pub(crate) fn is_unloaded(&self, index: Index) -> bool {
+        self.place(index).is_some_and(|place| place < self.memory.unloaded_entries)
+    }
+
+    /// Where the log would begin after a compaction up to one of its entries.
+    pub(crate) fn beginning_after(&self, index: Index) -> Option<Beginning> {
+        let place = self.place(index)?;
+        let membership = newest_membership(&self.beginning.start, &self.entries[..=place]).clone();
+        let start = LogStart { index, term: self.entries[place].term, membership };
+        Some(Beginning { start, chain: self.chains[place] })
+    }
+
+    /// Reads an unloaded entry again.
+    pub(crate) fn load(&self, conn: &Connection, group: GroupId, index: Index) -> Result<Entry, StorageError> {
+        let key = self.place(index).map(|place| self.rows[self.rows.len() - self.entries.len() + place].key);
+        let entry = key.and_then(|key| read_by_key(conn, group, index, key));
+        entry.ok_or_else(|| StorageError::Corrupt(format!("entry {index} cannot be read a second time")))
+    }
+
+    pub(crate) fn into_tail(self) -> Tail {
+        let owner = self.owner.map(|owner| owner.storage_id).unwrap_or_default();
+        Tail { start: self.beginning.start, entries: self.entries, owner: Some(owner) }
+    }
+
+    /// Whether nothing was ever written to the log.
+    pub(crate) fn is_untouched(&self) -> bool {
+        let empty = self.entries.is_empty() && self.beginning.start.index == Index(0);
+        self.trouble.is_none() && empty && self.hard.unwrap_or_default() == HardState::default()
+    }
+
+    pub(crate) fn membership(&self) -> &Membership {
+        newest_membership(&self.beginning.start, &self.entries)
+    }
+
+    /// The end of this log, without term and vote.
+    pub(crate) fn end(&self) -> LogEnd {
+        match (self.entries.last(), self.chains.last()) {
+            (Some(entry), Some(chain)) => {
+                LogEnd { last: entry.index, last_term: entry.term, chain: *chain, hard: HardState::default() }
+            }
+            (Some(_), None) | (None, _) => self.beginning.end(),
+        }
+    }
+
+    /// The term of an entry; `None` if the log does not have it.
+    pub(crate) fn term_at(&self, index: Index) -> Option<Term> {
+        let start = &self.beginning.start;
+        if index == start.index { Some(start.term) } else { self.place(index).map(|i| self.entries[i].term) }
+    }
+
+    /// Whether the log has every entry that was acknowledged according to the mark, or begins after it.
+    pub(crate) fn holds(&self, mark: &LogEnd) -> bool {
+        let said = (mark.last_term, mark.chain);
+        let start = &self.beginning;
+        mark.last < start.start.index
+            || (mark.last == start.start.index && (start.start.term, start.chain) == said)
+            || self.place(mark.last).is_some_and(|i| (self.entries[i].term, self.chains[i]) == said)
+    }
+
+    fn place(&self, index: Index) -> Option<usize> {
+        let place = usize::try_from(index.0.checked_sub(self.beginning.start.index.0 + 1)?).ok()?;
+        (place < self.entries.len()).then_some(place)
+    }
+
+    /// Records damage; returns any other error.
+    fn note_damage(&mut self, error: StorageError) -> Result<(), StorageError> {
+        if !error.is_corruption() {
+            return Err(error);
+        }
+        self.trouble.get_or_insert(error.to_string());
+        Ok(())
+    }
+}
+
+/// Reads the log of each group, and makes the tables if there are none. `bytes_max` is for the [`EntryMemory`] of each.
+///
+/// # Errors
+/// The file is in use, belongs to another node or has another number of groups, or the disk fails. Damage is not an error.
+pub(crate) fn read_logs(
+    conn: &mut Connection,
+    groups: usize,
+    wanted: &Identity,
+    bytes_max: Option<usize>,
+) -> Result<Vec<LogRead>, StorageError> {
+    let mut common = LogRead { memory: EntryMemory { bytes_max, ..EntryMemory::default() }, ..LogRead::default() };
+    if let Err(error) = prepare(conn, LOG, "FULL") {
+        common.note_damage(error)?;
+        return Ok(vec![common; groups]);
+    }
+    read_owner(conn, wanted, &mut common).or_else(|error| common.note_damage(error))?;
+    let mut reads = vec![common; groups];
+    read_groups(conn, GroupId::FIRST, &mut reads)?;
+    if reads.iter().all(|read| read.trouble.is_none()) {
+        check_file(conn, groups).or_else(|error| reads[0].note_damage(error))?;
+    }
+    Ok(reads)
+}
+
+/// Reads the log of one group, whichever node the file belongs to.
+pub(crate) fn read_any_log(conn: &mut Connection, group: GroupId) -> Result<LogRead, StorageError> {
+    let mut read = LogRead::default();
+    let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
+    let owned = prepare(conn, LOG, "FULL").and_then(|()| match read_owner(conn, &unknown, &mut read) {
+        Err(StorageError::OtherNode { found, .. }) => read_owner(conn, &found, &mut read),
+        owned => owned,
+    });
+    match owned {
+        Ok(()) => read_groups(conn, group, std::slice::from_mut(&mut read))?,
+        Err(error) => read.note_damage(error)?,
+    }
+    Ok(read)
+}
+
+/// Reads the logs of the groups from `first` on, each up to its first entry that is missing or corrupt.
+fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Result<(), StorageError> {
+    // The groups whose entries are still being read.
+    let mut open = Vec::new();
+    for (group, read) in (first.0..).map(GroupId).zip(reads) {
+        read_hard(conn, group).map(|hard| read.hard = hard).or_else(|error| read.note_damage(error))?;
+        open.push(match read_beginning(conn, group) {
+            Ok(beginning) => {
+                read.beginning = beginning.unwrap_or_default();
+                Some(read)
+            }
+            Err(error) => read.note_damage(error).map(|()| None)?,
+        });
+    }
+    scan(conn, first, open, 0)
+}
+
+/// Reads a log as if it had been compacted up to `start`, so that no corruption before that matters.
+pub(crate) fn read_after(
+    conn: &Connection,
+    group: GroupId,
+    start: LogStart,
+    broken: &LogRead,
+) -> Result<LogRead, StorageError> {
+    let from = if has_places(conn).map_err(StorageError::sqlite(LOG))? { 0 } else { place(group, start.index) };
+    let mut read = LogRead {
+        owner: broken.owner.clone(),
+        hard: broken.hard,
+        trouble: broken.trouble.clone(),
+        lacks_first_chain: start.index != broken.beginning.start.index,
+        beginning: Beginning { start, chain: broken.beginning.chain },
+        ..LogRead::default()
+    };
+    scan(conn, group, vec![Some(&mut read)], from)?;
+    Ok(read)
+}
+
+fn scan(
+    conn: &Connection,
+    first: GroupId,
+    mut open: Vec<Option<&mut LogRead>>,
+    mut from: i64,
+) -> Result<(), StorageError> {
+    // The rows of several groups are mixed. A page that cannot be read may have none of some groups, so the scan goes on behind it.
+    let (mut step, mut trouble) = (1, None);
+    for _ in 0..if has_places(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
+        let began = from;
+        match read_entries(conn, first, &mut open, &mut from) {
+            Err(error) if error.is_corruption() => trouble = trouble.or(Some(error.to_string())),
+            done => {
+                done?;
+                break;
+            }
+        }
+        step = if from == began { step + step / 4 + 1 } else { 1 };
+        from = from.saturating_add(step);
+    }
+    for read in open.into_iter().flatten() {
+        read.trouble = read.trouble.take().or_else(|| trouble.clone());
+    }
+    Ok(())
+}
+
+/// Whether the entries have the column `place`, which only several groups need.
+fn has_places(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<bool> {
+    conn.query_row("select count(*) from pragma_table_info('entries') where name = 'place'", [], |r| r.get(0))
+}
+
+/// Migrates the tables of an earlier release, which refuses the directory from then on. Durable when it returns.
+/// Call it before any other file is changed.
+pub(crate) fn upgrade(conn: &Connection, groups: usize) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let needs_places = groups > 1 && !has_places(conn).map_err(&error)?;
+    let select = "select cluster_id, node, storage_id, joins, instead_of from identity where format < ?";
+    let outdated = conn.query_row(select, [FORMAT], owner_row).optional().map_err(&error)?;
+    if !needs_places && outdated.is_none() {
+        return Ok(());
+    }
+    let tx = Transaction::begin(conn).map_err(&error)?;
+    if needs_places {
+        tx.execute_batch("alter table entries add column place integer").map_err(&error)?;
+    }
+    if let Some(owner) = outdated {
+        tx.execute("update identity set format = ?, crc = ?", params![FORMAT, owner.checksum(FORMAT)])
+            .map_err(&error)?;
+    }
+    tx.commit().map_err(&error)
+}
+
+/// Checks the pages that hold no rows, and the number of groups. Both must be right before anything is written to the file.
+fn check_file(conn: &Connection, wanted: usize) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let check: String = conn.query_row("pragma quick_check(1)", [], |r| r.get(0)).map_err(&error)?;
+    if check != "ok" {
+        return Err(StorageError::Corrupt(format!("{LOG}: {check}")));
+    }
+    let found = conn.query_row("select count(*) from hard", [], |r| r.get::<_, u32>(0)).map_err(&error)? as usize;
+    if found == 0 || found == wanted { Ok(()) } else { Err(StorageError::Groups { found, wanted }) }
+}
+
+/// Reads the owner, if there is one. Makes or migrates the tables, unless the log belongs to another node.
+fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let has_tables =
+        conn.query_row("select count(*) from sqlite_master where name = 'identity'", [], |r| r.get::<_, i64>(0));
+    let format = if has_tables.map_err(&error)? == 0 {
+        None
+    } else {
+        conn.query_row("select format from identity", [], |r| r.get::<_, i64>(0)).optional().map_err(&error)?
+    };
+    let columns: i64 =
+        conn.query_row("select count(*) from pragma_table_info('identity')", [], |r| r.get(0)).map_err(&error)?;
+    if columns < 8 {
+        if format.is_some_and(|format| format != 1) {
+            return Err(StorageError::Corrupt(format!("{LOG}: its format is {format:?}, its tables are of format 1")));
+        }
+        // The owner is checked before anything is written.
+        if format.is_some() {
+            let select = "select cluster_id, node, storage_id, 0, '' from identity";
+            let owner = conn.query_row(select, [], owner_row).map_err(&error)?;
+            is_ours(&owner, wanted)?;
+        }
+        migrate(conn)?;
+    }
+    let select = "select cluster_id, node, storage_id, joins, instead_of, format, crc from identity";
+    let row = conn.query_row(select, [], |r| Ok((owner_row(r)?, r.get::<_, i64>(5)?, r.get::<_, i64>(6)?)));
+    let Some((owner, format, crc)) = row.optional().map_err(&error)? else { return Ok(()) };
+    // Every format computes this checksum in the same way. So a newer format can be distinguished from a corrupt row.
+    if format > FORMAT && crc == i64::from(owner.checksum(format)) {
+        return Err(StorageError::Format { file: LOG, found: format, newest: FORMAT });
+    }
+    if crc != i64::from(owner.checksum(format)) {
+        return Err(StorageError::Corrupt(format!("{LOG}: its owner's row does not match its checksum")));
+    }
+    is_ours(&owner, wanted)?;
+    read.owner = Some(owner);
+    Ok(())
+}
+
+fn owner_row(row: &Row<'_>) -> tokio_rusqlite::rusqlite::Result<Owner> {
+    let identity = Identity { cluster_id: row.get(0)?, node: NodeId(row.get::<_, i64>(1)?.cast_unsigned()) };
+    Ok(Owner { identity, storage_id: row.get(2)?, joins: row.get::<_, i64>(3)? != 0, instead_of: row.get(4)? })
+}
+
+/// Gives a log to the same node in another cluster. Durable when it returns.
+pub(crate) fn move_to_cluster(conn: &Connection, cluster_id: &str) -> Result<(), StorageError> {
+    let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
+    let moved = conn.query_row(select, [], owner_row).and_then(|mut owner| {
+        cluster_id.clone_into(&mut owner.identity.cluster_id);
+        let checksum = owner.checksum(FORMAT);
+        Transaction::run(conn, |tx| {
+            tx.execute("update identity set cluster_id = ?, format = ?, crc = ?", params![cluster_id, FORMAT, checksum])
+        })
+    });
+    moved.map_err(StorageError::sqlite(LOG))
+}
+
+fn is_ours(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
+    if owner.identity == *wanted {
+        return Ok(());
+    }
+    Err(StorageError::OtherNode { found: owner.identity.clone(), wanted: wanted.clone() })
+}
+
+/// Makes the tables, or migrates them from format 1 to format 2.
+fn migrate(conn: &mut Connection) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let tx = Transaction::begin(conn).map_err(&error)?;
+    tx.execute_batch(SCHEMA).and_then(|()| tx.execute_batch(ADDED)).map_err(&error)?;
+    let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
+    if let Some(owner) = tx.first_row(select, [], owner_row).map_err(&error)? {
+        tx.execute("update identity set crc = ?", [owner.checksum(2)]).map_err(&error)?;
+    }
+    tx.commit().map_err(&error)
+}
+
+/// The checksum of term, vote and damage. Without damage it equals that of format 1.
+pub(crate) fn hard_checksum(group: GroupId, hard: HardState) -> u32 {
+    let mut numbers = vec![group.0, hard.term.0, hard.voted_for.map_or(0, |n| n.0)];
+    if let Some(Damage { until, term }) = hard.damage {
+        numbers.extend([until.0, term.0]);
+    }
+    crc32fast::hash(&numbers.iter().flat_map(|n| n.to_le_bytes()).collect::<Vec<_>>())
+}
+
+fn read_hard(conn: &Connection, group: GroupId) -> Result<Option<HardState>, StorageError> {
+    let select = "select term, voted_for, damage_until, damage_term, crc from hard where grp = ?";
+    let row = conn.query_row(select, [signed(group.0)], |r| {
+        let number = |column| r.get::<_, i64>(column).map(i64::cast_unsigned);
+        let (vote, until) = (number(1)?, Index(number(2)?));
+        let damage = (until > Index(0)).then_some(Damage { until, term: Term(number(3)?) });
+        let voted_for = (vote != 0).then_some(NodeId(vote));
+        Ok((HardState { term: Term(number(0)?), voted_for, damage }, r.get::<_, i64>(4)?))
+    });
+    match row.optional().map_err(StorageError::sqlite(LOG))? {
+        None => Ok(None),
+        Some((hard, crc)) if crc == i64::from(hard_checksum(group, hard)) => Ok(Some(hard)),
+        Some(_) => Err(StorageError::Corrupt("the stored term and vote do not match their checksum".into())),
+    }
+}
+
+fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>, StorageError> {
+    let corrupt = || StorageError::Corrupt("the stored start of the log does not match its checksum".into());
+    let select = "select idx, term, chain, membership, crc from starts where grp = ?";
+    let row = conn.query_row(select, [signed(group.0)], |r| {
+        let number = |column| r.get::<_, i64>(column).map(i64::cast_unsigned);
+        Ok((Index(number(0)?), Term(number(1)?), r.get::<_, Vec<u8>>(2)?, r.get::<_, Vec<u8>>(3)?, r.get::<_, i64>(4)?))
+    });
+    let Some((index, term, chain, membership, crc)) = row.optional().map_err(StorageError::sqlite(LOG))? else {
+        return Ok(None);
+    };
+    let chain = Chain(chain.try_into().map_err(|_| corrupt())?);
+    let membership = membership_from(&membership).ok_or_else(corrupt)?;
+    let beginning = Beginning { start: LogStart { index, term, membership }, chain };
+    if crc == i64::from(beginning.checksum(group)) { Ok(Some(beginning)) } else { Err(corrupt()) }
+}
+
+/// Goes through the rows from a key on, and advances that key. A group is closed at its first entry that is missing or corrupt.
+fn read_entries(
+    conn: &Connection,
+    first: GroupId,
+    open: &mut [Option<&mut LogRead>],
+    from: &mut i64,
+) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let place = if has_places(conn).map_err(&error)? { "coalesce(place, key)" } else { "key" };
+    let select =
+        format!("select {place}, term, kind, payload, crc, chain, key from entries where key >= ? order by key");
+    let mut statement = conn.prepare(&select).map_err(&error)?;
+    let mut rows = statement.query([*from]).map_err(&error)?;
+    while let Some(row) = rows.next().map_err(&error)? {
+        *from = row.get::<_, i64>(6).map_err(&error)?.saturating_add(1).max(*from);
+        let group = GroupId(row.get::<_, i64>(0).map_err(&error)?.cast_unsigned() >> INDEX_BITS);
+        let Some(slot) = usize::try_from(group.0.wrapping_sub(first.0)).ok().and_then(|at| open.get_mut(at)) else {
+            continue;
+        };
+        if let Some(read) = slot
+            && let Err(error) = read_entry(row, group, read)
+        {
+            read.note_damage(error)?;
+            *slot = None;
+        }
+    }
+    Ok(())
+}
+
+fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(LOG);
+    let number = |column| row.get::<_, i64>(column).map(i64::cast_unsigned).map_err(&error);
+    let (index, end) = (Index(number(0)? & ((1 << INDEX_BITS) - 1)), read.end());
+    let payload = row.get::<_, Vec<u8>>(3).map_err(&error)?;
+    let own = EntryRow { key: row.get(6).map_err(&error)?, payload_bytes: payload.len() };
+    if index <= read.beginning.start.index && read.entries.is_empty() {
+        let start = &read.beginning.start;
+        if read.lacks_first_chain && index == start.index && Term(number(1)?) == start.term {
+            read.beginning.chain = Chain(row.get(5).unwrap_or_default());
+        }
+        read.rows.push(own);
+        return Ok(());
+    }
+    let raw = Raw { index, term: Term(number(1)?), kind: row.get(2).map_err(&error)?, payload: Cow::Owned(payload) };
+    let expected = end.last.next();
+    if index != expected {
+        return Err(StorageError::Corrupt(format!("entry {expected} is missing")));
+    }
+    if row.get::<_, i64>(4).map_err(&error)? != i64::from(raw.checksum(group.0)) {
+        return Err(StorageError::Corrupt(format!("entry {expected} does not match its checksum")));
+    }
+    let chain = end.chain.then(&raw);
+    let fits = chain.0 == row.get::<_, Vec<u8>>(5).map_err(&error)?[..];
+    if !fits {
+        return Err(StorageError::Corrupt(format!("entry {expected} does not follow from the one before it")));
+    }
+    let unknown = || StorageError::Corrupt(format!("entry {expected} is of a kind that cannot be read"));
+    read.push(raw.decode().ok_or_else(unknown)?, chain, own);
+    Ok(())
+}
+
+/// Reads the entry of one row. `None` if it is gone or cannot be read.
+pub(crate) fn read_by_key(conn: &Connection, group: GroupId, index: Index, key: i64) -> Option<Entry> {
+    let row = conn.first_row("select term, kind, payload, crc from entries where key = ?", [key], |row| row.try_into());
+    let (term, kind, payload, crc): (i64, i64, Vec<u8>, u32) = row.ok()??;
+    let raw = Raw { index, term: Term(term.cast_unsigned()), kind, payload: payload.into() };
+    if raw.checksum(group.0) == crc { raw.decode() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_release_has_its_own_format() {
+        let release = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
+        assert_eq!((release, super::FORMAT), ("0.7", 6), "raise FORMAT, so that the last release refuses the new data");
+    }
+}

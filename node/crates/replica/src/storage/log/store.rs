@@ -1,0 +1,366 @@
+//! Writes the log, term and vote of each group to `log.db`.
+//!
+//! Invariants:
+//! - [`LogStore::append`] returns when everything it was given is on disk; it is one transaction, whatever the number of
+//!   writes and groups. The mark is written too, and durable if term, vote or damage changed;
+//! - the stored log is a start and the entries after it, without a gap. Rows up to the start may stay for a while, see `log_rows`.
+//!
+//! After a compaction, the start keeps the hash chain of the last entry that was removed, so that the entries after it
+//! still match. After a snapshot, a new chain begins.
+
+use std::{ops::RangeInclusive, sync::Arc};
+
+use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, Term, Write, WriteSeq};
+use tokio_rusqlite::{params, rusqlite::Connection};
+
+use super::{
+    mark::{LogEnd, Mark},
+    read::{Beginning, FORMAT, LogRead, Owner, hard_checksum, place, read_by_key, signed, upgrade},
+    rows::{Row, Rows},
+};
+use crate::storage::{
+    LOG,
+    checksum::{Chain, Raw, membership_bytes},
+    error::StorageError,
+    transaction::{Database, Transaction},
+};
+
+/// What was found on disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Found {
+    /// The id of the data directory. A node that starts as a new member gets a new one.
+    pub storage_id: String,
+    /// Term, vote and damage.
+    pub hard: HardState,
+    /// Where the log begins.
+    pub start: LogStart,
+    /// All entries after the start.
+    pub entries: Vec<Entry>,
+    /// The node is a new member: it belongs to no group until an entry makes it a member.
+    pub joins: bool,
+}
+
+/// Where the stored log begins and ends.
+#[derive(Clone, Debug)]
+struct Stored {
+    beginning: Beginning,
+    /// What the mark records about it.
+    end: LogEnd,
+}
+
+impl Stored {
+    /// The number of entries up to an index.
+    fn count_to(&self, index: Index) -> usize {
+        usize::try_from(index.0 - self.beginning.start.index.0).expect("the entries are in memory")
+    }
+}
+
+/// The logs of all groups, open.
+#[derive(Debug)]
+pub struct LogStore {
+    mark: Arc<Mark>,
+    /// For each group, as of the last transaction.
+    stored: Vec<Stored>,
+    rows: Rows,
+}
+
+impl LogStore {
+    /// Continues logs that were read.
+    pub(crate) fn resume(mark: Mark, reads: &[LogRead]) -> LogStore {
+        let stored = reads.iter().map(|read| {
+            let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
+            Stored { beginning: read.beginning.clone(), end }
+        });
+        let mut rows = Rows::new(reads.len());
+        for (group, read) in GroupId::all(reads.len()).zip(reads) {
+            read.rows.iter().for_each(|row| rows.push(group, *row));
+            rows.retire(group, read.rows.len() - read.entries.len());
+            rows.keep_archived(group, 0);
+        }
+        LogStore { mark: Arc::new(mark), stored: stored.collect(), rows }
+    }
+
+    /// Begins the log of each group in a file with empty tables. Writes everything in one transaction, then the mark.
+    pub(crate) fn begin<'a>(
+        conn: &mut Connection,
+        mark: Mark,
+        owner: &Owner,
+        logs: impl ExactSizeIterator<Item = (Beginning, &'a [Entry], HardState)>,
+    ) -> Result<LogStore, StorageError> {
+        let error = StorageError::sqlite(LOG);
+        let mut rows = Rows::new(logs.len());
+        upgrade(conn, logs.len())?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
+        let Owner { identity, storage_id, joins, instead_of } = owner;
+        tx.execute(
+            "insert into identity (one, format, cluster_id, node, storage_id, joins, instead_of, crc)
+             values (1, ?, ?, ?, ?, ?, ?, ?)",
+            params![
+                FORMAT,
+                identity.cluster_id,
+                signed(identity.node.0),
+                storage_id,
+                joins,
+                instead_of,
+                owner.checksum(FORMAT)
+            ],
+        )
+        .map_err(&error)?;
+        let mut stored = Vec::new();
+        for (group, (beginning, entries, hard)) in (1..).map(GroupId).zip(logs) {
+            if beginning.start.index > Index(0) {
+                write_beginning(&tx, group, &beginning)?;
+            }
+            let end =
+                entries.iter().try_fold(beginning.end(), |end, entry| insert(&tx, &mut rows, group, end, entry))?;
+            write_hard(&tx, group, hard)?;
+            stored.push(Stored { beginning, end: LogEnd { hard, ..end } });
+        }
+        tx.commit().map_err(&error)?;
+        let store = LogStore { mark: Arc::new(mark), stored, rows };
+        store.set_mark()?;
+        Ok(store)
+    }
+
+    fn ends(&self) -> Vec<LogEnd> {
+        self.stored.iter().map(|stored| stored.end).collect()
+    }
+
+    /// Writes the mark for what is stored. Durable when it returns.
+    pub(crate) fn set_mark(&self) -> Result<(), StorageError> {
+        self.mark.set(&self.ends())?;
+        self.mark.sync()
+    }
+
+    /// The mark, to be synced by another thread.
+    #[must_use]
+    pub fn mark(&self) -> Arc<Mark> {
+        Arc::clone(&self.mark)
+    }
+
+    /// Like [`LogStore::append_groups`], for the first group alone. Returns the number of the last write.
+    ///
+    /// # Errors
+    /// See [`LogStore::append_groups`].
+    pub fn append(&mut self, conn: &mut Connection, writes: &[Write]) -> Result<WriteSeq, StorageError> {
+        self.append_groups(conn, &[(GroupId::FIRST, writes)]).map(|()| writes[writes.len() - 1].seq)
+    }
+
+    /// Makes the writes of different groups durable in one transaction, in their order.
+    ///
+    /// # Errors
+    /// The disk failed. It is then unknown what is on the disk, so the process must end.
+    pub fn append_groups(
+        &mut self,
+        conn: &mut Connection,
+        batch: &[(GroupId, impl AsRef<[Write]>)],
+    ) -> Result<(), StorageError> {
+        let error = StorageError::sqlite(LOG);
+        self.lower_mark(conn, batch)?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
+        let mut is_voted = false;
+        for (group, writes) in batch {
+            let now = &mut self.stored[group.position()];
+            let before = now.end.hard;
+            writes.as_ref().iter().try_for_each(|write| apply_write(&tx, &mut self.rows, *group, now, write))?;
+            is_voted |= now.end.hard != before;
+        }
+        let has_shrunk = self.rows.sweep(&tx).map_err(&error)?;
+        tx.commit().map_err(&error)?;
+        self.mark.set(&self.ends())?;
+        if is_voted {
+            self.mark.sync()?;
+        }
+        if has_shrunk {
+            // The pages that were moved have gone through the write-ahead log, which would keep that size.
+            conn.query_row("pragma wal_checkpoint(truncate)", [], |_| Ok(())).map_err(&error)?;
+        }
+        Ok(())
+    }
+
+    /// Reads entries for a follower, also archived ones. `None` if one is gone or cannot be read: the follower then gets a snapshot.
+    pub fn read(&self, conn: &Connection, group: GroupId, indexes: &RangeInclusive<Index>) -> Option<Vec<Entry>> {
+        let start = self.stored[group.position()].beginning.start.index.0;
+        let read = |index: u64| {
+            let key = match start.checked_sub(index) {
+                Some(before) => self.rows.archived_key(group, before)?,
+                None => self.rows.key(group, index - start - 1)?,
+            };
+            read_by_key(conn, group, Index(index), key)
+        };
+        (indexes.start().0..=indexes.end().0).map(read).collect()
+    }
+
+    /// Lowers the mark of each group whose entries a batch removes: to the last entry that stays, or to the old start if a
+    /// snapshot may replace all of them.
+    fn lower_mark(&self, conn: &Connection, batch: &[(GroupId, impl AsRef<[Write]>)]) -> Result<(), StorageError> {
+        let mut lowered = None;
+        for (group, writes) in batch {
+            let (stored, writes) = (&self.stored[group.position()], writes.as_ref());
+            let lowest = writes.iter().map(|w| w.from).min().expect("an append of no writes");
+            if lowest <= stored.end.last {
+                let moves = writes.iter().any(|w| w.start.is_some());
+                let kept = if moves {
+                    stored.beginning.end()
+                } else {
+                    end_at(conn, &self.rows, *group, stored, lowest.prev())?
+                };
+                lowered.get_or_insert_with(|| self.ends())[group.position()] = LogEnd { hard: stored.end.hard, ..kept };
+            }
+        }
+        lowered.map_or(Ok(()), |ends| self.mark.set(&ends).and_then(|()| self.mark.sync()))
+    }
+
+    /// Deletes the log of a group whose replica has moved away, and returns its term and vote, which stay.
+    ///
+    /// The replica counts as damaged from now on: it does not vote until a leader has resynced it. So a deletion can never lose
+    /// a committed entry, even if this node is wrong about the move.
+    ///
+    /// # Errors
+    /// The disk failed: the process must end.
+    pub fn delete_group(&mut self, conn: &mut Connection, group: GroupId) -> Result<HardState, StorageError> {
+        let error = StorageError::sqlite(LOG);
+        let LogEnd { last, hard, .. } = self.stored[group.position()].end;
+        let until = hard.damage.map_or(last, |damage| damage.until.max(last));
+        let hard = HardState { damage: (until > Index(0)).then_some(Damage { until, term: hard.term }), ..hard };
+        self.stored[group.position()] =
+            Stored { beginning: Beginning::default(), end: LogEnd { hard, ..LogEnd::default() } };
+        self.set_mark()?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
+        self.rows.clear(&tx, group).map_err(&error)?;
+        write_beginning(&tx, group, &Beginning::default())?;
+        write_hard(&tx, group, hard)?;
+        tx.commit().map_err(&error)?;
+        Ok(hard)
+    }
+}
+
+/// Executes one write inside a transaction.
+fn apply_write(
+    tx: &Transaction<'_>,
+    rows: &mut Rows,
+    group: GroupId,
+    now: &mut Stored,
+    write: &Write,
+) -> Result<(), StorageError> {
+    if let Some(start) = &write.start {
+        move_start(tx, rows, group, now, start, write.from)?;
+        rows.keep_archived(group, write.archived);
+    }
+    if write.from <= now.end.last {
+        let kept = end_at(tx, rows, group, now, write.from.prev())?;
+        rows.truncate(tx, group, now.count_to(kept.last)).map_err(StorageError::sqlite(LOG))?;
+        now.end = LogEnd { hard: now.end.hard, ..kept };
+    }
+    for entry in &write.entries {
+        now.end = insert(tx, rows, group, now.end, entry)?;
+    }
+    if write.hard != now.end.hard {
+        write_hard(tx, group, write.hard)?;
+        now.end.hard = write.hard;
+    }
+    Ok(())
+}
+
+/// Moves the start of the stored log: after a compaction, or to the end of a snapshot.
+fn move_start(
+    tx: &Transaction<'_>,
+    rows: &mut Rows,
+    group: GroupId,
+    now: &mut Stored,
+    start: &LogStart,
+    from: Index,
+) -> Result<(), StorageError> {
+    let LogStart { index, term, .. } = *start;
+    assert!(index >= now.beginning.start.index, "the start of the log would move back to {index}");
+    let known = find_end(tx, rows, group, now, index)?.filter(|known| known.last_term == term);
+    now.beginning = match known {
+        Some(known) => {
+            rows.retire(group, now.count_to(index));
+            Beginning { start: start.clone(), chain: known.chain }
+        }
+        None => {
+            assert_eq!(from, index.next(), "a snapshot that the log does not contain replaces the whole log");
+            rows.truncate(tx, group, 0).map_err(StorageError::sqlite(LOG))?;
+            let beginning = Beginning::after(start.clone());
+            now.end = LogEnd { hard: now.end.hard, ..beginning.end() };
+            beginning
+        }
+    };
+    write_beginning(tx, group, &now.beginning)
+}
+
+/// What the mark records if the log ends at `index`.
+fn end_at(
+    db: &impl Database,
+    rows: &Rows,
+    group: GroupId,
+    stored: &Stored,
+    index: Index,
+) -> Result<LogEnd, StorageError> {
+    let missing = || StorageError::Corrupt(format!("entry {index} is missing"));
+    find_end(db, rows, group, stored, index)?.ok_or_else(missing)
+}
+
+fn find_end(
+    db: &impl Database,
+    rows: &Rows,
+    group: GroupId,
+    stored: &Stored,
+    index: Index,
+) -> Result<Option<LogEnd>, StorageError> {
+    if index == stored.beginning.start.index {
+        return Ok(Some(stored.beginning.end()));
+    }
+    let Some(key) = rows.key(group, index.0.wrapping_sub(stored.beginning.start.index.next().0)) else {
+        return Ok(None);
+    };
+    let row: Option<(i64, Vec<u8>)> = db
+        .first_row("select term, chain from entries where key = ?", [key], |row| row.try_into())
+        .map_err(StorageError::sqlite(LOG))?;
+    let Some((term, chain)) = row else { return Ok(None) };
+    let chain = <[u8; 16]>::try_from(chain)
+        .map_err(|_| StorageError::Corrupt(format!("the chain of entry {index} has the wrong length")))?;
+    let hard = HardState::default();
+    Ok(Some(LogEnd { last: index, last_term: Term(term.cast_unsigned()), chain: Chain(chain), hard }))
+}
+
+fn insert(
+    tx: &Transaction<'_>,
+    rows: &mut Rows,
+    group: GroupId,
+    now: LogEnd,
+    entry: &Entry,
+) -> Result<LogEnd, StorageError> {
+    assert_eq!(entry.index, now.last.next(), "a write leaves a gap in the stored log");
+    let raw = Raw::from(entry);
+    let (chain, place) = (now.chain.then(&raw), place(group, raw.index));
+    let sql = match rows.has_several_groups() {
+        true => "insert into entries (place, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
+        false => "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)",
+    };
+    let row = params![place, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
+    let key = tx.with_statement(sql, |insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
+    rows.push(group, Row { key, payload_bytes: raw.payload.len() });
+    Ok(LogEnd { last: entry.index, last_term: entry.term, chain, hard: now.hard })
+}
+
+fn write_beginning(tx: &Transaction<'_>, group: GroupId, beginning: &Beginning) -> Result<(), StorageError> {
+    let Beginning { start: LogStart { index, term, membership }, chain } = beginning;
+    let (sum, membership) = (beginning.checksum(group), membership_bytes(membership));
+    let row = params![signed(group.0), signed(index.0), signed(term.0), &chain.0[..], membership, sum];
+    tx.execute("insert or replace into starts values (?, ?, ?, ?, ?, ?)", row).map_err(StorageError::sqlite(LOG))
+}
+
+fn write_hard(tx: &Transaction<'_>, group: GroupId, hard: HardState) -> Result<(), StorageError> {
+    let HardState { term, voted_for, damage } = hard;
+    let vote = voted_for.map_or(0, |n| n.0);
+    let Damage { until, term: damage_term } = damage.unwrap_or(Damage { until: Index(0), term: Term(0) });
+    let sum = hard_checksum(group, hard).into();
+    let row = [signed(group.0), signed(term.0), signed(vote), sum, signed(until.0), signed(damage_term.0)];
+    tx.execute(
+        "insert or replace into hard (grp, term, voted_for, crc, damage_until, damage_term) values (?, ?, ?, ?, ?, ?)",
+        row,
+    )
+    .map_err(StorageError::sqlite(LOG))
+}

@@ -1,0 +1,67 @@
+//! Keeps a file that a node gives up as `NAME.damaged`, the newest of each name. [`super::salvage`] reads them.
+
+use super::read_errors::read_or_zeros;
+use crate::storage::{directory::Files, error::StorageError};
+
+/// Bytes that are copied at a time.
+const COPIED_BYTES: usize = 1 << 20;
+
+pub(crate) fn damaged(name: &str) -> String {
+    format!("{name}.damaged")
+}
+
+/// Sets a database or the mark aside, if it exists.
+pub(crate) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageError> {
+    if exists(files, name)? { put_aside_as(files, name, name) } else { remove(files, name) }
+}
+
+/// As [`put_aside`], but an empty database is removed if it would replace an earlier one, which may be the last copy.
+pub(crate) fn put_aside_unless_empty(
+    files: &dyn Files,
+    name: &str,
+    is_empty: impl FnOnce() -> bool,
+) -> Result<(), StorageError> {
+    if exists(files, &damaged(name))? && is_empty() { remove(files, name) } else { put_aside(files, name) }
+}
+
+/// Lets a file take the place of what was set aside under a name.
+///
+/// The write-ahead log is copied before the database is renamed. So a crash leaves neither the old name nor the new one with a
+/// database that lacks its write-ahead log, and would look complete.
+pub(crate) fn put_aside_as(files: &dyn Files, file: &str, name: &str) -> Result<(), StorageError> {
+    let (io, kept) = (StorageError::io("data directory"), damaged(name));
+    remove(files, &kept)?;
+    copy_file(files, &wal(file), (files, &wal(&kept)))?;
+    files.rename(file, &kept).map_err(io)?;
+    remove(files, file)
+}
+
+pub(crate) fn exists(files: &dyn Files, name: &str) -> Result<bool, StorageError> {
+    files.size(name).map(|size| size.is_some()).map_err(StorageError::io("data directory"))
+}
+
+/// Copies a database, if it exists, with its write-ahead log. Unreadable blocks become zeros. Durable when it returns.
+pub(crate) fn copy(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
+    remove(to, copy)?;
+    copy_file(from, name, (to, copy))?;
+    copy_file(from, &wal(name), (to, &wal(copy)))
+}
+
+pub(crate) fn copy_file(from: &dyn Files, name: &str, (to, copy): (&dyn Files, &str)) -> Result<(), StorageError> {
+    let io = StorageError::io("a file that was set aside");
+    let bytes = from.size(name).map_err(&io)?.unwrap_or(0);
+    for at in (0..bytes).step_by(COPIED_BYTES) {
+        read_or_zeros(from, name, at, COPIED_BYTES).and_then(|bytes| to.write_at(copy, at, &bytes)).map_err(&io)?;
+    }
+    if bytes > 0 { to.sync(copy).map_err(io) } else { Ok(()) }
+}
+
+/// Removes a database with its journals.
+pub(crate) fn remove(files: &dyn Files, name: &str) -> Result<(), StorageError> {
+    let mut names = ["", "-wal", "-journal"].into_iter().map(|suffix| format!("{name}{suffix}"));
+    names.try_for_each(|name| files.remove(&name)).map_err(StorageError::io("data directory"))
+}
+
+fn wal(name: &str) -> String {
+    format!("{name}-wal")
+}

@@ -1,0 +1,90 @@
+//! Gives a stopped node a state database that is [salvaged](super::salvage) from the files of several nodes.
+//!
+//! This is the way back when no node of a group has an intact state, so that none can send a snapshot. The nodes have kept their logs
+//! and votes, so no entry is lost. Invariant: the node's log continues the state that is installed. All other files are only read.
+
+use raftdeck_raft::{GroupId, Index};
+
+use super::{
+    damaged_files::{copy, remove},
+    read_errors::give_up_unreadable_blocks,
+    salvage::{Goal, Losses, Salvage, Salvaged, Scope},
+};
+use crate::storage::{
+    GroupFiles, INSTALLING, Identity, OpenedGroup, STATE, Tail, directory::Files, error::StorageError, open_groups,
+    sqlite::close, state::offline_copy::StateCopy,
+};
+
+#[derive(Debug)]
+pub struct Merge<'a> {
+    /// The node's own is the first.
+    pub directories: &'a [&'a dyn Files],
+    /// Gets copies of their databases.
+    pub scratch: &'a dyn Files,
+    /// Whether a state that lacks records is installed, too.
+    pub accepts_losses: bool,
+}
+
+/// The state of a group.
+#[derive(Debug)]
+pub struct Merged {
+    pub applied: Index,
+    pub live_jobs: usize,
+    pub losses: Losses,
+    pub is_installed: bool,
+}
+
+#[derive(Debug)]
+pub struct GroupOutcome {
+    pub group: GroupId,
+    pub state: Result<Merged, StorageError>,
+}
+
+impl Merge<'_> {
+    /// Merges a state for each group of which the node has none.
+    ///
+    /// # Errors
+    /// The node runs, or its directory cannot be opened.
+    pub fn install(&self, groups: usize, identity: &Identity) -> Result<Vec<GroupOutcome>, StorageError> {
+        if self.accepts_losses {
+            give_up_unreadable_blocks(self.directories[0], groups)?;
+        }
+        // The log store keeps the directory locked.
+        let node = open_groups(self.directories[0], groups, identity)?;
+        let mut outcomes = Vec::new();
+        for (group, opened) in GroupId::all(groups).zip(node.groups) {
+            if Index(opened.machine.applied()) < opened.found.start.index {
+                outcomes.push(GroupOutcome { group, state: self.install_group(group, opened) });
+            } else if opened.found.hard.damage.is_some() && opened.machine.applied() == 0 {
+                let why = "this node has lost entries of its log, too".to_owned();
+                outcomes.push(GroupOutcome { group, state: Err(StorageError::NeedsNewEpoch(why)) });
+            }
+        }
+        Ok(outcomes)
+    }
+
+    fn install_group(
+        &self,
+        group: GroupId,
+        OpenedGroup { state, found, .. }: OpenedGroup,
+    ) -> Result<Merged, StorageError> {
+        close(state)?;
+        let log = Tail { start: found.start, entries: found.entries, owner: Some(found.storage_id.clone()) };
+        let salvage = Salvage::of_directories(self.directories, Scope::All, group, (self.scratch, INSTALLING))?;
+        let salvaged = salvage.run(Goal::StartOf(&log), self.scratch)?;
+        let Salvaged { end, losses } =
+            salvaged.ok_or_else(|| StorageError::Corrupt("no directory has a state".into()))?;
+        if let Some(table) = losses.table_of_counters() {
+            return Err(StorageError::NeedsNewEpoch(format!("ids or tokens could repeat without the table {table}")));
+        }
+        let machine = StateCopy::open(self.scratch, group, INSTALLING)?.close(&found.storage_id)?;
+        let is_installed = losses.is_empty() || self.accepts_losses;
+        if is_installed {
+            let own = GroupFiles { files: self.directories[0], group };
+            copy(self.scratch, INSTALLING, (&own, INSTALLING))?;
+            remove(&own, STATE)?;
+            own.rename(INSTALLING, STATE).map_err(StorageError::io(STATE))?;
+        }
+        Ok(Merged { applied: end.index, live_jobs: machine.service().jobs.live_count(), losses, is_installed })
+    }
+}

@@ -1,0 +1,93 @@
+//! What a restored cluster does as soon as it runs.
+
+use std::collections::BTreeMap;
+
+use raftdeck_jobs::JobState;
+use raftdeck_shared::cluster::JobSettings;
+use raftdeck_state_machine::Feature;
+use tokio_rusqlite::rusqlite::{self, Connection};
+
+use super::restore::Start;
+use crate::{
+    group::Machine,
+    storage::{
+        STATE,
+        error::StorageError,
+        jobs::{self, finished_bytes, retention::limits},
+        transaction::Database as _,
+    },
+};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Outlook {
+    /// Unfinished jobs that are due, or were running.
+    pub due_jobs: u64,
+    /// Schedules that are not paused.
+    pub schedules: u64,
+    /// Jobs whose time to start has run out.
+    pub expired_jobs: u64,
+    /// Finished jobs that are beyond retention by their age, number or size.
+    pub deleted_jobs: u64,
+}
+
+impl Outlook {
+    pub(crate) fn of(conn: &Connection, machine: &Machine, start: &Start) -> Result<Outlook, StorageError> {
+        let jobs = &machine.service().jobs;
+        let now_ms = start.now_ms;
+        let error = StorageError::sqlite(STATE);
+        let is_bounded = start.keep.keep_finished_mb.is_some() || machine.began_with(Feature::RetentionBytes);
+        let beyond_bound = match start.finished_bytes_max {
+            Some(bytes_max) if is_bounded => {
+                finished_bytes::count_beyond(conn, &start.keep, bytes_max).map_err(&error)?
+            }
+            _ => 0,
+        };
+        let mut outlook = Outlook {
+            schedules: jobs.schedules_after("").filter(|(_, _, state)| state.next_ms.is_some()).count() as u64,
+            deleted_jobs: beyond_retention(conn, &start.keep, now_ms).map_err(&error)?.max(beyond_bound),
+            ..Outlook::default()
+        };
+        jobs::store::read_live(conn, |live| {
+            for job in live {
+                let waits = matches!(job.state, JobState::Blocked | JobState::Suspended) || jobs.is_paused(&job.queue);
+                if job.expires_at_ms().is_some_and(|at_ms| at_ms <= now_ms) {
+                    outlook.expired_jobs += 1;
+                } else if !waits && job.run_at_ms <= now_ms {
+                    outlook.due_jobs += 1;
+                }
+            }
+        })?;
+        Ok(outlook)
+    }
+
+    /// The sum for two groups.
+    #[must_use]
+    pub fn plus(self, other: Outlook) -> Outlook {
+        Outlook {
+            due_jobs: self.due_jobs + other.due_jobs,
+            schedules: self.schedules + other.schedules,
+            expired_jobs: self.expired_jobs + other.expired_jobs,
+            deleted_jobs: self.deleted_jobs + other.deleted_jobs,
+        }
+    }
+}
+
+fn beyond_retention(conn: &Connection, keep: &JobSettings, now_ms: u64) -> rusqlite::Result<u64> {
+    let newest_first =
+        "select queue, at_ms from finish_order cross join finished on finished.id = job order by seq desc";
+    conn.with_statement(newest_first, |select| {
+        let mut rows = select.query([])?;
+        let mut seen_by_rule = BTreeMap::new();
+        let mut deleted = 0;
+        while let Some(row) = rows.next()? {
+            let (rule, own) = keep.queues.get_key_value(row.get_ref(0)?.as_str().unwrap_or_default()).unzip();
+            let (jobs_max, age_max_ms) = limits(keep, own.copied().unwrap_or_default());
+            let seen: &mut u64 = seen_by_rule.entry(rule).or_default();
+            *seen += 1;
+            if *seen > jobs_max || row.get::<_, i64>(1)?.cast_unsigned() < now_ms.saturating_sub(age_max_ms) {
+                deleted += 1;
+            }
+        }
+        Ok(deleted)
+    })
+}

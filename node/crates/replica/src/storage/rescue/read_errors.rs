@@ -1,0 +1,133 @@
+//! Blocks that the disk cannot read.
+//!
+//! A bad sector, or a failed checksum of the file system, gives an error instead of wrong bytes. SQLite reports that error as
+//! corruption. But the error may be transient, so a node waits a little before it gives up a file that it cannot read.
+
+use std::io;
+
+use raftdeck_raft::GroupId;
+
+use super::damaged_files::copy_file;
+use crate::storage::{LOG, STATE, directory::Files, error::StorageError, group_files::name_in};
+
+/// File systems and disks fail in units of this size.
+pub(crate) const BLOCK_BYTES: u64 = 4096;
+
+/// Bytes that are tried at a time in a search for unreadable blocks.
+const SCANNED_BYTES: usize = 1 << 20;
+
+/// How often a starting node tries an unreadable block again, with a [pause](Files::pause) before each attempt.
+const ATTEMPTS_AT_START: usize = 10;
+
+/// A file is copied to this name before the copy replaces it.
+const READABLE_COPY: &str = "readable.tmp";
+
+/// `EIO`, which has this number on all systems.
+pub const UNREADABLE: i32 = 5;
+
+/// `EBADMSG` and `EUCLEAN`, with which file systems of Linux report a failed checksum.
+const FAILED_CHECKSUM: [i32; 2] = [74, 117];
+
+fn is_unreadable(error: &io::Error) -> bool {
+    error.raw_os_error().is_some_and(|code| code == UNREADABLE || FAILED_CHECKSUM.contains(&code))
+}
+
+/// A part of a file, with zeros in the place of unreadable blocks.
+struct Part {
+    bytes: Vec<u8>,
+    /// The offsets of those blocks.
+    unreadable: Vec<u64>,
+}
+
+fn read_part(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Part> {
+    match files.read_at(name, offset, bytes_max) {
+        Err(error) if is_unreadable(&error) => {}
+        read => return read.map(|bytes| Part { bytes, unreadable: Vec::new() }),
+    }
+    let end = files.size(name)?.unwrap_or(0).min(offset + bytes_max as u64);
+    let mut part = Part { bytes: Vec::new(), unreadable: Vec::new() };
+    let mut at = offset;
+    while at < end {
+        let length = ((at + 1).next_multiple_of(BLOCK_BYTES).min(end) - at) as usize;
+        match files.read_at(name, at, length) {
+            Ok(bytes) => part.bytes.extend(bytes),
+            Err(error) if is_unreadable(&error) => {
+                part.bytes.resize(part.bytes.len() + length, 0);
+                part.unreadable.push(at);
+            }
+            Err(error) => return Err(error),
+        }
+        at += length as u64;
+    }
+    Ok(part)
+}
+
+/// As [`Files::read_at`], but an unreadable block reads as zeros. Only for callers that verify what they read.
+pub(crate) fn read_or_zeros(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
+    read_part(files, name, offset, bytes_max).map(|part| part.bytes)
+}
+
+/// Reads a whole file, and returns the offsets of the blocks that cannot be read.
+pub(crate) fn unreadable_blocks(files: &dyn Files, name: &str) -> Result<Vec<u64>, StorageError> {
+    let io = StorageError::io("data directory");
+    let mut unreadable = Vec::new();
+    for offset in (0..files.size(name).map_err(&io)?.unwrap_or(0)).step_by(SCANNED_BYTES) {
+        unreadable.extend(read_part(files, name, offset, SCANNED_BYTES).map_err(&io)?.unreadable);
+    }
+    Ok(unreadable)
+}
+
+/// Waits a little for a file that looked corrupt to become readable. Returns whether all of it can be read now.
+///
+/// # Errors
+/// Most of the file cannot be read. Then the disk has failed as a whole, and the file may well be intact.
+pub(crate) fn await_readable(files: &dyn Files, name: &'static str) -> Result<bool, StorageError> {
+    let io = StorageError::io(name);
+    let unreadable = unreadable_blocks(files, name)?;
+    let Some(&first) = unreadable.first() else { return Ok(true) };
+    for _ in 0..ATTEMPTS_AT_START {
+        files.pause();
+        if files.read_at(name, first, 1).is_ok() {
+            return Ok(true);
+        }
+    }
+    let file_bytes = files.size(name).map_err(&io)?.unwrap_or(0);
+    if unreadable.len() as u64 * BLOCK_BYTES > file_bytes / 2 {
+        return Err(io(io::Error::from_raw_os_error(UNREADABLE)));
+    }
+    Ok(false)
+}
+
+/// Reads bytes without which a node cannot start. It waits a little for a read error to end, and then names the way out.
+pub(crate) fn read_at_start(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
+    for _ in 0..ATTEMPTS_AT_START {
+        match files.read_at(name, offset, bytes_max) {
+            Err(error) if is_unreadable(&error) => files.pause(),
+            read => return read,
+        }
+    }
+    Err(io::Error::other(format!(
+        "the disk cannot read a block of {name}; `raftdeck recover NODE --merge --to FILE` saves all else, and a node \
+         with healthy peers can start with an empty directory"
+    )))
+}
+
+/// The names of all databases of a node.
+pub(crate) fn databases(groups: usize) -> impl Iterator<Item = String> {
+    [LOG.to_owned()].into_iter().chain(GroupId::all(groups).map(|group| name_in(group, STATE)))
+}
+
+/// Replaces each database or write-ahead log that has unreadable blocks by a copy with zeros in their place. Only for an operator
+/// who has accepted the loss.
+pub(crate) fn give_up_unreadable_blocks(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
+    let io = StorageError::io("data directory");
+    let _lock = files.mark()?;
+    for name in databases(groups).flat_map(|database| [format!("{database}-wal"), database]) {
+        if !unreadable_blocks(files, &name)?.is_empty() {
+            files.remove(READABLE_COPY).map_err(&io)?;
+            copy_file(files, &name, (files, READABLE_COPY))?;
+            files.rename(READABLE_COPY, &name).map_err(&io)?;
+        }
+    }
+    Ok(())
+}

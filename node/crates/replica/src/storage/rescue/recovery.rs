@@ -1,0 +1,173 @@
+//! Makes the state database with which a group continues as a new generation. [`crate::group::recovery`] decides.
+//!
+//! The new database is installed like a snapshot. So a crash leaves the old replica or the new one.
+
+use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
+use tokio_rusqlite::rusqlite::Connection;
+use tracing::warn;
+
+use super::{
+    damaged_files::{exists, put_aside_as, remove},
+    salvage::{Goal, Losses, Salvage, Salvaged, Scope},
+    set_aside::{self, ASIDE},
+};
+use crate::{
+    group::{
+        Machine, Refused,
+        recovery::{Order, Source},
+    },
+    storage::{
+        GroupFiles, INSTALLING, STATE, Tail,
+        directory::Files,
+        error::StorageError,
+        snapshot,
+        state::{offline_copy::StateCopy, store::StateStore},
+    },
+};
+
+/// The complete copy of a replica that is being replaced. It is set aside only afterwards, because it may take the place of the source.
+const REPLACED: &str = "replaced.db";
+
+/// What the storage must know of the replica that is replaced.
+#[derive(Clone, Debug)]
+pub struct Before {
+    tail: Tail,
+    lacks_state: bool,
+    term: Term,
+    storage: StorageId,
+}
+
+impl Before {
+    #[must_use]
+    pub fn of(raft: &Raft) -> Before {
+        Before { tail: Tail::of(raft), lacks_state: raft.lacks_state(), term: raft.term(), storage: raft.storage() }
+    }
+}
+
+/// The replica of the new generation.
+#[derive(Debug)]
+pub struct Recovered {
+    pub found: Restart,
+    pub machine: Machine,
+    pub kept: Kept,
+}
+
+/// What a new generation has of its source.
+#[derive(Debug)]
+pub struct Kept {
+    /// The last entry of the source.
+    pub last: Index,
+    pub losses: Losses,
+}
+
+impl Recovered {
+    /// The write that must be durable before the replica starts.
+    #[must_use]
+    pub fn write(&self) -> Write {
+        let Restart { hard, start, .. } = &self.found;
+        Write {
+            archived: 0,
+            seq: WriteSeq(0),
+            hard: *hard,
+            start: Some(start.clone()),
+            from: start.index.next(),
+            entries: Vec::new(),
+        }
+    }
+}
+
+/// Replaces the state database of a group. Runs on its thread. After a refusal or a trial, the replica is as it was.
+/// Otherwise it is set aside, unless the new one has all its data.
+///
+/// # Errors
+/// The new database could not be put in place: the process must end.
+pub fn install(
+    conn: &mut Connection,
+    files: &GroupFiles<&dyn Files>,
+    store: &StateStore,
+    order: &Order,
+    before: &Before,
+) -> Result<Result<Recovered, Refused>, StorageError> {
+    let mut has_copy = false;
+    let prepared = prepare(files, store, order, before).and_then(|prepared| {
+        if prepared.as_ref().is_ok_and(|new| order.source != Source::Replica || !new.kept.losses.is_empty()) {
+            has_copy = set_aside::copy_aside(conn, files, store, order.recovery.group, &before.tail)?;
+        }
+        Ok(prepared)
+    });
+    let prepared = prepared.unwrap_or_else(|error| Err(Refused::NotNow(error.in_group(files.group).to_string())));
+    if prepared.is_err() || order.is_trial {
+        remove(files, INSTALLING).and_then(|()| remove(files, ASIDE))?;
+    } else {
+        if has_copy {
+            files.rename(ASIDE, REPLACED).map_err(StorageError::io(STATE))?;
+        }
+        snapshot::put_in_place(conn, files)?;
+        settle(files)?;
+    }
+    Ok(prepared)
+}
+
+/// Ends an installation, also one that a crash has interrupted: sets the copy of the old replica aside if the new one is in place.
+pub(crate) fn settle(files: &dyn Files) -> Result<(), StorageError> {
+    if !exists(files, REPLACED)? {
+        return Ok(());
+    }
+    if exists(files, INSTALLING)? { remove(files, REPLACED) } else { put_aside_as(files, REPLACED, STATE) }
+}
+
+/// Leaves the source as [`INSTALLING`].
+fn salvage(files: &GroupFiles<&dyn Files>, order: &Order, before: &Before) -> Result<Option<Salvaged>, StorageError> {
+    let mut salvage = Salvage::new(order.recovery.group, INSTALLING);
+    match order.source {
+        Source::Replica => {
+            salvage.add_state((files, STATE), files, &|| ())?;
+            salvage.logs.extend([before.tail.clone()]);
+            salvage.logs.extend(order.other_log.clone());
+        }
+        Source::SetAside => {
+            salvage.add_directories(std::slice::from_ref(files), Scope::SetAside, files)?;
+            if before.lacks_state {
+                salvage.logs.push(before.tail.clone());
+            }
+        }
+        Source::Empty => {}
+    }
+    salvage.run(Goal::Newest, files)
+}
+
+fn prepare(
+    files: &GroupFiles<&dyn Files>,
+    store: &StateStore,
+    order: &Order,
+    before: &Before,
+) -> Result<Result<Recovered, Refused>, StorageError> {
+    let group = order.recovery.group;
+    let losses = match salvage(files, order, before)? {
+        Some(salvaged) => salvaged.losses,
+        None if order.source == Source::Empty => Losses::default(),
+        None => return Ok(Err(Refused::NotNow(format!("this node has set aside nothing of group {}", group.0)))),
+    };
+    if !losses.is_empty() && !order.is_trial {
+        warn!(
+            "group {} continues without {} corrupt jobs, and with gaps in the tables {:?}",
+            group.0,
+            losses.job_count(),
+            losses.tables
+        );
+    }
+    let mut state = StateCopy::open(files, group, INSTALLING)?;
+    let last = state.end.index;
+    let start = match order.begin(&mut state.machine, &state.end, (before.term, before.storage)) {
+        Ok(start) => start,
+        Err(refused) => return Ok(Err(refused)),
+    };
+    state.end = start.clone();
+    let machine = state.close(store.storage_id())?;
+    let hard = HardState { term: start.term, voted_for: None, damage: None };
+    Ok(Ok(Recovered {
+        found: Restart { hard, applied: start.index, start, entries: Vec::new() },
+        machine,
+        kept: Kept { last, losses },
+    }))
+}

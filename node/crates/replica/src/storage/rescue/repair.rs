@@ -1,0 +1,198 @@
+//! Rewrites one corrupt record of the state database from a peer's copy.
+//!
+//! The peer may be ahead or behind, so its copy may be another version of the record. Invariant: a copy is written only if
+//! something that this database has stored proves that it is the same version.
+//!
+//! | what is corrupt | the proof |
+//! |---|---|
+//! | the payload of a job | the digest in the job's record |
+//! | the texts of a job that was written without them | the numbers of its events; the error may be that of a later attempt |
+//! | the record of a finished job | its digest in the table `finish_order` |
+//! | the record of an unfinished job that a copy of the state has lost | its digest, which that has taken from memory |
+//! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
+
+use std::sync::LazyLock;
+
+use raftdeck_jobs::{Job, JobId, limits::PAYLOAD_ROW_BYTES_MIN};
+use raftdeck_state_machine::Schema;
+use tokio_rusqlite::{
+    params,
+    rusqlite::{Connection, Row, types::Value},
+};
+
+use crate::{
+    group::Machine,
+    storage::{
+        STATE,
+        error::StorageError,
+        jobs::{
+            self, deletion,
+            payloads::{self, Layout},
+            rows::read_job,
+        },
+        sqlite::{blob, read_with},
+        state::{
+            record::{Record, RowKey},
+            store::{CHECKSUM_BYTES, checked},
+        },
+        transaction::{Database as _, Transaction},
+    },
+};
+
+/// Selects the rows that [`check_job`] takes.
+pub(crate) const JOB_TABLES: [&str; 2] =
+    ["select record, crc, id from live", "select record, crc, id, state, queue, handler from finished"];
+
+/// The tables of the services whose rows have a checksum.
+pub(crate) static TABLES: LazyLock<Vec<Schema>> = LazyLock::new(|| {
+    Machine::new().tables().into_iter().map(|table| table.schema()).filter(|schema| schema.has_record).collect()
+});
+
+/// The state of a record after [`repair`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// It was written again or deleted meanwhile.
+    Healthy,
+    Repaired,
+    Corrupt,
+}
+
+/// Reads a record for a peer. `None` if this database does not have it.
+///
+/// # Errors
+/// The record is corrupt here too, or the disk failed.
+pub fn read_copy(conn: &Connection, record: &Record) -> Result<Option<Vec<u8>>, StorageError> {
+    let copy = match record {
+        Record::Job(id) => jobs::store::find_all(conn, &[*id]).map(|jobs| jobs.first().map(Job::encode)),
+        Record::Row { table, key } => read_row(conn, table, key).and_then(|row| {
+            row.as_deref().map(checked).transpose()?;
+            Ok(row)
+        }),
+    };
+    copy.map_err(|error| error.in_record(record.clone()))
+}
+
+/// Checks a record again, and rewrites it if it is corrupt and the copy is the same version.
+///
+/// # Errors
+/// The disk failed, or the table is corrupt beyond this record.
+pub fn repair(conn: &Connection, record: &Record, copy: Option<&[u8]>) -> Result<Verdict, StorageError> {
+    match record {
+        Record::Job(id) => repair_job(conn, *id, copy),
+        Record::Row { table, key } => repair_row(conn, table, key, copy),
+    }
+}
+
+/// A peer names the table, so only a known one may become part of a query.
+fn read_row(conn: &Connection, table: &str, key: &RowKey) -> Result<Option<Vec<u8>>, StorageError> {
+    let Some(schema) = TABLES.iter().find(|schema| schema.table == table) else { return Ok(None) };
+    let sql = format!("select record from {} where {} = ?", schema.table, schema.key);
+    Ok(read_with(conn, &sql, vec![key.to_sql()], |row| Ok(blob(row, 0)?.to_vec()))?.pop())
+}
+
+fn repair_row(conn: &Connection, table: &str, key: &RowKey, copy: Option<&[u8]>) -> Result<Verdict, StorageError> {
+    let Some(stored) = read_row(conn, table, key)?.filter(|stored| checked(stored).is_err()) else {
+        return Ok(Verdict::Healthy);
+    };
+    let Some(copy) = copy.filter(|copy| checked(copy).is_ok()) else { return Ok(Verdict::Corrupt) };
+    let (checksum, record) = copy.split_at(CHECKSUM_BYTES);
+    if !stored.starts_with(checksum) && stored.get(CHECKSUM_BYTES..) != Some(record) {
+        return Ok(Verdict::Corrupt);
+    }
+    let sql = format!("insert or replace into {table} values (?, ?)");
+    Transaction::run(conn, |tx| tx.execute(&sql, params![key.to_sql(), copy])).map_err(StorageError::sqlite(STATE))?;
+    Ok(Verdict::Repaired)
+}
+
+/// Checks the record of a job, its payload, and the columns that repeat parts of the record. Returns the record.
+pub(crate) fn check_job(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
+    let job = read_job(row)?;
+    jobs::rows::whole(conn, &job)?;
+    let has_text = |column, text: &str| row.get_ref(column).is_ok_and(|value| value == text.into());
+    let has_columns = !job.state.is_final()
+        || (row.get(3) == Ok(job.state.number()) && has_text(4, &job.queue) && has_text(5, &job.handler));
+    if row.get(2) != Ok(job.id.0.cast_signed()) || !has_columns {
+        return Err(StorageError::Corrupt(format!("{STATE}: the row of job {} differs from its record", job.id)));
+    }
+    Ok(job)
+}
+
+/// What is left of a corrupt job.
+struct Remains {
+    /// The record, if only the payload or another column is corrupt.
+    job: Option<Job>,
+    bytes: Vec<u8>,
+    crc: Option<u32>,
+}
+
+fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdict, StorageError> {
+    let Some(remains) = read_remains(conn, id)? else { return Ok(Verdict::Healthy) };
+    if remains.job.as_ref().is_some_and(|job| job.id != id) {
+        return Err(StorageError::Corrupt(format!("{STATE}: the record of a job is in the row of another")));
+    }
+    let Some(copy) = copy.and_then(|copy| Job::decode(copy).ok()).filter(|copy| copy.id == id) else {
+        return Ok(Verdict::Corrupt);
+    };
+    let error = StorageError::sqlite(STATE);
+    let tx = Transaction::begin(conn).map_err(&error)?;
+    let verified = match &remains.job {
+        Some(job) if job.lacks_notes() && copy.event_count() < job.event_count() => None,
+        Some(job) => job.clone().with_notes_of(&copy).with_payload(copy.payload),
+        None => is_same_version(&tx, &remains, &copy)?.then_some(copy),
+    };
+    let Some(job) = verified else { return Ok(Verdict::Corrupt) };
+    let payload_row = payloads::digest(&tx, id);
+    let record = if payload_row.map_err(&error)?.is_some() && job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN {
+        let layout = Layout::of(&tx).map_err(&error)?;
+        payloads::replace(&tx, layout, &job).map_err(&error)?;
+        jobs::rows::head(&job)
+    } else {
+        jobs::rows::whole_record(&tx, &job)?
+    };
+    replace_job(&tx, &job, &record)?;
+    tx.commit().map_err(&error)?;
+    Ok(Verdict::Repaired)
+}
+
+/// `None` if the job is healthy or is not there.
+fn read_remains(conn: &Connection, id: JobId) -> Result<Option<Remains>, StorageError> {
+    let remains_of = |row: &Row<'_>| match check_job(conn, row) {
+        Err(error) if error.is_corruption() => {
+            let bytes = blob(row, 0).unwrap_or_default().to_vec();
+            Ok(Some(Remains { job: read_job(row).ok(), bytes, crc: row.get(1).ok() }))
+        }
+        checked => checked.map(|_| None),
+    };
+    for select in JOB_TABLES {
+        let id = vec![Value::Integer(id.0.cast_signed())];
+        if let Some(remains) = read_with(conn, &format!("{select} where id = ?"), id, remains_of)?.pop() {
+            return Ok(remains);
+        }
+    }
+    Ok(None)
+}
+
+fn is_same_version(tx: &Transaction<'_>, remains: &Remains, copy: &Job) -> Result<bool, StorageError> {
+    if let Some(order) = deletion::order_row(copy, copy.digest()) {
+        let sql = "select 1 from finish_order where seq = ? and job = ? and at_ms = ? and digest = ?";
+        return Ok(tx.first_row(sql, order, |_| Ok(())).map_err(StorageError::sqlite(STATE))?.is_some());
+    }
+    if remains.bytes == copy.digest().to_le_bytes() {
+        return Ok(true);
+    }
+    let encodings = [jobs::rows::head(copy), jobs::rows::whole_record(tx, copy)?, copy.encode()];
+    Ok(encodings.iter().any(|record| Some(crc32fast::hash(record)) == remains.crc || *record == remains.bytes))
+}
+
+/// Replaces the row of a job with another encoding of the same record.
+pub(crate) fn replace_job(tx: &Transaction<'_>, job: &Job, record: &[u8]) -> Result<(), StorageError> {
+    let id = job.id.0.cast_signed();
+    let crc = crc32fast::hash(record);
+    let replaced = if job.state.is_final() {
+        let row = params![job.state.number(), job.queue.as_str(), job.handler.as_str(), record, crc, id];
+        tx.execute("update finished set state = ?, queue = ?, handler = ?, record = ?, crc = ? where id = ?", row)
+    } else {
+        tx.execute("update live set record = ?, crc = ? where id = ?", params![record, crc, id])
+    };
+    replaced.map_err(StorageError::sqlite(STATE))
+}

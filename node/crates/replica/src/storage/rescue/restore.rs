@@ -1,0 +1,293 @@
+//! Begins a new cluster with the state of another one: from a backup, or from the directory of a node whose cluster has
+//! lost its majority.
+//!
+//! The old cluster may still exist, or may have done more than this state shows. So the new cluster has another id, and
+//! the nodes of the two refuse each other's messages. It begins a new [epoch](raftdeck_state_machine::Machine::await_epoch): whatever lease,
+//! session or job a client still knows from the old cluster is never taken for one of the new.
+//!
+//! No node starts on the directory of a restore that has not finished, and the next restore empties it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::Read,
+};
+
+use raftdeck_placement::Refusal;
+use raftdeck_raft::{Damage, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
+use raftdeck_shared::{
+    cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
+    wire::BackupSource,
+};
+
+use super::{
+    damaged_files::{copy, remove},
+    read_errors::give_up_unreadable_blocks,
+    salvage::{Goal, Losses, Salvage, Salvaged, Scope},
+    set_aside,
+};
+use crate::{
+    first_table::first_table,
+    group::{bootstrap, recovery},
+    storage::{
+        GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, RestoredFrom, STATE, Tail,
+        directory::{Directory, Files},
+        error::StorageError,
+        log::{
+            mark::{Mark, Reading},
+            read::{move_to_cluster, read_any_log},
+        },
+        snapshot::{
+            self,
+            backup::{self, BackupError},
+        },
+        startup::{OpenedGroup, OpenedNode, open_for_restore, open_groups, open_log},
+        state::{
+            self,
+            offline_copy::{KEEP_ALL, StateCopy},
+        },
+    },
+};
+
+/// Indexes that are left out: more than a cluster gives out in a week.
+pub const SKIPPED: u64 = 1_000_000_000;
+
+/// How a restored cluster is to start.
+#[derive(Clone, Debug, Default)]
+pub struct Start {
+    pub is_held: bool,
+    /// The retention and the time by which the [`Outlook`] is made.
+    pub keep: JobSettings,
+    pub now_ms: u64,
+    /// The bound for the finished jobs of one group: by `keep_finished_mb`, or else by the disk.
+    pub finished_bytes_max: Option<u64>,
+}
+
+/// What the directory of a node has, if that node is the only one left.
+#[derive(Clone, Debug)]
+pub struct Survivor {
+    pub identity: Identity,
+    /// The last entry of its log.
+    pub last: Index,
+    pub last_term: Term,
+    /// The entries up to here are certainly committed. Those after it may be.
+    pub committed: Index,
+    /// All members as of the last entry; empty if the log has only the first ones.
+    pub members: BTreeSet<NodeId>,
+    /// Its own disk has lost entries, too.
+    pub damage: Option<Damage>,
+    pub losses: Losses,
+}
+
+/// Returns the first members of each group of a new cluster, as one of its founders knows them: none where it has no replica.
+///
+/// # Errors
+/// The groups cannot be placed on the founders.
+pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, Refusal> {
+    if cluster.groups.count == 1 {
+        return Ok(vec![Membership::of(cluster.founders().map(|node| node.id))]);
+    }
+    let table = first_table(cluster)?;
+    Ok(table.groups().keys().map(|group| bootstrap::founders(&table, *group, node)).collect())
+}
+
+/// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
+/// have as many groups as the new cluster, unless it was made from a snapshot of etcd. Returns the outlook of its groups.
+///
+/// # Errors
+/// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
+pub fn restore(
+    directory: &Directory,
+    identity: &Identity,
+    founders: &[Membership],
+    file: impl Read,
+    start: &Start,
+) -> Result<BTreeMap<GroupId, Outlook>, BackupError> {
+    if !directory.is_new()? {
+        return Err(BackupError::NotNew);
+    }
+    let io = StorageError::io(RESTORING);
+    let lock = directory.mark()?; // Fails beside another restore.
+    directory.write_at(RESTORING, 0, &[]).and_then(|()| directory.sync(RESTORING)).map_err(&io)?;
+    directory.remove_data();
+    drop(lock);
+    let opened = open_for_restore(directory, founders.len(), identity, usize::MAX)?;
+    let outlooks = restore_groups(directory, opened, founders, file, start).inspect_err(|_| directory.clear())?;
+    directory.remove(RESTORING).map_err(io)?;
+    Ok(outlooks)
+}
+
+fn restore_groups(
+    files: &dyn Files,
+    mut opened: OpenedNode,
+    founders: &[Membership],
+    file: impl Read,
+    start: &Start,
+) -> Result<BTreeMap<GroupId, Outlook>, BackupError> {
+    let io = StorageError::io(STATE);
+    let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
+    let headers = backup::read(file, |group, at, part| match members(group) {
+        Some(_) => GroupFiles { files, group }.write_at(INSTALLING, at, part).map_err(&io),
+        None => Ok(()),
+    })?;
+    RestoredFrom::new(&headers, start.is_held).write(files)?;
+    if headers[0].source() == BackupSource::Etcd {
+        // No client knows an id of this cluster, and all know its revisions. Other groups are founded as in a new cluster.
+        let term = take_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
+        recovery::set_hold(&mut opened.groups[0].machine, start.is_held);
+        begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?;
+        return Ok(BTreeMap::new());
+    }
+    let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
+    let mut outlooks = BTreeMap::new();
+    // Group 1 comes last, because the cluster cannot start without it.
+    for group in (1..=founders.len() as u64).rev().map(GroupId) {
+        let Some(members) = members(group) else { continue };
+        restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), start.is_held)?;
+        let own = &opened.groups[group.position()];
+        outlooks.insert(group, Outlook::of(&own.state, &own.machine, start)?);
+    }
+    Ok(outlooks)
+}
+
+/// Begins a group with the database of a backup, which is in the file [`INSTALLING`]. `indexes` are the last entries of all
+/// groups in the backup. The simulator keeps each group as the first of a disk, so `files` may name another one.
+///
+/// # Errors
+/// The database is damaged, or the disk fails.
+pub fn restore_group(
+    files: &GroupFiles<&dyn Files>,
+    opened: &mut OpenedNode,
+    (group, indexes): (GroupId, &[u64]),
+    members: Membership,
+    is_held: bool,
+) -> Result<(), BackupError> {
+    let own = &mut opened.groups[files.group.position()];
+    take_state(files, own)?;
+    if indexes.len() > 1 {
+        recovery::resume(&mut own.machine, group, indexes);
+    } else {
+        recovery::forget_config(&mut own.machine);
+    }
+    recovery::set_hold(&mut own.machine, is_held);
+    // With the term of its backup, a node that was given a later one by mistake could win an election and replace acknowledged entries.
+    Ok(begin(opened, files.group, Term(1), members)?)
+}
+
+/// Replaces the state by the copy from a backup, and returns the term of its last entry.
+fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, BackupError> {
+    files.sync(INSTALLING).map_err(StorageError::io(STATE))?;
+    snapshot::put_in_place(&mut opened.state, files)?;
+    let read = state::store::read(&mut opened.state)?;
+    opened.machine = read.machine;
+    let position =
+        read.position.ok_or_else(|| StorageError::Corrupt("the backup has no position in the log".into()))?;
+    Ok(position.start.term)
+}
+
+/// Begins an empty log [`SKIPPED`] after the state of a group, with these members.
+fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
+    opened.groups[group.position()].machine.await_epoch(SKIPPED);
+    begin_at_state(opened, group, term, members)
+}
+
+fn begin_at_state(
+    opened: &mut OpenedNode,
+    group: GroupId,
+    term: Term,
+    members: Membership,
+) -> Result<(), StorageError> {
+    let OpenedNode { log, log_store, groups } = opened;
+    let OpenedGroup { state, state_store, machine, .. } = &mut groups[group.position()];
+    let changes = machine.take_changes();
+    let start = LogStart { index: Index(changes.applied), term, membership: members };
+    state_store.retention = KEEP_ALL.into();
+    state_store.write(state, &changes, &start)?;
+    let hard = HardState { term, voted_for: None, damage: None };
+    let from = start.index.next();
+    let write = Write { seq: WriteSeq(0), hard, start: Some(start), from, entries: Vec::new(), archived: 0 };
+    log_store.append_groups(log, &[(group, [write])])?;
+    log_store.set_mark()
+}
+
+/// Reads what a directory has. It needs room for a copy of the state, and repairs nothing.
+///
+/// # Errors
+/// The directory is in use, or nothing can be recovered from it.
+pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
+    let (_lock, reading) = Mark::open(files.mark()?, 1)?;
+    let Reading::Found(marked) = reading else {
+        return Err(StorageError::Corrupt("the mark cannot be read".into()));
+    };
+    let identity = owner(files)?;
+    let salvage = Salvage::of_directories(&[files], Scope::All, GroupId::FIRST, (files, INSTALLING))?;
+    let committed = salvage.applied();
+    let Salvaged { end, losses } = finish(salvage, files)?;
+    remove(files, INSTALLING)?;
+    let mark = &marked[0];
+    let acknowledged = mark.acknowledged();
+    let damage = (acknowledged > end.index).then_some(Damage { until: acknowledged, term: mark.hard.term });
+    let members = end.membership.members();
+    Ok(Survivor {
+        identity,
+        last: end.index,
+        last_term: end.term,
+        committed: committed.min(end.index),
+        members,
+        damage,
+        losses,
+    })
+}
+
+fn finish(salvage: Salvage, files: &dyn Files) -> Result<Salvaged, StorageError> {
+    salvage
+        .run(Goal::Newest, files)?
+        .ok_or_else(|| StorageError::Corrupt("nothing is left of the cluster: it has no entries".into()))
+}
+
+/// The node that a directory belongs to.
+fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
+    let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
+    let error = match open_log(files, 1, &unknown, false, None) {
+        Err(StorageError::OtherNode { found, .. }) => return Ok(found),
+        Ok((_, mut reads)) => {
+            StorageError::Corrupt(reads.remove(0).trouble.unwrap_or_else(|| format!("{LOG} belongs to no node")))
+        }
+        Err(error) => error,
+    };
+    // SQLite fails at a block that the disk cannot read. A copy has zeros there.
+    copy(files, LOG, (files, INSTALLING))?;
+    let read = files.connect(INSTALLING).and_then(|mut conn| read_any_log(&mut conn, GroupId::FIRST));
+    remove(files, INSTALLING)?;
+    read.ok().and_then(|read| read.owner).map(|owner| owner.identity).ok_or(error)
+}
+
+/// Makes the node of a directory the only member of a new cluster, with everything that its log has.
+///
+/// # Errors
+/// The directory is in use, or the disk fails. The call can be repeated.
+pub fn recover(
+    files: &dyn Files,
+    survivor: &Survivor,
+    cluster_id: &str,
+    file: &ClusterFile,
+) -> Result<(), StorageError> {
+    // The operator has accepted that data may be lost, so an old copy is good enough.
+    files.set_last_generation(&[]).map_err(StorageError::io("data directory"))?;
+    give_up_unreadable_blocks(files, 1)?;
+    let mut opened = open_groups(files, 1, &survivor.identity)?;
+    let salvage = Salvage::of_directories(&[files], Scope::All, GroupId::FIRST, (files, INSTALLING))?;
+    let Salvaged { end, losses } = finish(salvage, files)?;
+    // From now on, no node of the old cluster can reach this one.
+    move_to_cluster(&opened.log, cluster_id)?;
+    let OpenedGroup { found, machine, state, state_store } = &mut opened.groups[0];
+    if !losses.is_empty() {
+        let log = Tail { start: found.start.clone(), entries: found.entries.clone(), owner: None };
+        set_aside::keep(state, files, state_store, GroupId::FIRST, &log)?;
+    }
+    *machine = StateCopy::open(files, GroupId::FIRST, INSTALLING)?.close(&found.storage_id)?;
+    snapshot::put_in_place(state, files)?;
+    recovery::forget_addresses(machine);
+    recovery::keep_settings(machine, &ClusterSettings::of(file, RetentionScope::Cluster));
+    let term = found.hard.term.max(end.term);
+    begin(&mut opened, GroupId::FIRST, term, Membership::of([survivor.identity.node]))
+}

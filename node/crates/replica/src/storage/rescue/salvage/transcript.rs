@@ -1,0 +1,309 @@
+//! A *transcript* is a new database with every good row of a state database, and a record of where rows may be missing.
+//!
+//! Its pages are intact, so the rest of a salvage is plain SQL. Tables that a node derives by itself are left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_jobs::{Job, JobId, Meta};
+use raftdeck_raft::{Index, LogStart, Origin};
+use raftdeck_types::ordered::Collect as _;
+use tokio_rusqlite::{
+    params,
+    rusqlite::{self, Connection, params_from_iter, types::Value},
+};
+
+use super::pages::{Found, Pages, SCHEMA_ROOT};
+use crate::storage::{
+    Files, STATE, StorageError,
+    jobs::{
+        self, expiries,
+        payloads::{self, PIECES},
+    },
+    rescue::damaged_files::remove,
+    sqlite::close,
+    state::{
+        self,
+        store::{checked, unpack},
+    },
+    transaction::{Database as _, Transaction},
+};
+
+/// Reads that cannot wait get their turn after so many rows.
+const ROWS_AT_A_TIME: usize = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct Transcript {
+    pub(super) name: String,
+    /// The storage id of the original.
+    pub(super) owner: Option<String>,
+    pub(super) applied: Option<Index>,
+    pub(super) position: Option<LogStart>,
+    pub(super) meta: Option<Meta>,
+    pub(super) origin: Origin,
+    /// Only tables with a gap have an entry.
+    pub(super) gaps: BTreeMap<String, Vec<Gap>>,
+    /// The unfinished jobs whose rows were found, but fail their checksums.
+    pub(super) corrupt_live: BTreeSet<JobId>,
+}
+
+/// The keys between two good rows.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Gap {
+    pub(super) after: Option<Value>,
+    pub(super) before: Option<Value>,
+}
+
+/// Opens a file of a salvage. It is of no use after a crash, so nothing is synced.
+pub(super) fn connect_scratch(files: &dyn Files, name: &str) -> Result<Connection, StorageError> {
+    let conn = files.connect(name)?;
+    let pragmas = "pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off";
+    conn.execute_batch(pragmas).map_err(StorageError::sqlite(STATE))?;
+    Ok(conn)
+}
+
+impl Transcript {
+    /// Transcribes a file that nobody writes to meanwhile. Calls `between` every few milliseconds. `None` if it holds no state.
+    pub(super) fn make(
+        pages: &Pages<'_>,
+        (to, name): (&dyn Files, &str),
+        between: &dyn Fn(),
+    ) -> Result<Option<Transcript>, StorageError> {
+        let error = StorageError::sqlite(STATE);
+        if pages.is_empty() {
+            return Ok(None);
+        }
+        remove(to, name)?;
+        let conn = connect_scratch(to, name)?;
+        let tx = Transaction::begin(&conn).map_err(&error)?;
+        let mut transcript = Transcript { name: name.to_owned(), ..Transcript::default() };
+        for (table, root) in Schema::read(pages)?.make_tables(&tx).map_err(&error)? {
+            let mut copy = TableCopy::new(&tx, &table).map_err(&error)?;
+            match root {
+                Some(root) => pages.walk(root, &mut |found| copy.add(found, between).map_err(&error))?,
+                None => copy.open_gap(),
+            }
+            transcript.corrupt_live.append(&mut copy.corrupt_live);
+            let gaps = copy.into_gaps();
+            if !gaps.is_empty() {
+                transcript.gaps.insert(table, gaps);
+            }
+        }
+        tx.commit().map_err(&error)?;
+        transcript.read_head(&conn)?;
+        close(conn)?;
+        if transcript.applied.is_none_or(|applied| applied == Index(0)) && transcript.gaps.is_empty() {
+            return remove(to, name).map(|()| None);
+        }
+        Ok(Some(transcript))
+    }
+
+    /// The two rows of the head stand in for each other. Only in the position does the index have a checksum.
+    fn read_head(&mut self, conn: &Connection) -> Result<(), StorageError> {
+        let meta = conn.first_row("select storage_id, applied, record from meta", [], |row| {
+            <(String, i64, Vec<u8>)>::try_from(row)
+        });
+        if let Some((owner, applied, record)) = meta.map_err(StorageError::sqlite(STATE))? {
+            self.owner = Some(owner);
+            self.applied = Some(Index(applied.cast_unsigned()));
+            self.meta = unpack(&record).ok();
+        }
+        self.position = state::store::read_position(conn).ok().flatten().map(|position| position.start);
+        self.applied = self.position.as_ref().map(|position| position.index).or(self.applied);
+        self.origin = state::store::read_origin(conn).unwrap_or_default();
+        Ok(())
+    }
+
+    pub(super) fn has_gap(&self, table: &str) -> bool {
+        self.gaps.contains_key(table)
+    }
+
+    pub(super) fn may_lack(&self, table: &str, job: JobId) -> bool {
+        let id = job.0.cast_signed();
+        self.gaps.get(table).into_iter().flatten().any(|gap| {
+            let is_outside = matches!(gap.after, Some(Value::Integer(after)) if id <= after)
+                || matches!(gap.before, Some(Value::Integer(before)) if id >= before);
+            !is_outside
+        })
+    }
+}
+
+/// The tables of the original.
+#[derive(Default)]
+struct Schema {
+    roots: BTreeMap<String, u32>,
+    has_gap: bool,
+}
+
+impl Schema {
+    fn read(pages: &Pages<'_>) -> Result<Schema, StorageError> {
+        let mut schema = Schema::default();
+        pages.walk(SCHEMA_ROOT, &mut |found| {
+            if let Found::Row { values, .. } = &found
+                && let [Value::Text(kind), Value::Text(name), Value::Text(table), Value::Integer(root), _] = &values[..]
+                && (kind != "table" || name == table)
+            {
+                schema.roots.insert(name.clone(), *root as u32);
+            } else {
+                schema.has_gap = true;
+            }
+            Ok(())
+        })?;
+        Ok(schema)
+    }
+
+    /// Makes the tables of the transcript. Returns those that the original has or may have had, with their root pages there.
+    fn make_tables(&self, tx: &Transaction<'_>) -> rusqlite::Result<BTreeMap<String, Option<u32>>> {
+        state::store::make_tables(tx)?;
+        if self.roots.contains_key(PIECES) || self.has_gap {
+            payloads::allow_pieces(tx)?;
+        }
+        let own: Vec<(String, u32)> = tx
+            .with_statement("select name, rootpage from sqlite_schema where type = 'table'", |select| {
+                select.query_map([], |row| row.try_into())?.collect()
+            })?;
+        // Tables that were made in the same order have the same roots. That finds those whose names are lost.
+        let has_same_roots = own.iter().all(|(table, root)| self.roots.get(table).is_none_or(|found| found == root));
+        let with_root = |(table, own_root): (String, u32)| {
+            let root = self.roots.get(&table).copied();
+            (root.is_some() || self.has_gap).then(|| (table, root.or(has_same_roots.then_some(own_root))))
+        };
+        let mut tables = own.into_iter().filter_map(with_root).collect_map();
+        if let Some(root) = self.roots.get(expiries::TABLE) {
+            expiries::make_table(tx)?;
+            tables.insert(expiries::TABLE.to_owned(), Some(*root));
+        }
+        Ok(tables)
+    }
+}
+
+struct Column {
+    name: String,
+    kind: String,
+    is_key: bool,
+}
+
+struct TableCopy<'a> {
+    tx: &'a Transaction<'a>,
+    table: &'a str,
+    columns: Vec<Column>,
+    rows: usize,
+    last_key: Option<Value>,
+    open_gap: Option<Gap>,
+    gaps: Vec<Gap>,
+    is_in_order: bool,
+    corrupt_live: BTreeSet<JobId>,
+}
+
+impl<'a> TableCopy<'a> {
+    fn new(tx: &'a Transaction<'a>, table: &'a str) -> rusqlite::Result<TableCopy<'a>> {
+        let columns = tx.with_statement("select name, upper(type), pk from pragma_table_info(?)", |select| {
+            select
+                .query_map([table], |row| Ok(Column { name: row.get(0)?, kind: row.get(1)?, is_key: row.get(2)? }))?
+                .collect()
+        })?;
+        Ok(TableCopy {
+            tx,
+            table,
+            columns,
+            rows: 0,
+            last_key: None,
+            open_gap: None,
+            gaps: Vec::new(),
+            is_in_order: true,
+            corrupt_live: BTreeSet::new(),
+        })
+    }
+
+    fn add(&mut self, found: Found, between: &dyn Fn()) -> rusqlite::Result<()> {
+        self.rows += 1;
+        if self.rows.is_multiple_of(ROWS_AT_A_TIME) {
+            between();
+        }
+        let key = match found {
+            Found::Row { id, values } if matches!(self.table, "live" | "finished") => self.add_job(id, &values)?,
+            Found::Row { id, values } => self.add_row(id, values)?,
+            Found::Gap => None,
+            Found::Disorder => {
+                self.is_in_order = false;
+                None
+            }
+        };
+        if key.is_none() {
+            self.open_gap();
+            return Ok(());
+        }
+        self.gaps.extend(self.open_gap.take().map(|gap| Gap { before: key.clone(), ..gap }));
+        self.last_key = key;
+        Ok(())
+    }
+
+    /// The other columns of a job repeat its record, which alone has a checksum. Returns the key of a good row.
+    fn add_job(&mut self, id: Option<i64>, values: &[Value]) -> rusqlite::Result<Option<Value>> {
+        let is_live = self.table == "live";
+        let [.., Value::Blob(record), Value::Integer(crc)] = values else { return Ok(None) };
+        match jobs::rows::decode(record, *crc as u32) {
+            Ok(job) if job.state.is_final() != is_live => {
+                insert_job(self.tx, &job, record)?;
+                Ok(Some(Value::Integer(job.id.0.cast_signed())))
+            }
+            Err(_) if is_live => {
+                self.corrupt_live.extend(id.map(|id| JobId(id.cast_unsigned())));
+                Ok(None)
+            }
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    /// Returns the key of a good row.
+    fn add_row(&self, id: Option<i64>, mut values: Vec<Value>) -> rusqlite::Result<Option<Value>> {
+        if values.len() != self.columns.len() {
+            return Ok(None);
+        }
+        if self.columns[0].is_key
+            && let Some(id) = id
+        {
+            values[0] = Value::Integer(id);
+        }
+        let has_type = |(value, column): (&Value, &Column)| match (value, column.kind.as_str()) {
+            (Value::Integer(_), "INTEGER") | (Value::Text(_), "TEXT") | (Value::Blob(_), "BLOB") => true,
+            (value, _) => *value == Value::Null && self.table == "purges",
+        };
+        let has_checksum = match &values[..] {
+            [.., Value::Blob(record)] if self.columns[values.len() - 1].name == "record" => checked(record).is_ok(),
+            [_, Value::Blob(record), Value::Integer(crc)] => i64::from(crc32fast::hash(record)) == *crc,
+            _ => true,
+        };
+        if !has_checksum || !values.iter().zip(&self.columns).all(has_type) {
+            return Ok(None);
+        }
+        insert_row(self.tx, self.table, &values)?;
+        Ok(values.into_iter().next())
+    }
+
+    fn open_gap(&mut self) {
+        self.open_gap.get_or_insert_with(|| Gap { after: self.last_key.clone(), before: None });
+    }
+
+    fn into_gaps(self) -> Vec<Gap> {
+        if self.is_in_order { self.gaps.into_iter().chain(self.open_gap).collect() } else { vec![Gap::default()] }
+    }
+}
+
+/// A row with the same key stays.
+pub(super) fn insert_row(tx: &Transaction<'_>, table: &str, values: &[Value]) -> rusqlite::Result<()> {
+    tx.execute(
+        &format!("insert or ignore into {table} values ({})", vec!["?"; values.len()].join(", ")),
+        params_from_iter(values),
+    )
+}
+
+pub(super) fn insert_job(tx: &Transaction<'_>, job: &Job, record: &[u8]) -> rusqlite::Result<()> {
+    let id = job.id.0.cast_signed();
+    let crc = crc32fast::hash(record);
+    if job.state.is_final() {
+        let row = params![id, job.state.number(), job.queue.as_str(), job.handler.as_str(), record, crc];
+        tx.execute("insert or ignore into finished values (?, ?, ?, ?, ?, ?)", row)
+    } else {
+        tx.execute("insert or ignore into live values (?, ?, ?)", params![id, record, crc])
+    }
+}

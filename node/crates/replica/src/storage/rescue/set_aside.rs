@@ -1,0 +1,90 @@
+//! The data that a node has given up: it keeps the files as `NAME.damaged`, the newest of each name.
+//!
+//! A node that starts as a new member sets aside its log and all state databases as they are. A single replica that is replaced
+//! leaves one state database, with its log applied. A [salvage](super::salvage) reads both.
+
+use raftdeck_raft::{GroupId, Index, Origin};
+use tokio_rusqlite::rusqlite::Connection;
+use tracing::warn;
+
+use super::damaged_files::{copy, damaged, exists, put_aside_as, remove};
+use crate::storage::{
+    GroupFiles, LOG, STATE, Tail,
+    directory::Files,
+    error::StorageError,
+    snapshot,
+    state::{self, offline_copy::StateCopy, store::StateStore},
+};
+
+/// A copy that is about to be set aside.
+pub(crate) const ASIDE: &str = "aside.db";
+
+/// Keeps a copy of a replica that is about to be replaced. Runs on the thread of its state database; `files` are its group's.
+///
+/// # Errors
+/// A file operation failed. The replica has not changed.
+pub fn keep(
+    conn: &Connection,
+    files: &dyn Files,
+    store: &StateStore,
+    group: GroupId,
+    tail: &Tail,
+) -> Result<(), StorageError> {
+    if copy_aside(conn, files, store, group, tail)? { put_aside_as(files, ASIDE, STATE) } else { Ok(()) }
+}
+
+/// Makes the copy for [`keep`], as [`ASIDE`]. Returns false for a replica without its state, which must not replace the corrupt one.
+pub(crate) fn copy_aside(
+    conn: &Connection,
+    files: &dyn Files,
+    store: &StateStore,
+    group: GroupId,
+    tail: &Tail,
+) -> Result<bool, StorageError> {
+    remove(files, ASIDE)?;
+    let copied = snapshot::copy_to(conn, files, ASIDE, &|| ()).and_then(|()| {
+        let mut state = StateCopy::open(files, group, ASIDE)?;
+        if let Some(rest) = tail.after(&state.end, None) {
+            state.replay(&rest)?;
+        }
+        Ok(state.close(store.storage_id())?.applied() > 0)
+    });
+    match copied {
+        Ok(false) => remove(files, ASIDE).map(|()| false),
+        // A salvage can still read most of it.
+        Err(error) if error.is_corruption() => copy(files, STATE, (files, ASIDE)).map(|()| true),
+        copied => copied,
+    }
+}
+
+/// Deletes the state database that a group has set aside, if a snapshot needs its space and contains its whole history.
+pub(crate) fn make_room(
+    files: &dyn Files,
+    origin: Origin,
+    snapshot: Index,
+    lacking_bytes: u64,
+) -> Result<(), StorageError> {
+    let name = damaged(STATE);
+    let bytes = files.size(&name).map_err(StorageError::io(STATE))?;
+    if bytes.is_none_or(|bytes| bytes < lacking_bytes) || !origin.is_recorded() {
+        return Ok(());
+    }
+    // A file of another origin, or of an unknown one, may be the last copy of its jobs.
+    let is_covered = files.connect_frozen(&name).and_then(|conn| {
+        let is_older = state::store::read_head(&conn)?.is_some_and(|head| Index(head.applied) <= snapshot);
+        Ok(is_older && state::store::read_origin(&conn)? == origin)
+    });
+    if is_covered.unwrap_or(false) {
+        warn!("{name} is deleted: the snapshot of the leader has all its data, and needs its disk space");
+        remove(files, &name)?;
+    }
+    Ok(())
+}
+
+/// Whether a data directory has files that may hold data of a group.
+///
+/// # Errors
+/// The directory cannot be read.
+pub fn has(directory: &dyn Files, group: GroupId) -> Result<bool, StorageError> {
+    Ok(exists(&GroupFiles { files: directory, group }, &damaged(STATE))? || exists(directory, &damaged(LOG))?)
+}

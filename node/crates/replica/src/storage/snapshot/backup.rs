@@ -1,0 +1,311 @@
+//! Backup files: a header and a copy of the state database.
+//!
+//! ```text
+//! "raftdeck backup" | format | length and CRC-32 of the header | header | database
+//!                15 |      1 |                           4 + 4 |
+//! ```
+//!
+//! The header is a [`BackupHeader`], as the node sends it before the database. It has the size and the hash of the
+//! database, so a file that is damaged or truncated is always noticed.
+//!
+//! With several groups, all of this is repeated for each group, in the order of their ids.
+//!
+//! Format 2 adds to the header where a database comes from, and the cluster file. A release that reads only format 1 would
+//! restore such a backup without a word about either.
+
+use std::io::{self, Read};
+
+use prost::Message as _;
+use raftdeck_keys::Keys;
+use raftdeck_raft::{GroupId, Index, LogStart, Membership, Term};
+use raftdeck_shared::wire::BackupHeader;
+use raftdeck_state_machine::SessionLimits;
+use thiserror::Error;
+use tokio_rusqlite::rusqlite::Connection;
+
+use super::{
+    CHUNK_BYTES,
+    sealed::{self, Sealed},
+};
+use crate::{
+    group::{Machine, State, recovery},
+    storage::{
+        BACKUP, STATE, Tail,
+        directory::Files,
+        error::StorageError,
+        rescue::salvage::{Goal, Losses, Salvage, Salvaged, Scope},
+        snapshot,
+        sqlite::{checkpoint, close},
+        startup::new_machine,
+        state::{self, offline_copy::StateCopy, store::StateStore},
+    },
+};
+
+const MAGIC: &[u8; 15] = b"raftdeck backup";
+
+/// The format that this release writes.
+const FORMAT: u8 = 2;
+
+/// Most bytes of a header.
+const HEADER_BYTES_MAX: usize = 8 << 20;
+
+/// More ids than a group gives out on average, and few enough for the ids of a group to last for centuries.
+const LOST_IDS_PER_MS: u64 = 10;
+
+/// What a thousand restores leave out.
+const RESTORED_IDS_MAX: u64 = 1_000 * crate::storage::rescue::restore::SKIPPED;
+
+/// Why a backup cannot be read or restored.
+#[derive(Debug, Error)]
+pub enum BackupError {
+    #[error("it is not a backup of Raftdeck, nor a snapshot of etcd")]
+    Foreign,
+    /// A newer release wrote it.
+    #[error("it has format {found}, this program reads formats up to {FORMAT}")]
+    Format { found: u8 },
+    #[error("it is truncated: {0}")]
+    Truncated(String),
+    #[error("it is damaged: {0}")]
+    Corrupt(&'static str),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The directory that it is restored into has data.
+    #[error("the data directory is not new")]
+    NotNew,
+    /// The database cannot be stored.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+/// Copies the state database, which gives it new indexes. Calls `between` every few milliseconds, for reads that
+/// cannot wait.
+///
+/// # Errors
+/// The copy cannot be made. The state database has not changed.
+pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
+    snapshot::copy_to(conn, files, BACKUP, between)
+}
+
+/// Begins the copy of a running replica without a quorum, on the thread of its database. [`finish_salvage`] must follow.
+///
+/// # Errors
+/// The copy cannot be made. The state database has not changed.
+pub fn begin_salvage(
+    files: &dyn Files,
+    group: GroupId,
+    logs: Vec<Tail>,
+    between: &dyn Fn(),
+) -> Result<Salvage, StorageError> {
+    let mut salvage = Salvage::new(group, BACKUP);
+    salvage.logs = logs;
+    salvage.add_state((files, STATE), files, between)?;
+    salvage.add_state_past_bad_frame((files, STATE), files, between)?;
+    Ok(salvage)
+}
+
+/// A copy of all that could be read of a group.
+#[derive(Debug)]
+pub struct Exported {
+    pub machine: Machine,
+    /// The last entry of its sources.
+    pub end: LogStart,
+    pub losses: Losses,
+}
+
+/// Makes the copy, for [`seal`]. Returns `None` if there are no entries.
+///
+/// # Errors
+/// No state can be read, or a file operation failed.
+pub fn finish_salvage(salvage: Salvage, files: &dyn Files, group: GroupId) -> Result<Option<Exported>, StorageError> {
+    let Some(Salvaged { end, losses }) = salvage.run(Goal::Newest, files)? else { return Ok(None) };
+    let mut state = StateCopy::open(files, group, BACKUP)?;
+    // In this format, the index of a copy counts one entry for each job that it lacks.
+    for _ in 0..losses.job_count() {
+        state.end.index = state.end.index.next();
+        state.machine.apply_nothing(state.end.index.0);
+    }
+    Ok(Some(Exported { machine: state.close("")?, end, losses }))
+}
+
+/// Makes the copy of a group from any data directories, in `to`.
+///
+/// # Errors
+/// As for [`finish_salvage`], or the directories belong to different clusters.
+pub fn export(
+    directories: &[&dyn Files],
+    scope: Scope,
+    group: GroupId,
+    to: &dyn Files,
+) -> Result<Option<Exported>, StorageError> {
+    finish_salvage(Salvage::of_directories(directories, scope, group, (to, BACKUP))?, to, group)
+}
+
+/// Records in a header what its copy lacks.
+#[must_use]
+pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
+    BackupHeader {
+        corrupt_jobs: losses.job_count(),
+        corrupt_ids: losses.listed_ids(),
+        corrupt_tables: losses.tables.iter().cloned().collect(),
+        ..header
+    }
+}
+
+/// Makes a copy for a group of which nothing is left at the time `at_ms`. `known` is the highest index of another group.
+///
+/// No one knows which ids, tokens and revisions the group has given out. So they continue at a number that grows with the
+/// time, by ten a millisecond. Earlier restores have added the same to all groups, and `known` has that in its lower digits.
+///
+/// # Errors
+/// The copy cannot be written.
+pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, known: u64) -> Result<(), StorageError> {
+    let mut machine = new_machine(group);
+    recovery::begin_empty(&mut machine, at_ms * LOST_IDS_PER_MS + known % RESTORED_IDS_MAX);
+    write_copy(files, machine)
+}
+
+/// Makes a copy of a group 1 that has nothing but these keys.
+///
+/// # Errors
+/// The copy cannot be written.
+pub fn make_of_keys(files: &dyn Files, keys: Keys) -> Result<(), StorageError> {
+    let mut machine = Machine::with_limits(State { keys, ..State::default() }, SessionLimits::default());
+    machine.apply_nothing(1);
+    write_copy(files, machine)
+}
+
+fn write_copy(files: &dyn Files, mut machine: Machine) -> Result<(), StorageError> {
+    let mut conn = files.connect(BACKUP)?;
+    state::store::read(&mut conn)?; // Makes the tables.
+    let changes = machine.take_changes();
+    let start = LogStart { index: Index(changes.applied), term: Term(1), membership: Membership::default() };
+    StateStore::new("").write(&mut conn, &changes, &start)?;
+    checkpoint(&conn)?;
+    close(conn)
+}
+
+/// Counts the users in the copy.
+///
+/// # Errors
+/// The copy is damaged or cannot be read.
+pub fn count_users(files: &dyn Files) -> Result<usize, StorageError> {
+    Ok(state::store::check(&files.connect(BACKUP)?)?.users)
+}
+
+/// Checks the copy and describes it. It can then be sent in chunks, see [`Sealed::read_chunk`].
+///
+/// # Errors
+/// The copy is damaged or cannot be read.
+pub fn seal(files: &dyn Files) -> Result<(Sealed, BackupHeader), StorageError> {
+    let sealed = sealed::seal(files, BACKUP, CHUNK_BYTES)?;
+    let header = describe(&sealed);
+    Ok((sealed, header))
+}
+
+/// The header of a backup, as far as it follows from its database.
+#[must_use]
+pub fn describe(sealed: &Sealed) -> BackupHeader {
+    BackupHeader {
+        index: sealed.id.index.0,
+        jobs: sealed.jobs,
+        voters: u32::try_from(sealed.voters).unwrap_or(u32::MAX),
+        bytes: sealed.bytes,
+        checksum: sealed.id.checksum.to_le_bytes().to_vec().into(),
+        ..BackupHeader::default()
+    }
+}
+
+/// Encodes the part of a backup file that precedes the database.
+#[must_use]
+pub fn preface(header: &BackupHeader) -> Vec<u8> {
+    let header = header.encode_to_vec();
+    let length = u32::try_from(header.len()).expect("a header is short");
+    let sum = crc32fast::hash(&header);
+    [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &sum.to_le_bytes(), &header].concat()
+}
+
+/// Reads a backup and passes the database of each group to `take`, with the offset of each part. A checksum is verified at
+/// the end of its database, so the caller must discard the parts after an error.
+///
+/// Returns the header of each group.
+///
+/// # Errors
+/// See [`BackupError`].
+pub fn read(
+    mut file: impl Read,
+    mut take: impl FnMut(GroupId, u64, &[u8]) -> Result<(), StorageError>,
+) -> Result<Vec<BackupHeader>, BackupError> {
+    let first = read_header(&mut file)?;
+    read_database(&mut file, &first, |at, part| take(GroupId::FIRST, at, part))?;
+    let (groups, mut headers) = (first.groups, vec![first]);
+    for group in 2..=u64::from(groups) {
+        let header = match read_header(&mut file) {
+            Err(BackupError::Foreign) => {
+                Err(BackupError::Truncated(format!("it has {} of {groups} groups", group - 1)))
+            }
+            Ok(header) if header.group != group => Err(BackupError::Corrupt("its groups are not in order")),
+            header => header,
+        }?;
+        read_database(&mut file, &header, |at, part| take(GroupId(group), at, part))?;
+        headers.push(header);
+    }
+    if file.read(&mut [0])? > 0 {
+        return Err(BackupError::Corrupt("bytes follow the database"));
+    }
+    Ok(headers)
+}
+
+fn read_database(
+    file: impl Read,
+    header: &BackupHeader,
+    mut take: impl FnMut(u64, &[u8]) -> Result<(), StorageError>,
+) -> Result<(), BackupError> {
+    let mut file = file.take(header.bytes);
+    let (mut hasher, mut at, mut part) = (blake3::Hasher::new(), 0, Vec::with_capacity(CHUNK_BYTES));
+    loop {
+        part.clear();
+        let read = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut part)?;
+        if read == 0 {
+            break;
+        }
+        take(at, &part)?;
+        hasher.update(&part);
+        at += read as u64;
+    }
+    if at < header.bytes {
+        return Err(BackupError::Truncated(format!("it has {at} of {} bytes of the database", header.bytes)));
+    }
+    if hasher.finalize().as_bytes()[..16] != header.checksum[..] {
+        return Err(BackupError::Corrupt("the database does not match its checksum"));
+    }
+    Ok(())
+}
+
+/// Reads the header of the next group.
+///
+/// # Errors
+/// See [`BackupError`].
+pub fn read_header(file: &mut impl Read) -> Result<BackupHeader, BackupError> {
+    let mut start = Vec::new();
+    file.by_ref().take(MAGIC.len() as u64 + 9).read_to_end(&mut start)?;
+    let rest = start.strip_prefix(MAGIC).ok_or(BackupError::Foreign)?;
+    let truncated = || BackupError::Truncated("its header is incomplete".into());
+    let (&[found], rest) = rest.split_first_chunk().ok_or_else(truncated)?;
+    if !(1..=FORMAT).contains(&found) {
+        return Err(BackupError::Format { found });
+    }
+    let (length, sum) = rest.split_first_chunk().ok_or_else(truncated)?;
+    let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
+    let corrupt = || BackupError::Corrupt("its header does not match its checksum");
+    if length > HEADER_BYTES_MAX {
+        return Err(corrupt());
+    }
+    let mut header = Vec::new();
+    if file.by_ref().take(length as u64).read_to_end(&mut header)? < length {
+        return Err(truncated());
+    }
+    if crc32fast::hash(&header).to_le_bytes() != *sum {
+        return Err(corrupt());
+    }
+    BackupHeader::decode(&header[..]).map_err(|_| corrupt())
+}

@@ -1,0 +1,242 @@
+//! Receives a snapshot, which is the state database of a leader ([`sealed`]), and installs it.
+//!
+//! ```text
+//! ──chunks──> incoming.db ──checked, renamed──> installing.db ──adopted, synced──> state.db
+//! ```
+//!
+//! While a snapshot is being received, the file `incoming` says which one it is. So a node that restarts continues the
+//! transfer. A received snapshot is used only when the checksum of the whole file is right.
+//!
+//! Invariants:
+//! - before the last rename, a crash leaves the state database as it was. After it, the database itself records that it
+//!   was installed as a snapshot, and `opening` begins the log after it;
+//! - a snapshot with a corrupt record is not installed.
+
+pub mod backup;
+pub mod sealed;
+
+use raftdeck_jobs::JobId;
+use raftdeck_raft::{Chunk, Index, SnapshotMeta};
+use serde::{Deserialize, Serialize};
+use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
+use tracing::warn;
+
+use super::{
+    BACKUP, INSTALLING, STATE,
+    directory::Files,
+    error::StorageError,
+    rescue::{damaged_files, salvage},
+    sqlite::{checkpoint, close, prepare},
+    state::{self, copy::copy_rows, store::StateStore},
+};
+use crate::group::Machine;
+
+/// Bytes sent at a time.
+pub const CHUNK_BYTES: usize = 1 << 20;
+
+/// Releases up to 0.3.0 made these copies to send them.
+const OLD_COPIES: [&str; 2] = ["snapshot.db", "snapshot.db.next"];
+
+const REWRITTEN: &str = "rewritten.db";
+const INCOMING: &str = "incoming.db";
+const INCOMING_OF: &str = "incoming";
+
+/// The content of the file `incoming`, which follows a checksum.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct IncomingOf {
+    index: u64,
+    checksum: u128,
+    bytes: u64,
+}
+
+impl From<&SnapshotMeta> for IncomingOf {
+    fn from(meta: &SnapshotMeta) -> IncomingOf {
+        IncomingOf { index: meta.start.index.0, checksum: meta.checksum, bytes: meta.bytes }
+    }
+}
+
+impl IncomingOf {
+    fn to_bytes(&self) -> Vec<u8> {
+        let body = postcard::to_allocvec(self).expect("three numbers can be written as bytes");
+        [&crc32fast::hash(&body).to_le_bytes()[..], &body].concat()
+    }
+}
+
+fn io(source: std::io::Error) -> StorageError {
+    StorageError::Io { file: "snapshot", source }
+}
+
+/// Removes the copies that an earlier run was sending or installing. One that it was receiving stays.
+pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
+    for name in [INSTALLING, REWRITTEN, BACKUP, super::rescue::set_aside::ASIDE].into_iter().chain(OLD_COPIES) {
+        for suffix in ["", "-journal", "-wal"] {
+            files.remove(&format!("{name}{suffix}")).map_err(io)?;
+        }
+    }
+    [INSTALLING, BACKUP].into_iter().try_for_each(|output| salvage::sweep(files, output))
+}
+
+/// Copies the state database. Runs on the thread of the database, so nothing is written to it meanwhile. Calls `between` every few
+/// milliseconds, for reads that cannot wait.
+///
+/// # Errors
+/// The copy cannot be made. The state database has not changed.
+pub(super) fn copy_to(
+    conn: &Connection,
+    files: &dyn Files,
+    name: &str,
+    between: &dyn Fn(),
+) -> Result<(), StorageError> {
+    files.remove(name).map_err(io)?;
+    let copied = files.connect(name).and_then(|to| {
+        copy_rows(conn, &to, &[], between)?;
+        close(to)
+    });
+    copied.inspect_err(|_| {
+        let _ = files.remove(name); // If the disk is full, the log needs the space.
+    })
+}
+
+/// Begins or continues to receive a snapshot. Returns how many bytes of it are stored already, in whole chunks of
+/// `chunk_bytes`. Removes what is stored of any other snapshot.
+///
+/// # Errors
+/// A file operation failed.
+pub fn begin(files: &dyn Files, meta: &SnapshotMeta, chunk_bytes: usize) -> Result<u64, StorageError> {
+    let said = IncomingOf::from(meta).to_bytes();
+    let known = files.size(INCOMING_OF).map_err(io)?.is_some()
+        && files.read_at(INCOMING_OF, 0, 2 * said.len()).map_err(io)? == said;
+    if known {
+        let stored = files.size(INCOMING).map_err(io)?.unwrap_or(0);
+        // A crash may have cut the last chunk that was stored.
+        let whole_chunks = stored - stored % chunk_bytes as u64;
+        match stored.cmp(&meta.bytes) {
+            std::cmp::Ordering::Less => return Ok(whole_chunks),
+            std::cmp::Ordering::Equal => return Ok(stored),
+            std::cmp::Ordering::Greater => {}
+        }
+    }
+    remove_incoming(files)?;
+    files.write_at(INCOMING_OF, 0, &said).and_then(|()| files.sync(INCOMING_OF)).map_err(io)?;
+    Ok(0)
+}
+
+/// Stores a chunk and returns how many bytes are stored now. Ignores a chunk with a wrong checksum, or without room.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn store(files: &dyn Files, chunk: &Chunk) -> Result<u64, StorageError> {
+    if crc32fast::hash(&chunk.bytes) != chunk.checksum {
+        return Ok(chunk.offset);
+    }
+    match files.write_at(INCOMING, chunk.offset, &chunk.bytes) {
+        Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(chunk.offset),
+        written => written.map(|()| chunk.offset + chunk.bytes.len() as u64).map_err(io),
+    }
+}
+
+/// Checks a snapshot that was received completely and prepares it for [`put_in_place`]. Returns the state machine that
+/// it contains; `None` if the snapshot is damaged, and was removed.
+///
+/// # Errors
+/// A file operation failed.
+pub fn make_ready(files: &dyn Files, store: &StateStore, meta: &SnapshotMeta) -> Result<Option<Machine>, StorageError> {
+    let is_whole = files.size(INCOMING).map_err(io)?.is_some()
+        && sealed::hash(|offset| files.read_at(INCOMING, offset, CHUNK_BYTES).map_err(io))?
+            == (meta.bytes, meta.checksum);
+    if !is_whole {
+        remove_incoming(files)?;
+        return Ok(None);
+    }
+    files.rename(INCOMING, INSTALLING).map_err(io)?; // Its content changes from here on.
+    remove_incoming(files)?;
+    let conn = files.connect(INSTALLING)?;
+    match adopt(&conn, store, meta) {
+        Ok(machine) => {
+            close(conn)?;
+            files.sync(INSTALLING).map_err(io)?;
+            Ok(Some(machine))
+        }
+        Err(error) if error.is_corruption() => {
+            drop(conn);
+            sweep(files)?;
+            Ok(None)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+fn adopt(conn: &Connection, store: &StateStore, meta: &SnapshotMeta) -> Result<Machine, StorageError> {
+    state::store::check_records(conn)?;
+    let read = state::store::read_prepared(conn)?;
+    let applied = read.machine.applied();
+    if Index(applied) != meta.start.index {
+        let expected = meta.start.index;
+        return Err(StorageError::Corrupt(format!(
+            "expected a snapshot as of entry {expected}, got one as of {applied}"
+        )));
+    }
+    state::store::adopt(conn, store.storage_id(), &meta.start)?;
+    Ok(read.machine)
+}
+
+/// Replaces the state database with the snapshot that [`make_ready`] prepared. Runs on the thread of the database.
+/// `conn` is connected to the new file afterwards.
+///
+/// # Errors
+/// A file operation failed: the process must end.
+pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
+    replace_with(conn, files, INSTALLING)
+}
+
+fn replace_with(conn: &mut Connection, files: &dyn Files, name: &str) -> Result<(), StorageError> {
+    let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
+    // Closing the connection makes a checkpoint too, but does not report whether it failed. After half a checkpoint,
+    // the database is corrupt without its write-ahead log, which is removed below.
+    checkpoint(conn)?;
+    close(std::mem::replace(conn, placeholder))?;
+    // SQLite would apply the write-ahead log of the old database to the new one.
+    for suffix in ["-wal", "-journal"] {
+        files.remove(&format!("{STATE}{suffix}")).map_err(io)?;
+    }
+    files.rename(name, STATE).map_err(io)?;
+    *conn = files.connect(STATE)?;
+    prepare(conn, STATE, "FULL")
+}
+
+/// Replaces a corrupt state database with a [copy](super::state::copy) of its rows. Returns false if none can be made.
+pub(super) fn rewrite(conn: &mut Connection, files: &dyn Files, live: &[(JobId, u64)]) -> Result<bool, StorageError> {
+    let copied = files.connect(REWRITTEN).and_then(|copy| {
+        copy_rows(conn, &copy, live, &|| ())?;
+        close(copy)?;
+        files.sync(REWRITTEN).map_err(io)
+    });
+    if let Err(error) = copied {
+        warn!("cannot rewrite the corrupt state database: {error}");
+        return damaged_files::remove(files, REWRITTEN).map(|()| false);
+    }
+    replace_with(conn, files, REWRITTEN).map(|()| true)
+}
+
+/// Replaces the state database with an empty one, and removes its snapshots. Runs on the thread of the database.
+///
+/// # Errors
+/// A file operation failed: the process must end.
+pub fn install_empty(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
+    sweep(files)?;
+    remove_incoming(files)?;
+    // A checkpoint would need space.
+    let error = StorageError::sqlite(STATE);
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(&error)?;
+    close(std::mem::replace(conn, Connection::open_in_memory().map_err(&error)?))?;
+    // An empty file is a database too, and SQLite ignores a write-ahead log beside it.
+    files.write_at(INSTALLING, 0, &[]).and_then(|()| files.sync(INSTALLING)).map_err(io)?;
+    files.rename(INSTALLING, STATE).and_then(|()| files.remove(&format!("{STATE}-wal"))).map_err(io)?;
+    *conn = files.connect(STATE)?;
+    state::store::read(conn)?;
+    checkpoint(conn)
+}
+
+pub(super) fn remove_incoming(files: &dyn Files) -> Result<(), StorageError> {
+    [INCOMING, INCOMING_OF].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
+}

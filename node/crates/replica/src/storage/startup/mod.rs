@@ -1,0 +1,790 @@
+//! Decides how a node starts from the files in its data directory.
+//!
+//! A node whose disk lost acknowledged entries still starts, but *damaged*: it does not vote until a leader has
+//! resynced its log ([`raftdeck_raft::Damage`] says why that is safe). The damage is stored beside term and vote.
+//!
+//! | files | how the node starts |
+//! |---|---|
+//! | the log is sound and reaches as far as the mark says | as it stopped |
+//! | the log is shorter than the mark says, corrupt or missing | with the entries before the first bad one that the state database lacks; damaged if acknowledged entries are missing |
+//! | the state database is corrupt, and the log begins at the first entry | with the log, from which it rebuilds the state database |
+//! | the state database is corrupt or too old, and the log was compacted | with its log and its vote, until a snapshot replaces the state; the only voter starts empty and damaged |
+//! | the state database is missing, because an earlier run found it corrupt ([`StateStore::move_aside`]) | as with a corrupt one |
+//! | the last entry of the state database is not in the log | with a log that begins after the state database; damaged, unless the mark ends there too or a snapshot had just been installed |
+//! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
+//! | the files belong to another node or cluster or to a newer release, are in use, were never here, or are an old copy of the only voter | not at all: this is an error |
+//!
+//! Term and vote are taken from the mark or the log, whichever has the higher term. The mark is on disk before any vote
+//! is sent, and soon after each acknowledgement. So without a readable mark, the node cannot know what it has sent.
+//! It then starts under a new storage id, and the group adds it again as a learner.
+//!
+//! All groups share the log file, the mark and the storage id, so the last two rows concern them all. The others are decided for each group.
+//!
+//! A directory that returns after a stand-in has run, such as a volume that was not mounted once, keeps its storage id and starts
+//! by the same table. [`Plan::inherit`] says why that is safe.
+//!
+//! A file that is replaced is kept as `NAME.damaged`, the newest of each name that has data ([`super::rescue::set_aside`]).
+//!
+//! Before the node answers any request, it writes the files that it found once more and syncs them. They may exist only
+//! in the page cache: after a failed fsync the pages count as clean, so the next process reads them as if they were on
+//! disk, no later fsync writes them, and a power cut loses them together with acknowledged entries (Rebello et al., ATC
+//! 2020, found this in five databases; the simulator found it here).
+
+pub(super) mod generation;
+pub(super) mod restored_from;
+
+use std::io;
+
+use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, Membership, NodeId, Term, Write, WriteSeq};
+use raftdeck_shared::groups::job_id_offset;
+use tokio_rusqlite::rusqlite::{Connection, config::DbConfig};
+use tracing::warn;
+
+use self::generation::{Generations, Promise};
+use super::{
+    GENERATION, Identity, LOG, MARK, RESTORING, STATE,
+    directory::{Directory, Files},
+    error::StorageError,
+    group_files::{GroupFiles, name_in},
+    log::{
+        mark::{LogEnd, Mark, Reading},
+        read::{Beginning, LogRead, Owner, read_after, read_logs, upgrade},
+        store::{Found, LogStore},
+        tail::newest_membership,
+    },
+    rescue::{
+        damaged_files::{damaged, exists, put_aside, put_aside_unless_empty},
+        read_errors::{BLOCK_BYTES, await_readable, databases, read_at_start},
+        recovery,
+    },
+    snapshot,
+    sqlite::prepare,
+    state::{
+        self,
+        store::{StateRead, StateStore},
+    },
+};
+use crate::group::Machine;
+
+/// A database file up to this size may be new. A new file has a few pages, and SQLite has made no checkpoint into it
+/// yet.
+const NEW_DATABASE_BYTES_MAX: u64 = 256 << 10;
+
+/// Bytes that are read and written again at a time.
+const REWRITE_BYTES: usize = 1 << 20;
+
+/// The id file as errors name it, see [`Files::storage_id`].
+const ID_FILE: &str = "the id file beside the data directory";
+
+/// How an operator makes a node accept an old copy, or a directory that was never here.
+const KEEP_OLD_COPY: &str = "delete the files *.id and *.generation beside it";
+
+/// The open files of a node.
+#[derive(Debug)]
+pub struct OpenedNode {
+    /// The connection to `log.db`.
+    pub log: Connection,
+    pub log_store: LogStore,
+    pub groups: Vec<OpenedGroup>,
+}
+
+/// What a node has of one group. See [`Opened`] for the fields.
+#[derive(Debug)]
+pub struct OpenedGroup {
+    pub state: Connection,
+    pub state_store: StateStore,
+    pub found: Found,
+    pub machine: Machine,
+}
+
+/// The open files of a node with one group.
+#[derive(Debug)]
+pub struct Opened {
+    /// The connection to `log.db`.
+    pub log: Connection,
+    pub log_store: LogStore,
+    /// The connection to `state.db`.
+    pub state: Connection,
+    pub state_store: StateStore,
+    /// The content of `log.db`.
+    pub found: Found,
+    /// The state machine, restored from `state.db`.
+    pub machine: Machine,
+}
+
+/// The state database as it was found, or why it cannot be used.
+enum State {
+    Healthy(Connection, Box<StateRead>),
+    Corrupt(String),
+}
+
+/// What is to be done with the files.
+#[derive(Default)]
+struct Plan {
+    beginning: Beginning,
+    entries: Vec<Entry>,
+    hard: HardState,
+    /// Keep the state database; otherwise make a new one.
+    keeps_state: bool,
+    lacks_state: bool,
+    /// Put `log.db` aside and make a new one.
+    replaces_log: bool,
+    /// What is wrong with the files, to be written to the node's own log.
+    why: Option<String>,
+}
+
+/// Opens a node's files.
+///
+/// # Errors
+/// The files belong to another node or are in use, or the disk fails. Damage is not an error.
+pub fn open_groups(files: &dyn Files, groups: usize, identity: &Identity) -> Result<OpenedNode, StorageError> {
+    open_with_budget(files, groups, identity, usize::MAX)
+}
+
+/// As [`open_groups`], but loads no more than `log_bytes` of each log, unless its state database lacks more. A longer log is compacted.
+///
+/// # Errors
+/// See [`open_groups`].
+pub fn open_with_budget(
+    files: &dyn Files,
+    groups: usize,
+    identity: &Identity,
+    log_bytes: usize,
+) -> Result<OpenedNode, StorageError> {
+    if exists(files, RESTORING)? {
+        return Err(StorageError::Replaced("a restore into it has not finished; run `raftdeck restore` again".into()));
+    }
+    open_for_restore(files, groups, identity, log_bytes)
+}
+
+pub(super) fn open_for_restore(
+    files: &dyn Files,
+    groups: usize,
+    identity: &Identity,
+    log_bytes: usize,
+) -> Result<OpenedNode, StorageError> {
+    let opened = open_files(files, groups, identity, log_bytes)?;
+    if let Err(error) = generation::record_start(files, &opened.groups[0].found.storage_id, groups) {
+        warn!("cannot advance the generation of the data directory: {error}");
+    }
+    Ok(opened)
+}
+
+/// Opens the files of a node with one group.
+///
+/// # Errors
+/// See [`open_groups`].
+pub fn open(files: &dyn Files, identity: &Identity) -> Result<Opened, StorageError> {
+    let OpenedNode { log, log_store, mut groups } = open_groups(files, 1, identity)?;
+    let OpenedGroup { state, state_store, found, machine } = groups.remove(0);
+    Ok(Opened { log, log_store, state, state_store, found, machine })
+}
+
+fn open_files(
+    files: &dyn Files,
+    groups: usize,
+    identity: &Identity,
+    log_bytes: usize,
+) -> Result<OpenedNode, StorageError> {
+    let is_new = is_new(files)?;
+    let mark = files.mark()?; // Locks the directory.
+    write_again(files, groups)?;
+    let (mut log, mut reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
+    if log.is_none() && await_readable(files, LOG)? {
+        (log, reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
+    }
+    let (mark, reading) = Mark::open(mark, groups)?;
+    let read = &reads[0];
+    let known_id = files.storage_id().map_err(StorageError::io(ID_FILE))?;
+    let generations = Generations::read(files).map_err(StorageError::io(GENERATION))?;
+    if let (Some(owner), Some(known_id)) = (&read.owner, &known_id) {
+        accept_directory(files, owner, known_id, &generations)?;
+    }
+    // This is the point of no return of an upgrade. A damaged log gets the new format when it is replaced.
+    if let Some(log) = &log {
+        upgrade(log, groups)?;
+    }
+    GroupFiles::all(files, groups)
+        .try_for_each(|files| recovery::settle(&files).and_then(|()| snapshot::sweep(&files)))?;
+    let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).or(known_id.clone());
+    if read.owner.is_none() && known_id.as_ref().is_some_and(|known_id| generations.belongs_to_other(known_id)) {
+        // With the storage id of its stand-in, this directory would be trusted for promises that it does not have.
+        drop(log);
+        return start_anew(files, &reads, identity, id, "an earlier data directory is back without its log");
+    }
+    let (marked, is_first_start) = match reading {
+        Reading::Found(ends) => (ends, false),
+        Reading::Absent | Reading::Unreadable => {
+            // A node whose log is empty and has no mark has never acknowledged anything.
+            let is_empty = reads.iter().all(LogRead::is_untouched) && reading == Reading::Absent;
+            let was_used = replaced_names().any(|name| matches!(files.size(&name), Ok(Some(_))));
+            let may_be_new = (known_id.is_none() && !was_used) || read.owner.as_ref().is_some_and(|o| o.joins);
+            if is_new || (is_empty && may_be_new) {
+                (vec![LogEnd::default(); groups], true)
+            } else {
+                drop(log);
+                let why = if reading == Reading::Absent { "the mark is missing" } else { "the mark cannot be read" };
+                return start_anew(files, &reads, identity, id, why);
+            }
+        }
+    };
+    let Some(id) = id.or_else(|| is_first_start.then(new_id)) else {
+        drop(log);
+        return start_anew(files, &reads, identity, None, "no file has the storage id of this directory");
+    };
+    let states: Vec<State> =
+        GroupFiles::all(files, groups).map(|files| open_state(&files, files.group, &id)).collect::<Result<_, _>>()?;
+    let mut plans = Vec::new();
+    for (at, group) in GroupId::all(groups).enumerate() {
+        let mut plan = plan_group(files, group, &reads[at], &marked[at], &states[at])?;
+        // A state that an earlier run has set aside is complete only with its log.
+        plan.replaces_log |= plan.lacks_state
+            && exists(&GroupFiles { files, group }, &damaged(STATE))?
+            && !exists(files, &damaged(LOG))?;
+        plan.compact_unloaded(&reads[at], &states[at]);
+        plan.load_entries(files, log.as_ref(), group, &reads[at])?;
+        plans.push(plan);
+    }
+    if generations.is_old_copy(&id) {
+        if plans.iter().any(|plan| plan.membership().voters.iter().eq([&identity.node])) {
+            return Err(StorageError::Replaced(format!(
+                "it is an old copy, and no other node can refill it; to use it, {KEEP_OLD_COPY}"
+            )));
+        }
+        warn!(
+            "the data directory is an old copy; if all nodes are to go back in time, restore it again and {KEEP_OLD_COPY}"
+        );
+        drop((log, states));
+        return start_anew(files, &reads, identity, Some(id), "the data directory is an old copy");
+    }
+    let missed = generations.missed_promises(&id).unwrap_or_default();
+    for ((plan, state), promise) in plans.iter_mut().zip(&states).zip(missed) {
+        plan.inherit(promise, state, identity.node);
+    }
+    for (group, plan) in GroupId::all(groups).zip(&plans) {
+        match &plan.why {
+            Some(why) if groups == 1 => warn!("{why}"),
+            // An empty log needs no warning: the replica has moved away.
+            Some(why) if marked[group.position()].last > Index(0) => warn!("group {}: {why}", group.0),
+            _ => {}
+        }
+    }
+    let owner = read.owner.clone().unwrap_or_else(|| Owner {
+        identity: identity.clone(),
+        storage_id: id.clone(),
+        joins: false,
+        instead_of: String::new(),
+    });
+    let (log, log_store) = carry_out_log(files, (log, mark, &reads), &owner, &plans)?;
+    write_id_file(files, &id)?;
+    let parts = GroupFiles::all(files, groups).zip(plans).zip(states);
+    let groups = parts.map(|((files, plan), state)| carry_out_state(&files, &owner, plan, Some(state)));
+    Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
+}
+
+/// Lets the id file name this directory, or refuses a directory that was never here.
+fn accept_directory(
+    files: &dyn Files,
+    owner: &Owner,
+    known_id: &str,
+    generations: &Generations,
+) -> Result<(), StorageError> {
+    let here = &owner.storage_id;
+    if here == known_id {
+        return Ok(());
+    }
+    // An earlier run may have begun this log as a new member, and ended before it wrote the id file.
+    let is_successor = owner.instead_of == known_id;
+    if generations.was_here(here) {
+        warn!("the data directory with storage id {here} is back; the last start used the one with {known_id}");
+    } else if !is_successor {
+        return Err(StorageError::Replaced(format!(
+            "log.db has the storage id {here}, the id file beside the directory has {known_id}; mount the right volume, \
+             or, if this is the node's own directory and no older copy of it, {KEEP_OLD_COPY}"
+        )));
+    }
+    write_id_file(files, here)
+}
+
+/// Keeps the state database of a group, or makes a new one, as the plan says.
+fn carry_out_state(
+    files: &GroupFiles<&dyn Files>,
+    owner: &Owner,
+    plan: Plan,
+    state: Option<State>,
+) -> Result<OpenedGroup, StorageError> {
+    let (state, machine) = match state {
+        Some(State::Healthy(conn, read)) if plan.keeps_state => (conn, read.machine),
+        state => {
+            if let Some(State::Healthy(conn, _)) = &state {
+                // A checkpoint would delete all that follows a corrupt frame of the write-ahead log.
+                conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
+                    .map_err(StorageError::sqlite(STATE))?;
+            }
+            if state.map(drop).is_some() {
+                put_state_aside(files)?;
+            }
+            let mut conn = files.connect(STATE)?;
+            let machine = state::store::read(&mut conn)?.machine;
+            (conn, machine)
+        }
+    };
+    let machine = if machine.applied() == 0 { new_machine(files.group) } else { machine };
+    let Plan { beginning: Beginning { start, .. }, entries, hard, .. } = plan;
+    let found = Found { storage_id: owner.storage_id.clone(), hard, start, entries, joins: owner.joins };
+    Ok(OpenedGroup { state, state_store: StateStore::new(&owner.storage_id), found, machine })
+}
+
+fn put_state_aside(files: &dyn Files) -> Result<(), StorageError> {
+    put_aside_unless_empty(files, STATE, || state::store::is_empty(files))
+}
+
+fn put_log_aside(files: &dyn Files, reads: &[LogRead]) -> Result<(), StorageError> {
+    put_aside_unless_empty(files, LOG, || reads.iter().all(|read| read.entries.is_empty() && read.trouble.is_none()))
+}
+
+/// Returns the state machine of a group before its first entry.
+#[must_use]
+pub fn new_machine(group: GroupId) -> Machine {
+    Machine::with_id_offset(job_id_offset(group))
+}
+
+fn new_id() -> String {
+    uuid::Uuid::new_v4().simple().to_string()
+}
+
+/// Writes the id file, unless it is right already. The directory that it named before can return.
+fn write_id_file(files: &dyn Files, id: &str) -> Result<(), StorageError> {
+    let error = StorageError::io(ID_FILE);
+    match files.storage_id().map_err(&error)? {
+        Some(before) if before == id => return Ok(()),
+        Some(before) => generation::remember(files, &before).map_err(StorageError::io(GENERATION))?,
+        None => {}
+    }
+    files.set_storage_id(id).map_err(error)
+}
+
+/// The names of files that an earlier start has replaced.
+fn replaced_names() -> impl Iterator<Item = String> {
+    [LOG, STATE, MARK].into_iter().map(damaged)
+}
+
+impl Directory {
+    /// Whether no node has used the directory. It may have the files of an interrupted restore.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub fn is_new(&self) -> Result<bool, StorageError> {
+        Ok(exists(self, RESTORING)? || is_new(self)?)
+    }
+}
+
+/// Whether the directory has never been used. A first start that ended early may have left empty files.
+pub(super) fn is_new(files: &dyn Files) -> Result<bool, StorageError> {
+    let error = StorageError::io("data directory");
+    for name in [LOG, STATE, MARK].map(str::to_owned).into_iter().chain(replaced_names()) {
+        if files.size(&name).map_err(&error)?.is_some_and(|bytes| bytes > 0) {
+            return Ok(false);
+        }
+    }
+    Ok(files.storage_id().map_err(&error)?.is_none())
+}
+
+/// Opens and reads `log.db`. Returns no connection if the file is missing or damaged, because it must not be written
+/// to.
+pub(super) fn open_log(
+    files: &dyn Files,
+    groups: usize,
+    identity: &Identity,
+    is_new: bool,
+    bytes_max: Option<usize>,
+) -> Result<(Option<Connection>, Vec<LogRead>), StorageError> {
+    if !is_new && files.size(LOG).map_err(StorageError::io(LOG))?.is_none() {
+        return Ok((None, vec![LogRead { trouble: Some("log.db is missing".into()), ..LogRead::default() }; groups]));
+    }
+    let mut conn = files.connect(LOG)?;
+    // Closing the file would make a checkpoint. A damaged file is put aside as it is, so there must be none.
+    let keep = |conn: &Connection, on| conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, on);
+    keep(&conn, true).map_err(StorageError::sqlite(LOG))?;
+    let reads = read_logs(&mut conn, groups, identity, bytes_max)?;
+    if reads.iter().any(|read| read.trouble.is_some()) {
+        return Ok((None, reads));
+    }
+    keep(&conn, false).map_err(StorageError::sqlite(LOG))?;
+    Ok((Some(conn), reads))
+}
+
+/// A read error looks like corruption, so a database that looks corrupt gets a second chance.
+fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
+    match read_state(files, group, id)? {
+        State::Corrupt(_) if await_readable(files, STATE)? => read_state(files, group, id),
+        state => Ok(state),
+    }
+}
+
+fn read_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
+    let name = name_in(group, STATE);
+    let mut conn = files.connect(STATE)?;
+    match state::store::read(&mut conn) {
+        Ok(read) if read.owner.as_deref().is_none_or(|owner| owner == id) => Ok(State::Healthy(conn, Box::new(read))),
+        Ok(read) if read.owner.as_deref().is_some_and(|owner| differs_in_one_byte(owner, id)) => {
+            Ok(State::Corrupt(format!("{name}: its storage id is altered")))
+        }
+        Ok(_) => Err(StorageError::Replaced(format!("{name} belongs to another storage id than log.db"))),
+        Err(error) if error.is_corruption() => Ok(State::Corrupt(error.in_group(group).to_string())),
+        Err(error) => Err(error),
+    }
+}
+
+/// The storage id in a state database has no checksum. But ids are random, so that of another directory differs in most places.
+fn differs_in_one_byte(one: &str, other: &str) -> bool {
+    one.len() == other.len() && one.bytes().zip(other.bytes()).filter(|(one, other)| one != other).count() == 1
+}
+
+/// As [`plan`], but a corrupt entry that the state database has applied costs nothing.
+fn plan_group(
+    files: &dyn Files,
+    group: GroupId,
+    read: &LogRead,
+    mark: &LogEnd,
+    state: &State,
+) -> Result<Plan, StorageError> {
+    if let State::Healthy(_, healthy) = state
+        && let Some(position) = &healthy.position
+        && read.trouble.is_some()
+        && read.owner.is_some()
+        && position.start.index >= read.end().last
+    {
+        match connect_to_damaged_log(files).and_then(|conn| read_after(&conn, group, position.start.clone(), read)) {
+            Ok(rest) if !rest.entries.is_empty() => return Ok(plan(&rest, mark, state)),
+            Err(error) if !error.is_corruption() => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    Ok(plan(read, mark, state))
+}
+
+/// The file is to be set aside as it is, so this connection makes no checkpoint.
+fn connect_to_damaged_log(files: &dyn Files) -> Result<Connection, StorageError> {
+    let conn = files.connect(LOG)?;
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(StorageError::sqlite(LOG))?;
+    prepare(&conn, LOG, "FULL")?;
+    Ok(conn)
+}
+
+/// Decides how to start, by the table at the head of this file.
+fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
+    let holds = read.holds(mark);
+    let mut plan = Plan {
+        beginning: read.beginning.clone(),
+        entries: read.entries.clone(),
+        hard: HardState::default(),
+        keeps_state: true,
+        lacks_state: false,
+        replaces_log: read.trouble.is_some() || !holds,
+        why: read.trouble.clone(),
+    };
+    // The last acknowledged entry, if acknowledged entries are missing.
+    let mut lost = (!holds).then_some(mark.last);
+    let end = read.end().last;
+    // A vote is of no use to the only voter.
+    let has_peers = read.membership().voters.len() > 1;
+    match state {
+        State::Corrupt(why) if read.beginning.start.index == Index(0) => {
+            plan.keeps_state = false;
+            let why = format!("{why}: the state database is rebuilt from the log");
+            plan.why = Some(plan.why.map_or(why.clone(), |log| format!("{log}, {why}")));
+        }
+        State::Corrupt(why) if has_peers => plan.await_snapshot(why, true),
+        State::Corrupt(why) => {
+            plan.begin_empty(why);
+            lost = Some(mark.last.max(end));
+        }
+        State::Healthy(_, state) => {
+            let applied = Index(state.machine.applied());
+            let leads_there = match (&state.position, read.term_at(applied)) {
+                (Some(position), Some(term)) => position.start.term == term,
+                // Builds before release 0.1.0 did not store the term, but their logs begin at the first entry.
+                (None, term) => term.is_some(),
+                (Some(_), None) => false,
+            };
+            if applied < read.beginning.start.index && has_peers {
+                plan.await_snapshot("the state database is behind the start of the log", applied > Index(0));
+            } else if applied < read.beginning.start.index {
+                plan.begin_empty("the state database is behind the start of the log");
+                lost = Some(mark.last.max(end));
+            } else if !leads_there {
+                match &state.position {
+                    Some(position) => {
+                        plan.beginning = Beginning::after(position.start.clone());
+                        plan.entries = Vec::new();
+                        plan.replaces_log |= !position.installed;
+                        // A snapshot has all committed entries up to its index. Stored entries that contradict it were
+                        // never committed.
+                        let whole = (mark.last, mark.last_term) == (applied, position.start.term)
+                            || (position.installed && (holds || mark.last <= applied));
+                        lost = (!whole).then_some(mark.last.max(applied));
+                        if !whole && plan.why.is_none() && holds {
+                            plan.why =
+                                Some(format!("the state database is as of entry {applied}, which is not in the log"));
+                        }
+                    }
+                    None => {
+                        plan.begin_empty("the state database is ahead of the log");
+                        lost = Some(mark.last.max(applied));
+                    }
+                }
+            }
+        }
+    }
+    plan.settle_hard(read, mark, lost.filter(|until| *until > Index(0)));
+    plan
+}
+
+impl Plan {
+    /// The newest membership in the log.
+    fn membership(&self) -> &Membership {
+        newest_membership(&self.beginning.start, &self.entries)
+    }
+
+    /// Compacts the entries that did not fit into memory, as far as the state database has applied them.
+    fn compact_unloaded(&mut self, read: &LogRead, state: &State) {
+        let State::Healthy(_, state) = state else { return };
+        let applied = Index(state.machine.applied());
+        let count = self.entries.partition_point(|entry| read.is_unloaded(entry.index) && entry.index <= applied);
+        if let Some(last) = self.entries.drain(..count).next_back() {
+            self.beginning = read.beginning_after(last.index).expect("an unloaded entry is in its log");
+        }
+    }
+
+    /// Loads the entries that are needed although they did not fit.
+    fn load_entries(
+        &mut self,
+        files: &dyn Files,
+        log: Option<&Connection>,
+        group: GroupId,
+        read: &LogRead,
+    ) -> Result<(), StorageError> {
+        let count = self.entries.partition_point(|entry| read.is_unloaded(entry.index));
+        if count == 0 {
+            return Ok(());
+        }
+        let conn = match log {
+            Some(conn) => conn,
+            None => &connect_to_damaged_log(files)?,
+        };
+        for entry in &mut self.entries[..count] {
+            *entry = read.load(conn, group, entry.index)?;
+        }
+        Ok(())
+    }
+
+    /// Takes over what a stand-in has promised, if the group may not tell the two directories apart.
+    ///
+    /// A membership that binds this node to a storage id counts one directory only, also while it is joint. To Raft, the two are
+    /// then different servers, and this one was merely down: if the group has taken in the stand-in, the leader replaces that
+    /// like any lost disk. A directory that has such a membership committed votes only for candidates that have it, too.
+    ///
+    /// Without one, a candidate may count this directory where another has counted the stand-in. So it gives no new vote in
+    /// the terms of the stand-in, and none at all while it lacks entries that the stand-in has acknowledged.
+    /// The promise is as old as the last generation, so it may lack the last second of the stand-in, or more after a power cut.
+    fn inherit(&mut self, promise: &Promise, state: &State, node: NodeId) {
+        let applied = match state {
+            State::Healthy(_, state) if self.keeps_state => state.position.as_ref(),
+            State::Healthy(..) | State::Corrupt(_) => None,
+        };
+        let committed = &applied.map_or(&self.beginning.start, |position| &position.start).membership;
+        let counts_any_directory = |members: &Membership| {
+            members.voters.is_empty() || (members.is_voter(node) && !members.storages.contains_key(&node))
+        };
+        if !counts_any_directory(committed) && !counts_any_directory(self.membership()) {
+            return;
+        }
+        // A vote for itself uses up the vote of a term, and elects no one: a campaign begins a new term.
+        if promise.term > self.hard.term {
+            self.hard.term = promise.term;
+            self.hard.voted_for = Some(node);
+        } else if promise.term == self.hard.term && promise.term > Term(0) {
+            self.hard.voted_for.get_or_insert(node);
+        }
+        let start = &self.beginning.start;
+        let log_end = self.entries.last().map_or((start.term, start.index), |entry| (entry.term, entry.index));
+        if log_end < promise.log_end {
+            let (_, acknowledged) = promise.log_end;
+            let until = self.hard.damage.map_or(acknowledged, |damage| damage.until.max(acknowledged));
+            self.hard.damage = Some(Damage { until, term: self.hard.term });
+            self.why = Some(format!(
+                "damaged: another data directory of this node acknowledged entries up to {acknowledged}; waits for a leader to send them"
+            ));
+        }
+    }
+
+    /// Keeps the log, and so the vote. A state database with data is set aside together with a copy of the log.
+    fn await_snapshot(&mut self, why: &str, has_data: bool) {
+        self.lacks_state = true;
+        self.keeps_state = !has_data;
+        self.replaces_log |= has_data;
+        self.why.get_or_insert(format!("{why}: it keeps its log, and waits for a snapshot"));
+    }
+
+    /// Begins with an empty log and a new state database.
+    fn begin_empty(&mut self, why: &str) {
+        self.beginning = Beginning::default();
+        self.entries = Vec::new();
+        self.keeps_state = false;
+        self.replaces_log = true;
+        self.why.get_or_insert(why.to_owned());
+    }
+
+    /// Takes term and vote from the log or the mark, whichever is newer, and adds to the damage what is lost now.
+    fn settle_hard(&mut self, read: &LogRead, mark: &LogEnd, lost: Option<Index>) {
+        let (stored, marked) = (read.hard.unwrap_or_default(), mark.hard);
+        let mut hard = match stored.term.cmp(&marked.term) {
+            std::cmp::Ordering::Greater => stored,
+            std::cmp::Ordering::Equal => HardState { voted_for: marked.voted_for.or(stored.voted_for), ..stored },
+            std::cmp::Ordering::Less => marked,
+        };
+        // The last entry may have a higher term. This node has sent no vote in that term: it would be in the mark.
+        let term = self.entries.last().map_or(self.beginning.start.term, |e| e.term);
+        if term > hard.term {
+            hard = HardState { term, voted_for: None, damage: None };
+        }
+        let now = lost.map(|until| Damage { until, term: hard.term });
+        hard.damage = [stored.damage, marked.damage, now]
+            .into_iter()
+            .flatten()
+            .reduce(|one, other| Damage { until: one.until.max(other.until), term: one.term.max(other.term) });
+        self.hard = hard;
+        let end = self.entries.last().map_or(self.beginning.start.index, |e| e.index);
+        match (hard.damage, &self.why) {
+            (Some(Damage { until, .. }), why) => {
+                let why =
+                    why.as_deref().unwrap_or(if lost.is_some() { "entries are missing" } else { "not refilled yet" });
+                self.why = Some(format!(
+                    "damaged: {why}: the log ends at {end}, entries up to {until} were acknowledged; waits for a leader to refill it"
+                ));
+            }
+            (None, _) if self.lacks_state => {}
+            (None, Some(why)) => self.why = Some(format!("{why}; nothing acknowledged was lost")),
+            (None, None) => {}
+        }
+    }
+}
+
+/// Makes `log.db` and the mark what the plans say.
+fn carry_out_log(
+    files: &dyn Files,
+    (log, mark, reads): (Option<Connection>, Mark, &[LogRead]),
+    owner: &Owner,
+    plans: &[Plan],
+) -> Result<(Connection, LogStore), StorageError> {
+    // An earlier start may have made this log, and ended before it wrote the mark. What it has set aside must stay.
+    let has_earlier = exists(files, &damaged(LOG))?;
+    let stays = |(read, plan): (&LogRead, &Plan)| {
+        !plan.replaces_log || (has_earlier && read.entries.is_empty() && read.beginning == plan.beginning)
+    };
+    let (mut conn, is_empty) = match log {
+        Some(conn) if reads.iter().zip(plans).all(stays) => (conn, reads[0].owner.is_none()),
+        log => {
+            drop(log);
+            put_log_aside(files, reads)?;
+            let mut conn = files.connect(LOG)?;
+            read_logs(&mut conn, 1, &owner.identity, None)?; // Makes the tables.
+            (conn, true)
+        }
+    };
+    if is_empty {
+        let logs = plans.iter().map(|plan| (plan.beginning.clone(), &plan.entries[..], plan.hard));
+        let store = LogStore::begin(&mut conn, mark, owner, logs)?;
+        return Ok((conn, store));
+    }
+    let (mut store, mut hards, mut starts) = (LogStore::resume(mark, reads), Vec::new(), Vec::new());
+    for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
+    {
+        let write = |start, end: Index| {
+            (
+                group,
+                [Write { seq: WriteSeq(0), hard: *hard, start, from: end.next(), entries: Vec::new(), archived: 0 }],
+            )
+        };
+        if read.hard.unwrap_or_default() != *hard {
+            hards.push(write(None, read.end().last));
+        }
+        if *beginning != read.beginning {
+            starts
+                .push(write(Some(beginning.start.clone()), entries.last().map_or(beginning.start.index, |e| e.index)));
+        }
+    }
+    // A new start may lower the mark of all groups to what the log has. So the log must first get what only the mark knows.
+    for writes in [hards, starts].iter().filter(|writes| !writes.is_empty()) {
+        store.append_groups(&mut conn, writes)?;
+    }
+    store.set_mark()?;
+    Ok((conn, store))
+}
+
+/// Writes the files that were found once more and syncs them, because they may exist only in the page cache.
+///
+/// This is needed for write-ahead logs and for new database files. In an older database file, every page that a
+/// checkpoint wrote was synced, or is still in the write-ahead log.
+fn write_again(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
+    let io = StorageError::io("data directory");
+    for database in databases(groups) {
+        let wal = format!("{database}-wal");
+        for (name, bytes_max) in [(database, NEW_DATABASE_BYTES_MAX), (wal, u64::MAX)] {
+            match files.size(&name).map_err(&io)?.unwrap_or(0) {
+                0 => {}
+                size if size <= bytes_max => rewrite(files, &name, size).map_err(&io)?,
+                // SQLite cannot even open a database without its first block.
+                _ => drop(read_at_start(files, &name, 0, BLOCK_BYTES as usize).map_err(&io)?),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn rewrite(files: &dyn Files, name: &str, size: u64) -> io::Result<()> {
+    let mut at = 0;
+    while at < size {
+        let bytes = read_at_start(files, name, at, REWRITE_BYTES)?;
+        if bytes.is_empty() {
+            break;
+        }
+        files.write_at(name, at, &bytes)?;
+        at += bytes.len() as u64;
+    }
+    files.sync(name)
+}
+
+/// Lets the next start begin as a new member, because the state as of an entry is wrong. Returns the error with which the
+/// process is to end.
+pub fn give_up(files: &dyn Files, index: Index) -> StorageError {
+    put_aside(files, MARK).err().unwrap_or(StorageError::Diverged(index))
+}
+
+/// Puts all files aside and starts as a new member, because the votes and acknowledgements of this node are unknown.
+fn start_anew(
+    files: &dyn Files,
+    reads: &[LogRead],
+    identity: &Identity,
+    before: Option<String>,
+    why: &str,
+) -> Result<OpenedNode, StorageError> {
+    let owner =
+        Owner { identity: identity.clone(), storage_id: new_id(), joins: true, instead_of: before.unwrap_or_default() };
+    warn!(
+        "damaged: {why}: the earlier votes of this node are unknown; it starts as a new member with storage id {}",
+        owner.storage_id
+    );
+    let groups = reads.len();
+    GroupFiles::all(files, groups).try_for_each(|files| put_state_aside(&files))?;
+    put_aside(files, MARK)?;
+    put_log_aside(files, reads)?;
+    let (mark, _) = Mark::open(files.mark()?, groups)?;
+    let mut log = files.connect(LOG)?;
+    read_logs(&mut log, 1, identity, None)?; // Makes the tables.
+    let log_store = LogStore::begin(&mut log, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;
+    write_id_file(files, &owner.storage_id)?;
+    let groups = GroupFiles::all(files, groups).map(|files| carry_out_state(&files, &owner, Plan::default(), None));
+    Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
+}

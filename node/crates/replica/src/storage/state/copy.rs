@@ -1,0 +1,193 @@
+//! Copies a state database row by row, so that the copy has new pages and indexes.
+//!
+//! A job or a payload on an unreadable page becomes a row that fails its checksum. So a broken table turns into single
+//! corrupt records, which [`repair`](crate::storage::rescue::repair) gets from a peer.
+
+use raftdeck_jobs::{JobId, JobState, limits::PAYLOAD_ROW_BYTES_MIN};
+use tokio_rusqlite::{
+    params,
+    rusqlite::{self, Connection, types::ToSqlOutput},
+};
+
+use crate::storage::{
+    STATE,
+    error::StorageError,
+    jobs::{
+        payloads::{PIECES, piece_ids},
+        rows::read_job,
+    },
+    transaction::{Database as _, Transaction},
+};
+
+/// What a copy does at a time.
+const COPIED_BYTES_MAX: usize = 1 << 20;
+
+/// Does what `vacuum into` does, and calls `between` after each few rows. The copy is not synced.
+///
+/// Without `live`, the ids and digests of the unfinished jobs, an unreadable page of these is an error.
+pub(crate) fn copy_rows(
+    from: &Connection,
+    to: &Connection,
+    live: &[(JobId, u64)],
+    between: &dyn Fn(),
+) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(STATE);
+    let copying = Copying::begin(from, to, between).map_err(&error)?;
+    let mut broken = Vec::new();
+    for (table, _) in copying.objects("table").map_err(&error)? {
+        match copying.rows(&table, "") {
+            Err(error) if error.is_corruption() && matches!(table.as_str(), "finished" | "payloads" | PIECES) => {
+                broken.push(table);
+            }
+            Err(error) if error.is_corruption() && table == "live" && !live.is_empty() => copying.rest_of_live(live)?,
+            copied => copied?,
+        }
+    }
+    if broken.iter().any(|table| table == "finished") {
+        copying.rest_of_finished()?;
+    }
+    if broken.iter().any(|table| table == "payloads") {
+        copying.rest_of_payloads(to)?;
+    }
+    if broken.iter().any(|table| table == PIECES) {
+        copying.rest_of_pieces(to)?;
+    }
+    copying.finish().map_err(error)
+}
+
+struct Copying<'a> {
+    from: &'a Connection,
+    tx: Transaction<'a>,
+    between: &'a dyn Fn(),
+}
+
+impl<'a> Copying<'a> {
+    fn begin(from: &'a Connection, to: &'a Connection, between: &'a dyn Fn()) -> rusqlite::Result<Self> {
+        to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off")?;
+        let copying = Copying { from, tx: Transaction::begin(to)?, between };
+        // An index that is made afterwards would read a whole table without a break. Triggers must not run.
+        copying.make(["table", "index"])?;
+        Ok(copying)
+    }
+
+    fn finish(self) -> rusqlite::Result<()> {
+        self.make(["view", "trigger"])?;
+        self.tx.commit()
+    }
+
+    /// Their names and definitions.
+    fn objects(&self, kind: &str) -> rusqlite::Result<Vec<(String, String)>> {
+        let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' order by rowid";
+        self.from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
+    }
+
+    fn make(&self, kinds: [&str; 2]) -> rusqlite::Result<()> {
+        kinds
+            .into_iter()
+            .try_for_each(|kind| self.objects(kind)?.iter().try_for_each(|(_, sql)| self.tx.execute_batch(sql)))
+    }
+
+    /// An error of the original does not end the transaction.
+    fn rows(&self, table: &str, condition: &str) -> Result<(), StorageError> {
+        let error = StorageError::sqlite(STATE);
+        (self.between)();
+        let mut select = self.from.prepare(&format!("select * from \"{table}\" {condition}")).map_err(&error)?;
+        let columns = select.column_count();
+        let sql = format!("insert or ignore into \"{table}\" values ({})", vec!["?"; columns].join(", "));
+        let copied = self.tx.with_statement(&sql, |insert| {
+            let mut rows = select.query([])?;
+            let mut bytes = 0;
+            loop {
+                let row = match rows.next() {
+                    Ok(Some(row)) => row,
+                    end => return Ok(end.map(drop)),
+                };
+                for column in 0..columns {
+                    let value = row.get_ref(column)?;
+                    bytes += 100 + value.as_bytes().map_or(0, <[u8]>::len);
+                    insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
+                }
+                insert.raw_execute()?;
+                if bytes >= COPIED_BYTES_MAX {
+                    bytes = 0;
+                    (self.between)();
+                }
+            }
+        });
+        copied.flatten().map_err(error)
+    }
+
+    /// Copies one row, if there is one. Returns false if its page is unreadable.
+    fn row(&self, table: &str, id: i64) -> Result<bool, StorageError> {
+        match self.rows(table, &format!("where id = {id}")) {
+            Err(error) if error.is_corruption() => Ok(false),
+            copied => copied.map(|()| true),
+        }
+    }
+
+    /// The digest in the place of a record proves a peer's copy.
+    fn rest_of_live(&self, live: &[(JobId, u64)]) -> Result<(), StorageError> {
+        for (id, digest) in live {
+            let id = id.0.cast_signed();
+            if !self.row("live", id)? {
+                let record = digest.to_le_bytes();
+                let row = params![id, record, !crc32fast::hash(&record)];
+                self.tx
+                    .execute("insert or ignore into live values (?, ?, ?)", row)
+                    .map_err(StorageError::sqlite(STATE))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rest_of_finished(&self) -> Result<(), StorageError> {
+        let error = StorageError::sqlite(STATE);
+        let missing = "select distinct job from finish_order where job not in (select id from finished)";
+        let ids: Vec<i64> = self
+            .tx
+            .with_statement(missing, |select| select.query_map([], |row| row.get(0))?.collect())
+            .map_err(&error)?;
+        for id in ids {
+            if !self.row("finished", id)? {
+                let empty = "insert into finished values (?, ?, '', '', x'', 1)";
+                self.tx.execute(empty, params![id, JobState::Completed.number()]).map_err(&error)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rest_of_payloads(&self, to: &Connection) -> Result<(), StorageError> {
+        let error = StorageError::sqlite(STATE);
+        for table in ["live", "finished"] {
+            let sql = format!("select record, crc, id from {table} where id not in (select id from payloads)");
+            let mut select = to.prepare(&sql).map_err(&error)?;
+            let mut rows = select.query([]).map_err(&error)?;
+            while let Some(row) = rows.next().map_err(&error)? {
+                let id: i64 = row.get(2).map_err(&error)?;
+                if !self.row("payloads", id)?
+                    && let Ok(job) = read_job(row)
+                    && job.absent_bytes as usize >= PAYLOAD_ROW_BYTES_MIN
+                {
+                    let empty = "insert into payloads values (?, ?, x'')";
+                    self.tx.execute(empty, [id, job.payload_digest.cast_signed()]).map_err(&error)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A payload that lacks a piece no longer matches its digest.
+    fn rest_of_pieces(&self, to: &Connection) -> Result<(), StorageError> {
+        let error = StorageError::sqlite(STATE);
+        let mut select = to.prepare("select id from payloads").map_err(&error)?;
+        for job in select.query_map([], |row| row.get::<_, i64>(0)).map_err(&error)? {
+            let job = job.map_err(&error)?;
+            let ids = piece_ids(job..=job);
+            match self.rows(PIECES, &format!("where id between {} and {}", ids.start(), ids.end())) {
+                Err(error) if error.is_corruption() => {}
+                copied => copied?,
+            }
+        }
+        Ok(())
+    }
+}

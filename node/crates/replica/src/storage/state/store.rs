@@ -1,0 +1,579 @@
+//! The state database `state.db`: the state machine on disk.
+//!
+//! The state machine works in memory, and the database follows with a short delay. One transaction writes all changes
+//! since the last one, together with the index of the last applied entry. So the database always has the state after
+//! exactly that entry. The log is compacted only up to there, and has all later changes.
+//!
+//! Small tables are declared by the service that uses them ([`raftdeck_state_machine::Table`]): they are made, written and
+//! read here from their schema alone. Jobs have tables of their own (`job_store`).
+//!
+//! The database also records where a log that continues from it begins: index, term and membership of the last applied
+//! entry. So a copy of it is a snapshot, and it can replace a log that was lost.
+
+use std::sync::Arc;
+
+use raftdeck_jobs::{Job, JobId, LiveSummary, Meta, Stored};
+use raftdeck_keys::{CHANGE_TABLE, KeyValue, VALUE_TABLE};
+use raftdeck_placement::Placement;
+use raftdeck_raft::{Index, LogStart, Membership, Origin, Term};
+use raftdeck_shared::cluster::JobSettings;
+use raftdeck_state_machine::{DecodeError, Key, KeyKind, Persisted, Schema, TableChanges};
+use raftdeck_users::audit::{self, Trail};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio_rusqlite::{
+    params,
+    rusqlite::{self, Connection, OptionalExtension as _, config::DbConfig},
+};
+use tracing::warn;
+
+use crate::{
+    group::{Changes, LogCompaction, Machine},
+    storage::{
+        Expired, Record, RowKey, STATE,
+        directory::Files,
+        error::StorageError,
+        jobs::{self, deletion, finished_bytes},
+        rescue::damaged_files::put_aside,
+        sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_with, set_cache},
+        transaction::{Database, Transaction},
+    },
+};
+
+const SCHEMA: &str = "
+    create table if not exists meta (
+        one integer primary key check (one = 1), storage_id text not null, applied integer not null, record blob not null
+    ) strict;
+    create table if not exists position (one integer primary key check (one = 1), record blob not null) strict;
+";
+
+/// The checksum in front of a small record.
+pub(crate) const CHECKSUM_BYTES: usize = 4;
+
+/// Reads and writes the state database. All state is in the file.
+#[derive(Clone, Debug)]
+pub struct StateStore {
+    storage_id: Arc<str>,
+    /// How many finished jobs are kept.
+    pub retention: Arc<JobSettings>,
+    /// The disk space that they may take.
+    pub finished_bytes_max: Option<u64>,
+    /// Return the space of deleted jobs to the file system, instead of keeping some of it for the next jobs.
+    pub returns_all_pages: bool,
+    /// See [`LogCompaction::deleted_bytes_max`].
+    pub deleted_bytes_max: usize,
+    /// Memory for pages of the database.
+    pub cache_bytes: u64,
+}
+
+/// The position of the state database in the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// Where a log that continues from the database begins.
+    pub(crate) start: LogStart,
+    /// The database was installed as a snapshot, and the stored log may still be the one before it.
+    pub(crate) installed: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PositionRecord {
+    index: u64,
+    term: u64,
+    membership: Membership,
+    installed: bool,
+}
+
+/// What the state database holds.
+#[derive(Debug)]
+pub(crate) struct StateRead {
+    /// The storage id of the log it was written beside; `None` if it was never written.
+    pub(crate) owner: Option<String>,
+    /// `None` if it was never written, or by a build before release 0.1.0.
+    pub(crate) position: Option<Position>,
+    pub(crate) machine: Machine,
+    uses_blocks: bool,
+}
+
+/// Reads the machine that the database holds; a new machine if it is new.
+///
+/// # Errors
+/// `Corrupt` if the content is not what was written.
+pub(crate) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
+    prepare(conn, STATE, "FULL")?;
+    Transaction::run(conn, make_tables).map_err(StorageError::sqlite(STATE))?;
+    let read = read_prepared(conn)?;
+    if !read.uses_blocks && jobs::blocks::has_any(conn) {
+        Transaction::run(conn, |tx| tx.execute("delete from blocks", [])).map_err(StorageError::sqlite(STATE))?;
+    }
+    Ok(read)
+}
+
+pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    tx.execute_batch(SCHEMA)?;
+    for table in Machine::new().tables() {
+        let Schema { table, key, key_kind, has_record } = table.schema();
+        let record = if has_record { ", record blob not null" } else { "" };
+        let (kind, options) = match key_kind {
+            KeyKind::Number => ("integer", "strict"),
+            KeyKind::Text => ("text", "strict, without rowid"),
+        };
+        tx.execute_batch(&format!("create table if not exists {table} ({key} {kind} primary key{record}) {options}"))?;
+    }
+    jobs::store::make_tables(tx)
+}
+
+/// As [`read`], but does not change the file.
+pub(crate) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError> {
+    if jobs::blocks::has_any(conn) {
+        // Blocks only repeat the records, and the state hash shows whether they do.
+        match read_machine(conn, true) {
+            Err(error) if error.is_corruption() => warn!("{error}; reading the record of each job instead"),
+            read => return read,
+        }
+    }
+    read_machine(conn, false)
+}
+
+fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, StorageError> {
+    let Some(Head { owner, applied, position, meta }) = read_head(conn)? else {
+        return Ok(StateRead { owner: None, position: None, machine: Machine::new(), uses_blocks });
+    };
+    let machine = load_tables(conn)?;
+    let restore = |live: &mut dyn Iterator<Item = Stored>| {
+        machine.restore_with(applied, &meta, |state| {
+            state.keys.restore();
+            state.jobs.complete(&meta, live)
+        })
+    };
+    let machine = if uses_blocks {
+        jobs::blocks::read_live(conn, restore)?
+    } else {
+        jobs::store::read_live(conn, |jobs| restore(&mut jobs.map(Stored::Job)))?
+    };
+    let mut machine = machine.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
+    supply(conn, &mut machine, |machine| machine.service().keys.absent_in_flight())?;
+    Ok(StateRead { owner: Some(owner), position, machine, uses_blocks })
+}
+
+/// A machine with the rows of its small tables, which has yet to be restored.
+pub(crate) fn load_tables(conn: &Connection) -> Result<Machine, StorageError> {
+    let mut machine = Machine::new();
+    for table in machine.tables().into_iter().filter(|table| table.is_loaded()) {
+        read_table(conn, table, |table, key, record| table.load(key, record))?;
+    }
+    Ok(machine)
+}
+
+/// Gives a machine the values of keys that it lacks.
+pub(crate) fn supply(
+    conn: &Connection,
+    machine: &mut Machine,
+    absent: impl Fn(&Machine) -> Vec<u64>,
+) -> Result<(), StorageError> {
+    let changes = StateStore::key_changes(conn, &absent(machine))?;
+    machine.load_values(&Vec::from_iter(changes.into_iter().map(|(place, change)| (place, change.value))), u64::MAX);
+    if absent(machine).is_empty() { Ok(()) } else { Err(missing_value()) }
+}
+
+fn missing_value() -> StorageError {
+    StorageError::Corrupt(format!("{STATE}: the value of a key is missing, or is not the one that was written"))
+}
+
+/// What a check tells about a database.
+#[derive(Debug, Default)]
+pub(crate) struct Checked {
+    pub(crate) applied: Index,
+    pub(crate) voters: usize,
+    pub(crate) users: usize,
+}
+
+/// Checks all that [`check_records`] and [`read`] do. It holds one job or key at a time, because the node may have no memory for a
+/// second state.
+pub(crate) fn check(conn: &Connection) -> Result<Checked, StorageError> {
+    let live = check_records(conn)?;
+    let Some(Head { applied, position, meta, .. }) = read_head(conn)? else { return Ok(Checked::default()) };
+    let mut machine = Machine::new();
+    for table in machine.tables() {
+        read_table(conn, table, |table, key, record| table.check(key, record))?;
+    }
+    let checked = machine.check(&meta, |state| state.jobs.check_stored(&meta, &live));
+    checked.map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))?;
+    let voters = position.map_or(0, |position| position.start.membership.voters.len());
+    Ok(Checked { applied: Index(applied), voters, users: machine.service().users.iter().count() })
+}
+
+/// The two rows that describe a database.
+pub(crate) struct Head {
+    owner: String,
+    pub(crate) applied: u64,
+    position: Option<Position>,
+    meta: Meta,
+}
+
+/// Whether a closed database has no state, for certain. Does not change it.
+pub(crate) fn is_empty(files: &dyn Files) -> bool {
+    let ask = |conn: Connection| -> rusqlite::Result<bool> {
+        conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        let mut tables = conn.prepare("select name from sqlite_schema where type = 'table'")?;
+        for table in tables.query_map([], |row| row.get::<_, String>(0))? {
+            let sql = match table?.as_str() {
+                "position" => continue,
+                "meta" => "select 1 from meta where applied > 0".to_owned(),
+                table => format!("select 1 from \"{table}\""),
+            };
+            if conn.prepare(&sql)?.exists([])? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    };
+    files.connect(STATE).is_ok_and(|conn| ask(conn).unwrap_or(false))
+}
+
+/// `None` if the database was never written.
+pub(crate) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError> {
+    let error = StorageError::sqlite(STATE);
+    let meta: Option<(String, i64, Vec<u8>)> = conn
+        .query_row("select storage_id, applied, record from meta", [], |r| Ok((r.get(0)?, r.get(1)?, r.get(2)?)))
+        .optional()
+        .map_err(&error)?;
+    let Some((owner, applied, meta)) = meta else { return Ok(None) };
+    let applied = applied.cast_unsigned();
+    let position = read_position(conn)?;
+    if let Some(position) = position.as_ref().filter(|p| p.start.index != Index(applied)) {
+        let index = position.start.index;
+        return Err(StorageError::Corrupt(format!(
+            "{STATE}: its last entry is {applied} in one table and {index} in another"
+        )));
+    }
+    Ok(Some(Head { owner, applied, position, meta: unpack(&meta)? }))
+}
+
+pub(crate) fn read_position(conn: &Connection) -> Result<Option<Position>, StorageError> {
+    let position =
+        read_with(conn, "select record from position", Vec::new(), |r| unpack::<PositionRecord>(blob(r, 0)?))?;
+    Ok(position.into_iter().next().map(|PositionRecord { index, term, membership, installed }| Position {
+        start: LogStart { index: Index(index), term: Term(term), membership },
+        installed,
+    }))
+}
+
+/// The bootstrap or recovery from which a database descends.
+pub(crate) fn read_origin(conn: &Connection) -> Result<Origin, StorageError> {
+    let mut placement = Placement::default();
+    for table in placement.persisted() {
+        read_table(conn, table, |table, key, record| table.load(key, record))?;
+    }
+    Ok(placement.origin())
+}
+
+fn read_table(
+    conn: &Connection,
+    into: &mut dyn Persisted,
+    take: fn(&mut dyn Persisted, Key, &[u8]) -> Result<(), DecodeError>,
+) -> Result<(), StorageError> {
+    let error = StorageError::sqlite(STATE);
+    let Schema { table, key, key_kind, has_record } = into.schema();
+    // A snapshot may come from a release without this table.
+    if !conn.table_exists(None, table).map_err(&error)? {
+        return Ok(());
+    }
+    let record = if has_record { ", record" } else { "" };
+    let mut statement =
+        conn.prepare_cached(&format!("select {key}{record} from {table} order by {key}")).map_err(&error)?;
+    let mut rows = statement.query([]).map_err(&error)?;
+    while let Some(row) = rows.next().map_err(&error)? {
+        let key = match key_kind {
+            KeyKind::Number => Key::Number(row.get::<_, i64>(0).map_err(&error)?.cast_unsigned()),
+            KeyKind::Text => Key::Text(row.get::<_, String>(0).map_err(&error)?.into()),
+        };
+        let record = if has_record { checked(blob(row, 1)?)? } else { &[] };
+        take(into, key, record).map_err(|e| StorageError::Corrupt(format!("{STATE}: {table}: {e}")))?;
+    }
+    Ok(())
+}
+
+/// Checks all pages, indexes and job records, and that no finished job is missing. Nothing else would notice a missing
+/// one, because the state machine does not need finished jobs.
+pub(crate) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageError> {
+    let check: String =
+        conn.query_row("pragma integrity_check(1)", [], |r| r.get(0)).map_err(StorageError::sqlite(STATE))?;
+    if check != "ok" {
+        return Err(StorageError::Corrupt(format!("{STATE}: {check}")));
+    }
+    let (live, finished, digest) = jobs::store::check(conn)?;
+    let counted = read_meta(conn)?.map_or((0, 0), |meta| (meta.finish_seq, meta.finished_digest));
+    if counted != (finished, digest) {
+        let (written, _) = counted;
+        return Err(StorageError::Corrupt(format!(
+            "{STATE}: its {finished} finished jobs are not the {written} that were written"
+        )));
+    }
+    Ok(live)
+}
+
+fn read_meta(db: &impl Database) -> Result<Option<Meta>, StorageError> {
+    let mut meta = read_with(db, "select record from meta", Vec::new(), |r| unpack::<Meta>(blob(r, 0)?))?;
+    Ok(meta.pop())
+}
+
+/// Turns a received snapshot into the state database of this directory, and records that it was installed.
+pub(crate) fn adopt(conn: &Connection, storage_id: &str, start: &LogStart) -> Result<(), StorageError> {
+    let adopted = Transaction::run(conn, |tx| {
+        make_tables(tx)?;
+        tx.execute("update meta set storage_id = ?", [storage_id])?;
+        write_position(tx, start, true)
+    });
+    adopted.map_err(StorageError::sqlite(STATE))
+}
+
+impl StateStore {
+    /// The state database of this directory.
+    pub(crate) fn new(storage_id: &str) -> StateStore {
+        let (storage_id, retention) = (storage_id.into(), Arc::default());
+        StateStore {
+            storage_id,
+            retention,
+            finished_bytes_max: None,
+            returns_all_pages: false,
+            deleted_bytes_max: LogCompaction::default().deleted_bytes_max,
+            cache_bytes: STATE_CACHE_BYTES_MAX,
+        }
+    }
+
+    pub(crate) fn storage_id(&self) -> &str {
+        &self.storage_id
+    }
+
+    /// Closes a corrupt database, and keeps its files as `state.db.damaged`. `conn` has no file afterwards.
+    ///
+    /// # Errors
+    /// The disk failed: the process must end.
+    pub fn move_aside(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
+        let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
+        drop(std::mem::replace(conn, placeholder));
+        put_aside(files, STATE)
+    }
+
+    /// Deletes the next finished jobs, if some are to be deleted. Each [`StateStore::write`] does that, too: this is for a
+    /// node that has nothing to write. Returns whether there is more to delete.
+    ///
+    /// # Errors
+    /// As [`StateStore::write`].
+    pub fn delete_finished(&self, conn: &mut Connection) -> Result<bool, StorageError> {
+        let error = StorageError::sqlite(STATE);
+        let tx = Transaction::begin(conn).map_err(&error)?;
+        let step = match read_meta(&tx)? {
+            Some(meta) => self.delete_next(&tx, &meta, &[]).map_err(&error)?,
+            None => deletion::Step::default(),
+        };
+        tx.commit().map_err(&error)?;
+        Self::return_space(conn, step)
+    }
+
+    /// Checks all pages, indexes, jobs and blocks at once, for tests. A node [scrubs](super::scrub) in small steps instead.
+    ///
+    /// # Errors
+    /// The disk failed, or the database is damaged.
+    pub fn check_all(conn: &Connection) -> Result<(), StorageError> {
+        check_records(conn).and_then(|_| jobs::blocks::check(conn))
+    }
+
+    /// Writes all changes as one transaction, and where a log that continues from them begins. Durable when it returns.
+    /// Returns whether there are more finished jobs to delete.
+    ///
+    /// # Errors
+    /// The disk failed, or the database is damaged. Nothing was written.
+    pub fn write(&self, conn: &mut Connection, changes: &Changes, start: &LogStart) -> Result<bool, StorageError> {
+        assert_eq!(start.index, Index(changes.applied), "the state and the start of the log are of different entries");
+        let error = StorageError::sqlite(STATE);
+        // The connection is replaced with each snapshot.
+        set_cache(conn, self.cache_bytes).map_err(&error)?;
+        let tx = Transaction::begin(conn).map_err(&error)?;
+        jobs::store::write(&tx, &changes.records)?;
+        changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
+        self.write_meta(&tx, changes).map_err(&error)?;
+        let step = self.delete_next(&tx, &changes.meta, &changes.records.jobs).map_err(&error)?;
+        write_position(&tx, start, false).map_err(&error)?;
+        tx.commit().map_err(&error)?;
+        Self::return_space(conn, step)
+    }
+
+    fn delete_next(&self, tx: &Transaction<'_>, meta: &Meta, written: &[Arc<Job>]) -> rusqlite::Result<deletion::Step> {
+        let mut step =
+            deletion::step(tx, &self.retention, meta, written, self.returns_all_pages, self.deleted_bytes_max)?;
+        step.has_more |= finished_bytes::count_next(tx, &self.retention, self.finished_bytes_max, written.len())?;
+        Ok(step)
+    }
+
+    /// The file becomes shorter only with a checkpoint, which SQLite makes when much has been written.
+    fn return_space(conn: &Connection, step: deletion::Step) -> Result<bool, StorageError> {
+        if step.has_shrunk && !is_frozen(conn)? {
+            checkpoint(conn)?;
+        }
+        Ok(step.has_more)
+    }
+
+    fn write_meta(&self, tx: &Transaction<'_>, changes: &Changes) -> rusqlite::Result<()> {
+        tx.execute(
+            "insert or replace into meta values (1, ?, ?, ?)",
+            params![&*self.storage_id, changes.applied.cast_signed(), pack(&changes.meta)],
+        )
+    }
+
+    /// One job, finished or live, as last written.
+    ///
+    /// # Errors
+    /// The disk failed, or the record is damaged.
+    pub fn job(&self, conn: &Connection, id: JobId) -> Result<Option<Job>, StorageError> {
+        jobs::store::find(conn, id)
+    }
+
+    /// The records of jobs whose payloads are wanted, as last written.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn jobs(&self, conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, StorageError> {
+        jobs::store::find_all(conn, ids)
+    }
+
+    /// The changes of keys at these places, as far as they are there.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn key_changes(conn: &Connection, places: &[u64]) -> Result<Vec<(u64, KeyValue)>, StorageError> {
+        let [whole, apart] =
+            [CHANGE_TABLE, VALUE_TABLE].map(|table| (table, format!("select record from {table} where id = ?")));
+        let has_apart = conn.table_exists(None, VALUE_TABLE).map_err(StorageError::sqlite(STATE))?;
+        let mut found = Vec::with_capacity(places.len());
+        for place in places {
+            let key = RowKey::Number(place.cast_signed());
+            let read = |(table, sql): &(&str, String)| {
+                let rows = read_with(conn, sql, vec![key.to_sql()], |row| unpack(blob(row, 0)?));
+                rows.map_err(|error| error.in_record(Record::Row { table: (*table).into(), key: key.clone() }))
+            };
+            // A snapshot may come from a release without this table.
+            let mut rows = if has_apart { read(&apart)? } else { Vec::new() };
+            if rows.is_empty() {
+                rows = read(&whole)?;
+            }
+            found.extend(rows.pop().map(|change| (*place, change)));
+        }
+        Ok(found)
+    }
+
+    /// The entries of the audit log before a position, the newest first.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn audit_entries(
+        conn: &Connection,
+        trail: Trail,
+        before: u64,
+        limit: usize,
+    ) -> Result<Vec<(u64, audit::Entry)>, StorageError> {
+        let table = trail.table();
+        let sql = format!("select id, record from {table} where id < ? order by id desc limit {limit}");
+        read_with(conn, &sql, vec![i64::try_from(before).unwrap_or(i64::MAX).into()], |row| {
+            let position: i64 = row.get(0).map_err(StorageError::sqlite(STATE))?;
+            let record = || Record::Row { table: table.into(), key: RowKey::Number(position) };
+            let entry = unpack(blob(row, 1)?).map_err(|error| error.in_record(record()))?;
+            Ok((position.cast_unsigned(), entry))
+        })
+    }
+
+    /// The same store with other rules of retention.
+    #[must_use]
+    pub fn with_retention(&self, retention: JobSettings) -> StateStore {
+        StateStore { retention: Arc::new(retention), ..self.clone() }
+    }
+
+    /// The finished jobs that the rules of this store no longer keep, after a write of so many jobs. It deletes none.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn expired(&self, conn: &Connection, written_jobs: usize) -> Result<Expired, StorageError> {
+        let Some(meta) = read_meta(conn)? else { return Ok(Expired::default()) };
+        deletion::expired(conn, &self.retention, self.finished_bytes_max, &meta, written_jobs)
+            .map_err(StorageError::sqlite(STATE))
+    }
+
+    /// The finished jobs under the general rule of retention, with the times of the oldest ones.
+    ///
+    /// # Errors
+    /// The disk failed.
+    pub fn kept(&self, conn: &Connection, surplus: u64) -> Result<raftdeck_jobs::Kept, StorageError> {
+        let finished = read_meta(conn)?.map_or(0, |meta| meta.finish_seq);
+        deletion::kept(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
+    }
+
+    /// How many jobs have failed for good and are still there. It looks at `limit` of them, and counts those in `queues`, or
+    /// all if that is empty.
+    ///
+    /// # Errors
+    /// As [`StateStore::job`].
+    pub fn count_discarded(&self, conn: &Connection, queues: &[String], limit: u32) -> Result<u64, StorageError> {
+        jobs::store::count_discarded(conn, queues, limit)
+    }
+}
+
+fn write_table(tx: &Transaction<'_>, changes: &TableChanges) -> rusqlite::Result<()> {
+    let TableChanges { schema: Schema { table, key, has_record, .. }, put, delete, delete_below } = changes;
+    let values = if *has_record { "?, ?" } else { "?" };
+    tx.with_statement(&format!("insert or replace into {table} values ({values})"), |row| {
+        let mut packed = Vec::new();
+        for (key, record) in put {
+            if *has_record {
+                pack_into(&mut packed, record);
+                row.execute(params![sql_key(key), packed])?;
+            } else {
+                row.execute([sql_key(key)])?;
+            }
+        }
+        Ok(())
+    })?;
+    if !delete.is_empty() {
+        tx.execute_each(&format!("delete from {table} where {key} = ?"), delete.iter().map(|key| [sql_key(key)]))?;
+    }
+    if *delete_below > 0 {
+        tx.execute(&format!("delete from {table} where {key} < ?"), [delete_below.cast_signed()])?;
+    }
+    Ok(())
+}
+
+fn sql_key(key: &Key) -> rusqlite::types::ToSqlOutput<'_> {
+    match key {
+        Key::Number(number) => number.cast_signed().into(),
+        Key::Text(text) => text.as_str().into(),
+    }
+}
+
+fn write_position(tx: &Transaction<'_>, start: &LogStart, installed: bool) -> rusqlite::Result<()> {
+    let LogStart { index, term, membership } = start.clone();
+    let record = pack(&PositionRecord { index: index.0, term: term.0, membership, installed });
+    tx.execute("insert or replace into position values (1, ?)", [record])
+}
+
+/// Small records carry their checksum in front.
+fn pack_into(packed: &mut Vec<u8>, record: &[u8]) {
+    packed.clear();
+    packed.extend(crc32fast::hash(record).to_le_bytes());
+    packed.extend(record);
+}
+
+pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
+    let mut packed = Vec::new();
+    pack_into(&mut packed, &raftdeck_state_machine::encode_record(value));
+    packed
+}
+
+/// The record behind its checksum.
+pub(crate) fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
+    let record =
+        packed.split_at_checked(CHECKSUM_BYTES).filter(|(sum, record)| crc32fast::hash(record).to_le_bytes() == *sum);
+    let corrupt = || StorageError::Corrupt(format!("{STATE}: a record does not match its checksum"));
+    record.map(|(_, record)| record).ok_or_else(corrupt)
+}
+
+pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Result<T, StorageError> {
+    raftdeck_state_machine::decode_record(checked(packed)?).map_err(|e| StorageError::Corrupt(format!("{STATE}: {e}")))
+}
