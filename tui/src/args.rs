@@ -2,25 +2,32 @@
 
 use clap::Parser;
 use raftdeck_admin::{
-    cluster::ClusterArgs,
-    commands::{self, Verb},
-    verbs::{Family, Verbs},
+    audit, certificates,
+    cluster::{status, up},
+    command::{
+        self, Verb,
+        verbs::{Family, Verbs},
+    },
+    config,
+    connect::ClusterArgs,
+    faults,
+    groups::{self, placement},
+    jobs::{list, submit},
+    keys::{self, lock},
+    list::sources::{self, List},
+    load, members,
+    nodes::{logs, reload},
+    problems::doctor,
+    queues::{self, limits},
+    schedules,
+    users::{self, share},
+    workers,
 };
 use raftdeck_console::io::settings::ConsoleArgs;
 
 use crate::{
-    cluster::{
-        audit, cert, config, doctor, faults, groups, init, logs, members, placement, reload, share, status, up, user,
-        watch,
-    },
-    completions, console,
-    data::{backup, recover, release, restore},
-    jobs::{limits, list, load, queues, schedule, submit, workers},
-    keys::{self, lock},
-    lists::{self, List},
-    man,
-    trials::{bench, chaos, demo, learn, scenario, sim},
-    version,
+    backups::{backup, recover, release, restore},
+    bench, chaos, completions, console, demo, init, learn, man, scenario, sim, version, watch,
     with_console::WithConsole,
 };
 
@@ -43,7 +50,7 @@ pub struct Cli {
 
 /// Returns all commands of the program.
 pub fn verbs() -> Verbs {
-    Verbs::new(FIRST.iter().chain(commands::VERBS).chain(LATER), FAMILIES)
+    Verbs::new(FIRST.iter().chain(command::VERBS).chain(LATER), FAMILIES)
 }
 
 const FAMILIES: &[Family] = &[
@@ -68,8 +75,8 @@ static FIRST: &[Verb] = &[
         "Prepare a deployment: write the cluster file, certificates, and a folder for each machine",
     ),
     Verb::of::<status::Status>("status", "Show cluster health: nodes, leader, quorum, queues"),
-    Verb::of::<groups::Groups>("groups", "List Raft groups with their leaders and replicas"),
-    Verb::of::<members::Members>("members", "List cluster members and how far each has caught up"),
+    Verb::of::<groups::list::Groups>("groups", "List Raft groups with their leaders and replicas"),
+    Verb::of::<members::list::Members>("members", "List cluster members and how far each has caught up"),
     Verb::of::<watch::Watch>("watch", "Stream cluster events, one per line (UTC)"),
     Verb::of::<logs::Logs>("logs", "Show the logs of local nodes, merged by time"),
     Verb::of::<doctor::Doctor>(
@@ -77,87 +84,93 @@ static FIRST: &[Verb] = &[
         "Diagnose problems, suggest remedies, and collect a folder for a bug report, without secrets",
     ),
     Verb::change::<submit::Submit>("submit", "Submit a job, or many"),
-    Verb::change::<schedule::Add>(
+    Verb::change::<schedules::Add>(
         "schedule add",
         "Add a schedule, e.g. `add report --cron '0 6 * * mon-fri' --time-zone Europe/Berlin build-report`",
     ),
-    Verb::of::<schedule::List>("schedule list", "List schedules and their next runs"),
-    Verb::of::<schedule::History>("schedule history", "List up to 1000 recent runs and their jobs"),
-    Verb::on_rows::<schedule::Pause>(
+    Verb::of::<schedules::List>("schedule list", "List schedules and their next runs"),
+    Verb::of::<schedules::History>("schedule history", "List up to 1000 recent runs and their jobs"),
+    Verb::on_rows::<schedules::Pause>(
         "schedule pause",
         "Pause a schedule; runs that are due during the pause are skipped",
     ),
-    Verb::on_rows::<schedule::Resume>("schedule resume", "Resume a paused schedule"),
-    Verb::on_rows::<schedule::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
-    Verb::on_rows::<schedule::Run>("schedule run", "Run a schedule now, even if it is paused"),
-    Verb::change::<schedule::Backfill>("schedule backfill", "Submit up to 1000 past runs with no job in the history"),
+    Verb::on_rows::<schedules::Resume>("schedule resume", "Resume a paused schedule"),
+    Verb::on_rows::<schedules::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
+    Verb::on_rows::<schedules::Run>("schedule run", "Run a schedule now, even if it is paused"),
+    Verb::change::<schedules::Backfill>("schedule backfill", "Submit up to 1000 past runs with no job in the history"),
     Verb::of::<list::ListArgs>("jobs", "List jobs, newest first"),
     Verb::of::<list::ShowArgs>("job", "Show a job and its history"),
-    Verb::of::<queues::Queues>("queues", "List queues with job counts"),
+    Verb::of::<queues::list::Queues>("queues", "List queues with job counts"),
     Verb::of::<limits::Limits>("limits", "List queue limits, and the jobs that they hold back"),
-    Verb::of::<workers::Workers>("workers", "List registered workers with their handlers and labels"),
-    Verb::of::<List<lists::Nodes>>("nodes", "List nodes with their addresses, versions, memory and disks"),
-    Verb::of::<List<lists::Problems>>("problems", "List what is wrong, and since when; `status` adds the remedies"),
-    Verb::of::<List<lists::Incidents>>(
+    Verb::of::<workers::list::Workers>("workers", "List registered workers with their handlers and labels"),
+    Verb::of::<List<sources::Nodes>>("nodes", "List nodes with their addresses, versions, memory and disks"),
+    Verb::of::<List<sources::Problems>>("problems", "List what is wrong, and since when; `status` adds the remedies"),
+    Verb::of::<List<sources::Incidents>>(
         "incidents",
         "List the problems of the last 7 days, each with its start and end",
     ),
-    Verb::of::<List<lists::Errors>>("errors", "List failed jobs, grouped by their errors"),
-    Verb::of::<List<lists::Throttled>>("throttled", "List the jobs that limits and ordering keys hold back"),
-    Verb::of::<List<lists::Entries>>("entries", "List the last 100 entries of a node's Raft log"),
-    Verb::of::<List<lists::Locks>>("locks", "List locks with their holders and waiters"),
-    Verb::of::<List<lists::Leases>>("leases", "List the leases of keys"),
-    Verb::of::<List<lists::Watches>>("watches", "List the keys that clients watch"),
-    Verb::of::<List<lists::Tokens>>("tokens", "List the tokens of all users"),
-    Verb::of::<List<lists::Backups>>("backups", "List when backups were requested, and by whom"),
-    Verb::of::<schedule::List>("schedules", "List schedules, as `schedule list` does"),
-    Verb::of::<user::List>("users", "List users, as `user list` does"),
-    Verb::of::<cert::List>("certificates", "List certificates, as `cert list` does"),
+    Verb::of::<List<sources::Errors>>("errors", "List failed jobs, grouped by their errors"),
+    Verb::of::<List<sources::Throttled>>("throttled", "List the jobs that limits and ordering keys hold back"),
+    Verb::of::<List<sources::Entries>>("entries", "List the last 100 entries of a node's Raft log"),
+    Verb::of::<List<sources::Locks>>("locks", "List locks with their holders and waiters"),
+    Verb::of::<List<sources::Leases>>("leases", "List the leases of keys"),
+    Verb::of::<List<sources::Watches>>("watches", "List the keys that clients watch"),
+    Verb::of::<List<sources::Tokens>>("tokens", "List the tokens of all users"),
+    Verb::of::<List<sources::Backups>>("backups", "List when backups were requested, and by whom"),
+    Verb::of::<schedules::List>("schedules", "List schedules, as `schedule list` does"),
+    Verb::of::<users::List>("users", "List users, as `user list` does"),
+    Verb::of::<certificates::List>("certificates", "List certificates, as `cert list` does"),
 ];
 
-/// These follow [`commands::VERBS`] in the palette and in completions.
+/// These follow [`command::VERBS`] in the palette and in completions.
 static LATER: &[Verb] = &[
     Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file"),
     Verb::change::<restore::Restore>(
         "restore",
         "Restore a backup's jobs, keys and users into a new cluster; `up` then starts it",
     ),
-    Verb::of::<audit::Audit>(
+    Verb::of::<audit::list::Audit>(
         "audit",
         "Show the audit log: operator requests with their time, user, address, arguments and outcome",
     ),
-    Verb::change::<cert::Ca>("cert ca", "Create the certificate authority (CA)"),
-    Verb::change::<cert::Node>("cert node", "Issue a certificate for one node, or for every node in the cluster file"),
-    Verb::change::<cert::Client>("cert client", "Issue a client certificate for a person or a program"),
-    Verb::change::<cert::All>(
+    Verb::change::<certificates::Ca>("cert ca", "Create the certificate authority (CA)"),
+    Verb::change::<certificates::Node>(
+        "cert node",
+        "Issue a certificate for one node, or for every node in the cluster file",
+    ),
+    Verb::change::<certificates::Client>("cert client", "Issue a client certificate for a person or a program"),
+    Verb::change::<certificates::All>(
         "cert all",
         "Create a missing CA, and node and admin certificates that are missing or expiring",
     ),
-    Verb::change::<cert::Renew>("cert renew", "Reissue node and client certificates, with the same names and roles"),
-    Verb::of::<cert::Check>(
+    Verb::change::<certificates::Renew>(
+        "cert renew",
+        "Reissue node and client certificates, with the same names and roles",
+    ),
+    Verb::of::<certificates::Check>(
         "cert check",
         "Validate all certificates in the folder, including those from your own CA; exit with 1 if one cannot be used",
     ),
-    Verb::of::<cert::List>("cert list", "List certificates, with their owners and when they expire"),
-    Verb::change::<user::Set>(
+    Verb::of::<certificates::List>("cert list", "List certificates, with their owners and when they expire"),
+    Verb::change::<users::Set>(
         "user set",
         "Add a user, or replace its roles, queues and key prefixes; this also applies to certificates with its name",
     )
     .alias("add"),
-    Verb::of::<user::List>(
+    Verb::of::<users::List>(
         "user list",
         "List users and holders of certificates, with their rights and the ids of their tokens",
     ),
-    Verb::on_rows::<user::Disable>(
+    Verb::on_rows::<users::Disable>(
         "user disable",
         "Lock a user out: revoke its tokens, and refuse certificates with its name until the next `user set`",
     ),
-    Verb::on_rows::<user::Remove>(
+    Verb::on_rows::<users::Remove>(
         "user remove",
         "Remove a user and its tokens; certificates with its name get their own role back",
     ),
-    Verb::change::<user::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
-    Verb::on_rows::<user::RevokeToken>("token revoke", "Revoke a token"),
+    Verb::change::<users::CreateToken>("token create", "Create a token and print it; it cannot be shown again"),
+    Verb::on_rows::<users::RevokeToken>("token revoke", "Revoke a token"),
     Verb::of::<config::Show>("config show", "Show the cluster-wide settings, and the addresses of the members"),
     Verb::of::<config::Diff>("config diff", "Compare the cluster-wide settings with a file or the nodes' files"),
     Verb::change::<config::Apply>("config apply", "Set retention and the other cluster-wide settings from a file"),
@@ -181,7 +194,7 @@ static LATER: &[Verb] = &[
         "reload",
         "Make nodes read their handlers and certificates again, without a restart",
     ),
-    Verb::of::<faults::Faults>("faults", "List active and past faults, with their effect"),
+    Verb::of::<faults::list::Faults>("faults", "List active and past faults, with their effect"),
     Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
     Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),
     Verb::change::<WithConsole<scenario::Run>>(
@@ -196,7 +209,7 @@ static LATER: &[Verb] = &[
          each node, and the moves when a node joins or leaves. It neither reads nor changes a cluster.",
     ),
     Verb::change::<bench::Bench>("bench", "Benchmark a temporary cluster, or a running one"),
-    Verb::change::<load::LoadArgs>(
+    Verb::change::<load::command::LoadArgs>(
         "load",
         "Put a light, mixed load on a running cluster, and check that every job ends as it should",
     ),

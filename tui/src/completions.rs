@@ -11,14 +11,15 @@ use clap_complete::{
     env::{Bash, EnvCompleter, Fish, Zsh},
 };
 use raftdeck_admin::{
-    cluster::{ClusterArgs, Target},
-    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
+    connect::{ClusterArgs, Target},
     failure::Failure,
+    out::Out,
 };
 use raftdeck_jobs::JobState;
 use raftdeck_shared::cluster::{BUILT_IN_HANDLERS, ClusterFile};
 
-use crate::{Out, args::Cli};
+use crate::args::Cli;
 
 /// The shells that completions are for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

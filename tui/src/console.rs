@@ -11,19 +11,20 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_admin::{
-    cluster::{InGroup, Target, View},
-    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, roles},
+    connect::{InGroup, Target, View},
     failure::Failure,
-    text::{count, ms, values},
+    out::Out,
 };
 use raftdeck_console::{
     self,
     io::{headless::Headless, settings::ConsoleArgs},
 };
 use raftdeck_shared::ids::GroupId;
+use raftdeck_text::{count, ms, values};
 use serde_json::{Value, json};
 
-use crate::{Out, with_console::WithConsole};
+use crate::with_console::WithConsole;
 
 #[derive(Debug, Args)]
 pub struct Console {}

@@ -5,34 +5,36 @@
 //! says so there, in a line `waiting, ..`.
 
 pub mod args;
-pub mod cluster;
+pub mod backups;
+pub mod bench;
+pub mod chaos;
 pub mod completions;
 pub mod console;
-pub mod data;
+pub mod demo;
 pub mod help;
 mod hidden;
-pub mod jobs;
-pub mod keys;
-pub mod lists;
+pub mod init;
+pub mod learn;
 pub mod man;
-pub mod trials;
+pub mod scenario;
+pub mod sim;
 pub mod version;
+pub mod watch;
 pub mod with_console;
 
 use std::process::ExitCode;
 
 use clap::{FromArgMatches as _, error::ErrorKind};
 use raftdeck_admin::{
-    cluster::{ClusterArgs, Target, temporary},
-    commands::{Command, Context, Impact, shell},
+    command::{Command, Context, Impact, shell},
+    connect::{ClusterArgs, Target},
     failure::Failure,
-    launch::CLUSTER_FILE,
+    launch::{CLUSTER_FILE, temporary},
 };
 
 use crate::args::Cli;
 
-pub use self::cluster::watch::Streams;
-pub use raftdeck_admin::out::Out;
+pub use self::watch::Streams;
 
 pub fn main() -> ExitCode {
     if let Some(done) = hidden::run() {

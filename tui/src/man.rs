@@ -5,11 +5,12 @@ use std::io;
 use clap::{Args, CommandFactory as _};
 use clap_mangen::Man;
 use raftdeck_admin::{
-    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
+    out::Out,
 };
 
-use crate::{Out, args::Cli, help};
+use crate::{args::Cli, help};
 
 #[derive(Debug, Args)]
 pub struct Manual {}

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use raftdeck_admin::{
-    commands::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
 };
 use serde_json::json;

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use raftdeck_admin::cluster::Target;
+use raftdeck_admin::connect::Target;
 use raftdeck_console::io::{headless::Headless, settings::ConsoleArgs};
 use raftdeck_shared::wire::{self, observe_event::Event};
 use ratatui::{Terminal, backend::TestBackend};

@@ -162,7 +162,7 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
     let old = raftdeck_shared::cluster::ClusterFile::load(&cluster.path("old.toml")).unwrap();
     let api = old.node("n2").unwrap().api.to_string();
     let returned = wait_for("n2 to ask for votes", TIMEOUT, async || {
-        let status = raftdeck_admin::cluster::one_node::status(&Credentials::None.into(), &api, TIMEOUT).await?;
+        let status = raftdeck_admin::connect::one_node::status(&Credentials::None.into(), &api, TIMEOUT).await?;
         wanted(status, |status| status.role() == Role::PreCandidate)
     })
     .await;

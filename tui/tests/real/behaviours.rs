@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
-use raftdeck_admin::text::job_state;
+use raftdeck_admin::jobs::text::job_state;
 use raftdeck_shared::{
     client::{Client, ClientError},
     ids::JobId,

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use raftdeck_admin::cluster::{Health, groups::State};
+use raftdeck_cluster::health::{Health, groups::State};
 use raftdeck_raft::{Index, LogStart};
 use raftdeck_replica::{
     group::Command,

@@ -2,7 +2,7 @@
 
 use std::{future::pending, time::Duration};
 
-use raftdeck_admin::{cluster::Target, submission};
+use raftdeck_admin::{connect::Target, jobs::submission};
 use raftdeck_shared::{
     client::Keys,
     wire::NewJob,

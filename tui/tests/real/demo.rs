@@ -7,10 +7,10 @@ use std::{
 };
 
 use raftdeck_admin::{
-    cluster::Target,
+    connect::Target,
     launch::{ClusterDirectory, process::Process},
-    ledger::{Ledger, Tally},
-    read::Reader,
+    list::Reader,
+    load::ledger::{Ledger, Tally},
 };
 use raftdeck_shared::{cluster::Timing, system, wire::NewJob};
 use raftdeck_test_support::{

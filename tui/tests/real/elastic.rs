@@ -15,10 +15,8 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream};
-use raftdeck_admin::cluster::{
-    Target, View,
-    groups::{Group, State},
-};
+use raftdeck_admin::connect::{Target, View};
+use raftdeck_cluster::health::groups::{Group, State};
 use raftdeck_shared::{
     client::{Client, ClientError},
     groups::group_of_job,

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use raftdeck_admin::cluster::{
+use raftdeck_cluster::health::{
     Health,
     groups::{Group, State},
 };

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_admin::cluster::one_node;
+use raftdeck_admin::connect::one_node;
 use raftdeck_shared::{
     client::Credentials,
     wire::{self, NewJob, Role, fault_spec::Fault},

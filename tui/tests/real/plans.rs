@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use raftdeck_admin::verbs::split;
+use raftdeck_admin::command::verbs::split;
 use raftdeck_shared::{client::Keys, wire::RegisterRequest};
 use raftdeck_test_support::{
     cluster::{CallOutput, Cluster},

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, ops::ControlFlow};
 
 use futures_util::future::join_all;
-use raftdeck_admin::text::job_state;
+use raftdeck_admin::jobs::text::job_state;
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError},
     ids::JobId,

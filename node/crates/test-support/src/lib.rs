@@ -5,6 +5,7 @@
 //! | [`wait`] | waits for a state, with a pause and a deadline |
 //! | [`cluster`] | real nodes, as processes |
 //! | [`fake`] | a node with scripted answers, over gRPC |
+//! | [`statuses`] | the statuses of a healthy cluster |
 //! | [`ports`] | ports that no other test gets |
 //! | [`directory`] | a folder that a failed test leaves behind |
 //! | [`admission`] | limits the clusters that run at a time |
@@ -20,6 +21,7 @@ pub mod ports;
 pub mod process;
 pub mod released;
 pub mod report;
+pub mod statuses;
 pub mod wait;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

@@ -5,9 +5,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use raftdeck_cluster::world::submit_step::Step;
 use raftdeck_shared::plain::plain;
 
-use crate::{failure::print_to_stderr, submission::Step};
+use crate::failure::print_to_stderr;
 
 #[derive(Clone, Debug, Default)]
 pub enum Caller {

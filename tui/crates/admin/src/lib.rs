@@ -1,36 +1,44 @@
-//! What the command line and the console share.
+//! The commands and lists that the command line and the console share.
 //!
-//! - [`commands`]: what an operator can do to a cluster;
-//! - [`verbs`]: the parser of a list of commands, and its completion;
-//! - [`cluster`]: a running cluster as seen from outside: its nodes, members and quorum;
-//! - [`read`]: one read model for each kind of [`object`], for the console, tables and JSON;
-//! - [`launch`]: nodes as processes of this machine: in tabs, in panes, in the background;
-//! - [`scenario`]: runs scenarios and lessons on a real cluster;
-//! - [`load`]: jobs that are submitted and followed to their end;
-//! - [`ledger`]: the demo's check that no job is lost or completes twice;
-//! - [`register`]: the key `x` that the slow demo writes and reads;
-//! - [`submission`]: an operator's submit, with each of its attempts;
-//! - [`text`]: what people type and read;
+//! Each noun has a directory with its list and its commands: [`jobs`], [`queues`], [`schedules`], [`workers`], [`keys`],
+//! [`cluster`], [`nodes`], [`members`], [`groups`], [`faults`], [`problems`], [`config`], [`users`], [`certificates`] and [`audit`].
+//!
+//! They are built on these modules:
+//!
+//! - [`command`]: how a command is declared, parsed, previewed and run;
+//! - [`list`]: how a list is declared, read and printed;
+//! - [`connect`]: finds the cluster, and asks its nodes;
+//! - [`launch`]: starts and stops nodes on this machine, in the background or in tabs;
 //! - [`caller`], [`out`], [`progress`]: where the output of a command goes;
 //! - [`failure`], [`signals`]: how a command ends.
+//!
+//! [`scenario`] runs scenarios and lessons on a real cluster, and [`load`] submits jobs and checks that none is lost.
 
+pub mod audit;
 pub mod caller;
+pub mod certificates;
 pub mod cluster;
-pub mod commands;
+pub mod command;
+pub mod config;
+pub mod connect;
 pub mod failure;
+pub mod faults;
+pub mod groups;
+pub mod jobs;
+pub mod keys;
 pub mod launch;
-pub mod ledger;
 pub mod legacy;
+pub mod list;
 pub mod load;
-pub mod node_names;
-pub mod object;
+pub mod members;
+pub mod nodes;
 pub mod out;
+pub mod problems;
 pub mod progress;
-pub mod read;
-pub mod register;
+pub mod queues;
 pub mod scenario;
+pub mod schedules;
 pub mod signals;
-pub mod submission;
 pub mod terminal_input;
-pub mod text;
-pub mod verbs;
+pub mod users;
+pub mod workers;

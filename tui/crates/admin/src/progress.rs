@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_shared::plain::plain;
 
-use crate::{caller::Caller, text::progress_bar};
+use crate::{caller::Caller, jobs::text::progress_bar};
 
 /// A shorter command shows nothing.
 const SILENT_MAX: Duration = Duration::from_millis(500);

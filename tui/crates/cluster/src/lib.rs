@@ -1,8 +1,12 @@
-//! A cluster as its nodes report it, folded from facts. It knows neither the terminal nor the network.
+//! A cluster as its nodes report it. This crate knows neither the terminal nor the network.
 //!
-//! The layers, each of which imports only those before it: `style` is how text looks; `world` is the cluster at one moment;
-//! `history` is the same at any time, also in a recording.
+//! - [`health`] says who leads each group, and whether the group can commit;
+//! - [`diagnosis`] lists the cluster's problems;
+//! - [`world`] follows the nodes' streams over time, for the console;
+//! - [`history`] rebuilds that world at any earlier moment, and reads and writes recordings.
 
+pub mod diagnosis;
+pub mod faults;
+pub mod health;
 pub mod history;
-pub mod style;
 pub mod world;

@@ -20,6 +20,7 @@
 pub mod io;
 pub(crate) mod lists;
 pub mod model;
+pub mod style;
 #[cfg(test)]
 mod tests;
 pub(crate) mod update;
@@ -28,17 +29,20 @@ mod views;
 use std::{io::IsTerminal as _, path::Path};
 
 use anyhow::{Context as _, bail};
-use raftdeck_admin::{caller::Caller, cluster::Target, signals::Signals};
-use raftdeck_cluster::{history, style, world};
+use raftdeck_admin::{caller::Caller, connect::Target, signals::Signals};
+use raftdeck_cluster::history::simulation::Simulation;
+use raftdeck_cluster::{
+    history::{
+        recording::{self, Writer},
+        simulation::Stretch,
+    },
+    world::fact::Fact,
+};
 use raftdeck_scenario::lesson::Lesson;
 use raftdeck_shared::task;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    history::{
-        recording::{self, Writer},
-        simulation::Stretch,
-    },
     io::{
         config,
         ending::{self, End},
@@ -50,11 +54,9 @@ use crate::{
     },
     model::{Model, lesson::LessonState, msg::Msg},
     update::{clock, playback, update},
-    world::fact::Fact,
 };
 
 pub use self::{
-    history::simulation::Simulation,
     io::{
         headless::Headless,
         settings::{ConsoleArgs, context},

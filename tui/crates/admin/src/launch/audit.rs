@@ -7,9 +7,10 @@ use raftdeck_shared::{
     cluster::NodeEntry,
     wire::{Observation, OperatorRequest, observation::What},
 };
+use raftdeck_text::now_ms;
 
 use super::ClusterDirectory;
-use crate::{caller::Caller, text::now_ms};
+use crate::caller::Caller;
 
 /// Records a command that is done. A failure is only a warning.
 pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, caller: &Caller) {

@@ -21,6 +21,7 @@ use raftdeck_shared::{
     cluster::{ClusterFile, NodeEntry},
     identity::{Identity, Owner, Role},
 };
+use raftdeck_text::{ms, now_ms};
 use raftdeck_types::ordered::Collect as _;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -29,10 +30,7 @@ use rcgen::{
 use time::OffsetDateTime;
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
-use crate::{
-    read::certificates::{REPLACED, valid_client},
-    text::{ms, now_ms},
-};
+use crate::certificates::rows::{REPLACED, valid_client};
 
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 

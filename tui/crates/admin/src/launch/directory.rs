@@ -48,7 +48,7 @@ use super::{
     tab::Tab,
     terminal::{Column, Shape, Terminal},
 };
-use crate::{caller::Caller, node_names::find_node};
+use crate::{caller::Caller, connect::node_names::find_node};
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
 

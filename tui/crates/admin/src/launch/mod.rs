@@ -14,6 +14,7 @@ pub mod owner;
 pub mod ports;
 pub mod process;
 pub mod tab;
+pub mod temporary;
 pub mod terminal;
 pub mod terminals;
 

@@ -10,10 +10,11 @@ use std::{
 };
 
 use raftdeck_shared::system;
+use raftdeck_text::shell_line;
 use serde::{Deserialize, Serialize};
 
 use super::terminals::{Address, KINDS, Kind, OWN_TMUX, Opening, Sign, TEMPLATE};
-use crate::{terminal_input, text::shell_line};
+use crate::terminal_input;
 
 /// How long a terminal may take to open a tab. A graphical one may have to start first.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);

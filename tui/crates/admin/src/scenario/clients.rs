@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_cluster::world::submit_step::{Step, Told};
 use raftdeck_scenario::{statement::RequestState, world::Answer};
 use raftdeck_shared::{
     client::{Channel, ClusterCredentials, admin, jobs},
@@ -22,9 +23,8 @@ use tonic::{Code, Status};
 
 use crate::{
     caller::{Caller, Sink},
-    cluster::{Target, one_node},
-    commands::Command,
-    submission::{Step, Told},
+    command::Command,
+    connect::{Target, one_node},
 };
 
 /// As in the simulator. A node whose executor is on may run these jobs before a worker of the scenario claims them.

@@ -25,7 +25,7 @@ use raftdeck_scenario::{
 use raftdeck_shared::task;
 
 use self::real::Real;
-use crate::{cluster::Target, verbs::Verbs};
+use crate::{command::verbs::Verbs, connect::Target};
 
 /// An interrupted scenario ends within this time: its last command may wait for a node.
 const END_TIMEOUT: Duration = Duration::from_secs(20);

@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use raftdeck_cluster::health::groups;
 use raftdeck_scenario::{
     group_rows::{GroupRow, GroupRows},
     shell::ShellLine,
@@ -33,11 +34,10 @@ use super::{
     host::RealHost,
 };
 use crate::{
-    cluster::{CALL_TIMEOUT, Row, Target, View, groups, one_node, ready, time::Stopwatch},
-    commands,
-    launch::ClusterDirectory,
-    launch::bit_flip::flip_jobs,
-    verbs::Verbs,
+    command::{self, cluster, verbs::Verbs},
+    connect::{CALL_TIMEOUT, Row, Target, View, one_node, ready, time::Stopwatch},
+    faults::kill,
+    launch::{ClusterDirectory, bit_flip::flip_jobs},
 };
 
 /// The label of its faults, which every console shows.
@@ -135,7 +135,7 @@ impl Real {
         for node in nodes {
             let status = view.statuses().find(|status| status.node == node.0);
             if !status.map_or(is_enabled_in_cluster, |status| status.faults_enabled) {
-                return Err(unexpected(format!("{node}: {}", commands::cluster::FAULTS_OFF)));
+                return Err(unexpected(format!("{node}: {}", cluster::FAULTS_OFF)));
             }
         }
         Ok(directory)
@@ -160,7 +160,7 @@ impl Real {
             while self.view().leader().is_none() && self.elapsed() < until {
                 self.sleep(LOOK_EVERY)?;
             }
-            let cluster = self.runtime.block_on(commands::Cluster::gather(&target));
+            let cluster = self.runtime.block_on(command::Cluster::gather(&target));
             let resolved = cluster.and_then(|cluster| command.with_leader(&cluster, None));
             command = resolved.map_err(|failure| unexpected(failure.message()))?;
         }
@@ -228,7 +228,7 @@ impl Real {
 
     fn ask(&mut self, node: NodeId, request: &Request) -> Result<(), Stop> {
         let api = self.api(node)?;
-        let operate = |words: &[&str]| commands::Command::parse(words.iter().copied()).map_err(Stop::Unexpected);
+        let operate = |words: &[&str]| command::Command::parse(words.iter().copied()).map_err(Stop::Unexpected);
         match request {
             Request::Submit(count) => {
                 (0..*count).for_each(|_| self.clients.submit(&api, String::new(), None));
@@ -323,7 +323,7 @@ impl Real {
     fn kill(&self, nodes: &[NodeId]) -> Result<(), Stop> {
         let view = self.view();
         let is_named = |row: &&Row| nodes.iter().any(|node| row.id() == Some(node.0)) && row.status.is_some();
-        let kills = view.rows.iter().filter(is_named).map(|row| commands::faults::kill::kill(&self.target, row));
+        let kills = view.rows.iter().filter(is_named).map(|row| kill::kill(&self.target, row));
         self.runtime
             .block_on(join_all(kills))
             .into_iter()

@@ -6,9 +6,9 @@ use tokio::sync::Mutex;
 use super::{play, support::check};
 use crate::{
     caller::Caller,
-    cluster::{Target, temporary::Temporary},
-    launch::{new_file, ports},
-    verbs::Verbs,
+    command::verbs::Verbs,
+    connect::Target,
+    launch::{new_file, ports, temporary::Temporary},
 };
 
 /// Only one cluster starts at a time, so that two clusters do not pick the same free ports.

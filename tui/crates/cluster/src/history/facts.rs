@@ -27,7 +27,7 @@ use crate::world::{
     clock::Clock,
     events::Stamp,
     fact::{Fact, NodeMsg, Record, Time},
-    traffic,
+    messages::traffic,
 };
 
 /// How far back the history of a running cluster goes.
@@ -413,9 +413,9 @@ fn weight(fact: &Fact) -> usize {
 #[cfg(test)]
 mod tests {
     use raftdeck_scenario::action::ActionKind;
+    use raftdeck_text::tone::Tone;
 
     use super::*;
-    use crate::style::theme::Tone;
 
     fn record(run_ms: u64, by_operator: bool) -> Record {
         let text = format!("at {run_ms}");

@@ -4,7 +4,7 @@ use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire::{Role, observation::What};
 
 use crate::world::{
-    event_text::{Weight, weigh},
+    events::event_text::{Weight, weigh},
     fact::{Fact, NodeMsg},
 };
 

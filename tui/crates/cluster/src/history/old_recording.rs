@@ -6,10 +6,9 @@ use raftdeck_shared::wire::{
     self, Cause, CutFault, Fault, FaultEnd, FaultSpec, JobIds, JobsChanged, PauseFault, Reason, Replication,
     VoteRefusal, fault_spec, jobs_changed::Event, observation::What,
 };
+use raftdeck_text::{cells::clean, tone::Tone};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-
-use crate::style::{text::clean, theme::Tone};
 
 /// Tones of the console's own events, by their number.
 const TONES: [Tone; 4] = [Tone::Plain, Tone::Good, Tone::Warn, Tone::Bad];
@@ -284,10 +283,12 @@ mod tests {
     };
 
     use super::*;
-    use crate::world::{
-        event_text,
-        fact::{Fact, NodeMsg, Record, Slot, Time},
-        fault,
+    use crate::{
+        faults,
+        world::{
+            events::event_text,
+            fact::{Fact, NodeMsg, Record, Slot, Time},
+        },
     };
 
     #[test]
@@ -366,7 +367,7 @@ mod tests {
         assert_eq!(status.members().map(|id| id.0).collect::<BTreeSet<_>>(), BTreeSet::from([1, 2, 3]));
         let loss = &status.faults[0];
         assert_eq!(
-            (fault::peer(loss), fault::describe(loss).as_str(), loss.effect.map(|e| e.dropped)),
+            (faults::peer(loss), faults::describe(loss).as_str(), loss.effect.map(|e| e.dropped)),
             (Some(NodeId(2)), "loss 5 %", Some(6))
         );
     }

@@ -4,7 +4,7 @@ use super::{
     facts::{History, Moment},
     replay::Replay,
 };
-use crate::world::{World, fact::Time, traffic::Stretched};
+use crate::world::{World, fact::Time, messages::traffic::Stretched};
 
 /// Speeds of playing, in hundredths.
 const SPEEDS: [u64; 7] = [1, 10, 50, 100, 200, 500, 1000];

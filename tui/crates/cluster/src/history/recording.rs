@@ -19,17 +19,15 @@ use std::{
     sync::Arc,
 };
 
+use raftdeck_text::cells::clean;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{facts::History, old_recording};
-use crate::{
-    style::text::clean,
-    world::{
-        World,
-        fact::{Fact, NodeMsg, Record, Time},
-        node::Conn,
-    },
+use crate::world::{
+    World,
+    fact::{Fact, NodeMsg, Record, Time},
+    node::Conn,
 };
 
 /// Largest recording that is read.

@@ -10,7 +10,7 @@ use raftdeck_shared::wire::{MessageKind, Role, SentMessage, observation::What};
 use super::{facts::History, mark::Mark, simulation::observed};
 use crate::world::{
     fact::{Fact, NodeMsg},
-    traffic::{self, Stretched},
+    messages::traffic::{self, Stretched},
 };
 
 /// Time stands still for so long at each stop.

@@ -4,15 +4,12 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::text::span_ms;
 use raftdeck_scenario::observer::{Ending, Observer};
 use raftdeck_shared::wire::{Role, observation::What};
+use raftdeck_text::{span_ms, tone::Tone};
 
 use super::mark::Mark;
-use crate::{
-    style::theme::Tone,
-    world::fact::{Fact, NodeMsg, Record},
-};
+use crate::world::fact::{Fact, NodeMsg, Record};
 
 /// A kind of record to stop at.
 #[derive(Clone, Copy, Debug)]

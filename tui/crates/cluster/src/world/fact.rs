@@ -4,16 +4,15 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::submission::Step;
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::{Job, JournalPage, KeysSummary, ListReply, Observation, SentMessage},
 };
+use raftdeck_text::tone::Tone;
 use serde::{Deserialize, Serialize};
 
-use super::status::Status;
-use crate::style::theme::Tone;
+use super::{status::Status, submit_step::Step};
 
 /// A time that never comes.
 pub const NEVER: u64 = u64::MAX;

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_shared::wire;
+use raftdeck_text::cells::clean;
 
-use super::{World, throughput::Work};
-use crate::style::text::clean;
+use super::{World, work::throughput::Work};
 
 pub const MINUTE_MS: u64 = 60_000;
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;

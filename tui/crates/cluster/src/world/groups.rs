@@ -5,15 +5,15 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
-use raftdeck_admin::{cluster::groups::Group, text::span_ms};
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::QueueStatus,
 };
+use raftdeck_text::{span_ms, tone::Tone};
 use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{World, node::Node, status::Status};
-use crate::style::theme::Tone;
+use crate::health::groups::Group;
 
 pub const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
 

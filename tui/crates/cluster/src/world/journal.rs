@@ -2,17 +2,21 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_admin::cluster::diagnosis::{
-    Kind,
-    incidents::{History, Incident, Present},
-};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{JournalPage, Observation, ProblemCause, ProblemChange},
 };
+use raftdeck_text::{cells::clean, tone::Tone};
 
-use super::{World, event_text::Event, events::Stamp, node::Node};
-use crate::style::{text::clean, theme::Tone};
+use super::{
+    World,
+    events::{Stamp, event_text::Event},
+    node::Node,
+};
+use crate::diagnosis::{
+    Kind,
+    incidents::{History, Incident, Present},
+};
 
 /// The maximum number of observations, of all nodes together.
 const RECORDS_MAX: usize = 30_000;

@@ -1,85 +1,71 @@
 //! The cluster as the console knows it, at one moment. It follows from facts (`fact`): what the nodes have reported, and what the
 //! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
 
-pub mod caption;
 pub mod checks;
 pub mod clock;
-pub mod depth;
-pub mod entries;
-pub mod event_text;
 pub mod events;
 pub mod fact;
 pub mod figures;
-pub mod filter;
-pub mod followed;
 pub mod groups;
-pub mod hidden;
-pub mod jobs;
 pub mod journal;
 pub mod leadership;
-mod log_news;
-pub mod log_tail;
-pub mod lost;
+pub mod log;
+pub mod messages;
 pub mod node;
 pub mod order;
 pub mod outage;
 pub mod overview;
-pub mod placement;
 mod problems;
-pub mod queues;
-pub mod replication;
 pub mod seating;
 pub mod status;
-pub mod throughput;
-pub mod timeline;
-pub mod trace;
-pub mod traffic;
+pub mod submit_step;
 pub mod troubles;
-pub mod votes;
+pub mod work;
 
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock},
 };
 
-pub use raftdeck_admin::read::faults as fault;
-use raftdeck_admin::{cluster::Health, text::span_ms};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     ids::{GroupId, Index, NodeId, Term},
     wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
+use raftdeck_text::{span_ms, tone::Tone};
 use raftdeck_types::{JobState, ordered::Collect as _};
 
 use self::{
     checks::Checks,
     clock::Clock,
-    depth::Depth,
-    entries::Entries,
-    event_text::Event,
-    events::{Events, Line, Stamp},
+    events::{
+        Events, Line, Stamp,
+        event_text::Event,
+        filter::Filter,
+        timeline::{Mark, Timeline},
+    },
     fact::{Fact, NodeMsg, Slot, Time},
     figures::Figures,
-    filter::Filter,
-    followed::Followed,
     groups::GroupLeaders,
     journal::Journal,
     leadership::{Change, Leadership},
-    log_news::LogNews,
-    lost::{Losses, on_the_way},
+    log::{entries::Entries, followed::Followed, news::LogNews},
+    messages::votes,
+    messages::{
+        lost::{Losses, on_the_way},
+        trace::Trace,
+        traffic::Traffic,
+        votes::Election,
+    },
     node::{Conn, Node},
     outage::{Cause, Outages},
-    queues::KnownQueues,
     seating::Seating,
     status::Status,
-    throughput::Throughput,
-    timeline::{Mark, Timeline},
-    trace::Trace,
-    traffic::Traffic,
     troubles::Troubles,
-    votes::Election,
+    work::{depth::Depth, queues::KnownQueues, throughput::Throughput},
 };
-use crate::style::theme::Tone;
+use crate::faults;
+use crate::health::Health;
 
 pub const NODES_MAX: usize = 256;
 
@@ -152,7 +138,7 @@ impl World {
     /// Shortens the name of a node to at most so many cells, and keeps it distinct from the other nodes.
     pub fn short_name(&self, name: &str, cells: usize) -> String {
         let all = Vec::from_iter(self.nodes.iter().map(|node| &node.name));
-        raftdeck_admin::text::abbreviation::abbreviate(name, &all, cells, '~')
+        raftdeck_text::abbreviation::abbreviate(name, &all, cells, '~')
     }
 
     /// Finds a node by its name or id.
@@ -192,7 +178,7 @@ impl World {
         self.events.notable(&|id| self.name(id))
     }
 
-    pub(super) fn live_statuses(&self) -> impl Iterator<Item = &Status> {
+    pub fn live_statuses(&self) -> impl Iterator<Item = &Status> {
         self.nodes.iter().filter_map(Node::live_status)
     }
 
@@ -233,7 +219,7 @@ impl World {
 
     /// The number of cut links and of other active faults. A link that is cut at both ends counts once.
     pub fn faults(&self) -> (usize, usize) {
-        let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), fault::cut(fault))));
+        let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), faults::cut(fault))));
         let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect_set();
         (links.len(), all().filter(|(_, cut)| cut.is_none()).count())
     }
@@ -537,9 +523,9 @@ impl World {
     }
 
     fn cause_of(&self, node: NodeId, started: &Fault) -> Cause {
-        match fault::cut(started) {
+        match faults::cut(started) {
             Some(peer) => Cause::Cut(self.name(node), self.name(peer)),
-            None => Cause::Other(fault::name(&self.name(node), started, &|peer| self.name(peer))),
+            None => Cause::Other(faults::name(&self.name(node), started, &|peer| self.name(peer))),
         }
     }
 

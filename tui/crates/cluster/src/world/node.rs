@@ -6,7 +6,7 @@ use raftdeck_shared::ids::{Index, NodeId, Term};
 
 use super::{
     fact::{KeysRead, Time},
-    log_tail::Tail,
+    log::tail::Tail,
     status::Status,
 };
 

@@ -2,10 +2,11 @@
 
 use std::cmp::Reverse;
 
+use raftdeck_text::cells::natural;
 use raftdeck_types::ordered::Order as _;
 
-use super::{World, fact::Slot, fault, node::Node, overview::Overview};
-use crate::style::text::natural;
+use super::{World, fact::Slot, node::Node, overview::Overview};
+use crate::faults;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum By {
@@ -82,7 +83,7 @@ pub fn most_important(world: &World, overview: &Overview, slots: &mut Vec<Slot>,
         // In a partition, the nodes of all sides have faults.
         let has_fault = node
             .last_status()
-            .is_some_and(|status| status.faults.iter().any(|f| overview.sides.is_empty() || fault::cut(f).is_none()));
+            .is_some_and(|status| status.faults.iter().any(|f| overview.sides.is_empty() || faults::cut(f).is_none()));
         let reasons =
             [overview.leader == Some(*slot), *slot == cursor, !node.live() && !world.gone(node), is_apart || has_fault];
         (reasons.iter().position(|holds| *holds).unwrap_or(reasons.len()), at.abs_diff(near))

@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use raftdeck_admin::text::span_ms;
 use raftdeck_shared::ids::Term;
+use raftdeck_text::span_ms;
 use raftdeck_types::ordered::Collect as _;
 
 const KEPT_MAX: usize = 100;

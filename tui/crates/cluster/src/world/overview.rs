@@ -2,12 +2,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use raftdeck_admin::cluster::{
-    Health,
-    groups::Group,
-    quorum::{Network, Nodes, VoteCount},
-    reports::{Report, Reports},
-};
 use raftdeck_shared::{
     ids::{NodeId, Term},
     wire::{QueueStatus, Role},
@@ -15,6 +9,12 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 
 use super::{World, fact::Slot, node::Node, status::Status};
+use crate::health::{
+    Health,
+    groups::Group,
+    quorum::{Network, Nodes, VoteCount},
+    reports::{Report, Reports},
+};
 
 #[derive(Clone, Debug, Default)]
 pub struct Overview {

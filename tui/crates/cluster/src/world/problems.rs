@@ -1,12 +1,12 @@
 //! The problems of the cluster, by the same diagnosis as `raftdeck status`.
 
-use raftdeck_admin::cluster::diagnosis::{Finding, Kind, Witness, diagnose, expired_certificate};
 use raftdeck_shared::wire::{Problem, ProblemCause};
 
 use super::{
     World,
     node::{Conn, Disconnect, Node},
 };
+use crate::diagnosis::{Finding, Kind, Witness, diagnose, expired_certificate};
 
 /// A busy machine may delay a stream for a moment.
 const SILENT_MS: u64 = 3_000;

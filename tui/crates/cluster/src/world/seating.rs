@@ -2,11 +2,11 @@
 
 use std::cmp::Reverse;
 
-use raftdeck_admin::cluster::quorum::Nodes;
 use raftdeck_shared::ids::NodeId;
 use raftdeck_types::ordered::Order as _;
 
 use super::World;
+use crate::health::quorum::Nodes;
 
 /// A node that starts or ends looks cut off for a moment. So without an injected cut, a partition has to last this long.
 const CONFIRMED_AFTER_MS: u64 = 1_500;

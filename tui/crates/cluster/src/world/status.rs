@@ -2,7 +2,6 @@
 
 use std::ops::Deref;
 
-use raftdeck_admin::cluster::quorum::Voters;
 use raftdeck_shared::{
     groups::GROUPS_MAX,
     ids::{GroupId, Index, NodeId, Term},
@@ -11,10 +10,11 @@ use raftdeck_shared::{
         Role, VoteRefusal, observation::What,
     },
 };
+use raftdeck_text::cells::clean;
 use serde::{Deserialize, Serialize};
 
-use super::log_tail::Tail;
-use crate::style::text::clean;
+use super::log::tail::Tail;
+use crate::health::quorum::Voters;
 
 /// Most log entries kept of one node: more than the widest screen shows.
 const TAIL_MAX: usize = 4096;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raftdeck_shared::ids::NodeId;
 
-use super::{World, node::Node, timeline::Mark};
+use super::{World, events::timeline::Mark, node::Node};
 
 const KEPT_MAX: usize = 100;
 

@@ -28,7 +28,7 @@ use std::{
     str::FromStr as _,
 };
 
-use raftdeck_admin::cluster::ClusterArgs;
+use raftdeck_admin::connect::ClusterArgs;
 use ratatui::style::Color;
 use serde::Deserialize;
 use toml::Spanned;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use raftdeck_admin::{terminal_input, verbs};
+use raftdeck_admin::{command::verbs, terminal_input};
 
 use crate::model::text_field::BYTES_MAX;
 

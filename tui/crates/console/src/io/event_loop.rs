@@ -15,6 +15,15 @@ use raftdeck_admin::{
     signals::{self, Signals},
     terminal_input,
 };
+use raftdeck_cluster::{
+    history::{recording::Writer, simulation::Stretch},
+    world::{
+        World,
+        fact::{NodeMsg, Slot},
+        node::Node,
+    },
+};
+use raftdeck_text::cells::clean;
 use raftdeck_types::ordered::Collect as _;
 use ratatui::{buffer::Buffer, layout::Rect};
 use tokio::{
@@ -33,20 +42,13 @@ use super::{
     terminal::{self, Screen},
 };
 use crate::{
-    history::{recording::Writer, simulation::Stretch},
     model::{
         Drawn, FRAME, Model, NEWS_EVERY,
         msg::{Body, Effect, Msg},
         view::View,
     },
-    style::text::clean,
     update::{playback, update},
     views,
-    world::{
-        World,
-        fact::{NodeMsg, Slot},
-        node::Node,
-    },
 };
 
 /// Size of the queue of messages. If it is full, observations are dropped and counted.
@@ -348,7 +350,7 @@ impl EventLoop {
             }
             Effect::Record(false) => {
                 if let Some(writer) = self.writer.take() {
-                    let path = raftdeck_admin::text::shell_path(&writer.path);
+                    let path = raftdeck_text::shell_path(&writer.path);
                     self.notice(Ok(format!("recorded; to replay: raftdeck replay {path}")));
                 }
             }

@@ -6,7 +6,14 @@
 use std::{path::Path, sync::Arc};
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::cluster::Target;
+use raftdeck_admin::connect::Target;
+use raftdeck_cluster::{
+    history::{recording, simulation::Simulation},
+    world::{
+        fact::{NodeMsg, Slot, Time},
+        status::Status,
+    },
+};
 use raftdeck_look::terminal::Colours;
 use raftdeck_scenario::lesson::Lesson;
 use raftdeck_shared::wire::{self, observe_event::Event};
@@ -14,7 +21,6 @@ use ratatui::{Frame, buffer::Buffer, layout::Rect};
 
 use super::{lesson::simulate, settings::ConsoleArgs, svg};
 use crate::{
-    history::{recording, simulation::Simulation},
     model::{
         Model,
         keymap::Key,
@@ -22,10 +28,6 @@ use crate::{
     },
     update::{playback, update},
     views,
-    world::{
-        fact::{NodeMsg, Slot, Time},
-        status::Status,
-    },
 };
 
 /// Unix time at the start, if the caller gives the messages: 12:00 UTC.

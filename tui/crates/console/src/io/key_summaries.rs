@@ -9,10 +9,8 @@ use raftdeck_shared::{
 use tokio::{sync::watch, time::timeout};
 
 use super::streams::EventSender;
-use crate::{
-    model::msg::{Body, Msg},
-    world::fact::{KeysRead, Slot},
-};
+use crate::model::msg::{Body, Msg};
+use raftdeck_cluster::world::fact::{KeysRead, Slot};
 
 const CALL_MAX: Duration = Duration::from_secs(2);
 

@@ -15,10 +15,11 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use raftdeck_admin::{
-    cluster::Target,
+    command::verbs::Verbs,
+    connect::Target,
     scenario::{Interrupt, real::Real, state::State},
-    verbs::Verbs,
 };
+use raftdeck_cluster::history::simulation::Simulation;
 use raftdeck_scenario::{
     action::ActionKind,
     lesson::Lesson,
@@ -26,17 +27,16 @@ use raftdeck_scenario::{
     player::Player,
     statement::{Line, Statement},
 };
+use raftdeck_text::tone::Tone;
 use tokio::runtime::Handle;
 
 use super::streams::EventSender;
 use crate::{
-    history::simulation::Simulation,
     model::{
         Model, Source,
         lesson::{LessonState, News, Order},
         msg::{Body, Msg},
     },
-    style::theme::Tone,
     update::{lesson, playback},
 };
 

@@ -8,11 +8,12 @@ use std::{
 use futures_util::future::{join_all, join3};
 use raftdeck_admin::{
     caller::Caller,
-    cluster::{Target, temporary},
-    launch::{ClusterDirectory, Log},
-    ledger::Ledger,
-    register,
+    connect::Target,
+    keys::register,
+    launch::{ClusterDirectory, Log, temporary},
+    load::ledger::Ledger,
 };
+use raftdeck_cluster::world::fact::Slot;
 use raftdeck_shared::{
     client::{Channel, admin},
     cluster::NodeEntry,
@@ -20,6 +21,7 @@ use raftdeck_shared::{
     task,
     wire::{ClusterClock, ProcessLogRequest},
 };
+use raftdeck_text::cells::clean;
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 use tonic::Code;
 
@@ -38,8 +40,6 @@ use crate::{
         listing::Part,
         msg::{ActId, Body, Effect, Msg},
     },
-    style::text::clean,
-    world::fact::Slot,
 };
 
 /// At most this much of the end of a log is read.

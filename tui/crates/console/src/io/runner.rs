@@ -13,12 +13,12 @@ use std::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use raftdeck_admin::{
     caller::{Caller, Sink},
-    cluster::Target,
-    commands::{Command, Context, Runs, Shown, child},
+    command::{Command, Context, Runs, Shown, child},
+    connect::Target,
     failure::Failure,
-    ledger::Ledger,
-    submission::{Step, Told},
+    load::ledger::Ledger,
 };
+use raftdeck_cluster::world::submit_step::{Step, Told};
 use tokio::{
     sync::{Notify, Semaphore, oneshot},
     time::{sleep, timeout},

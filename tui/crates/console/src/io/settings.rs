@@ -3,23 +3,22 @@
 use std::{path::PathBuf, sync::Arc};
 
 use raftdeck_admin::{
-    cluster::{ClusterArgs, Member, Target},
-    ledger::Ledger,
-    text::zone::Zone,
-    verbs::Verbs,
+    command::verbs::Verbs,
+    connect::{ClusterArgs, Member, Target},
+    load::ledger::Ledger,
 };
+use raftdeck_cluster::world::fact::{Fact, Time};
 use raftdeck_look::terminal::Colours;
 use raftdeck_shared::{cluster::BUILT_IN_HANDLERS, ids::NodeId};
+use raftdeck_text::{cells::clean, tone::Tone, zone::Zone};
 
 use super::config::{self, Config};
 use crate::{
     model::{Model, Toast},
     style::{
         glyphs::Glyphs,
-        text::clean,
-        theme::{Skin, Theme, Tone},
+        theme::{Skin, Theme},
     },
-    world::fact::{Fact, Time},
 };
 
 /// A hint stays this long after the start, unless another message replaces it.

@@ -11,21 +11,20 @@ use std::{
     thread,
 };
 
-use raftdeck_scenario::observer::{Ending, Frame, NodeView, Observer, Update};
-use raftdeck_shared::{
-    ids::NodeId,
-    wire::{Fault, FaultSpec, LinkFault, fault_spec},
-};
-use tokio::sync::mpsc;
-
-use crate::{
+use raftdeck_cluster::{
     history::simulation::{Simulation, Stretch},
-    style::{text::clean, theme::Tone},
     world::{
         fact::{Fact, NEVER, NodeMsg, Record, Slot, Time},
         status::Status,
     },
 };
+use raftdeck_scenario::observer::{Ending, Frame, NodeView, Observer, Update};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{Fault, FaultSpec, LinkFault, fault_spec},
+};
+use raftdeck_text::{cells::clean, tone::Tone};
+use tokio::sync::mpsc;
 
 /// The greatest number of frames that wait for the console.
 const AHEAD_MAX: usize = 256;

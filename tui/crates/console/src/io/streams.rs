@@ -20,12 +20,21 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_admin::text::values::{ms, now_ms};
+use raftdeck_cluster::world::{
+    events::event_text,
+    fact::{NodeMsg, Slot, Time},
+    node::Disconnect,
+    status::Status,
+};
 use raftdeck_shared::{
     client::{Channel, NotConnected, is_from_other_cluster},
     groups::GROUP_HEADER,
     ids::GroupId,
     wire::{self, ObserveEvent, ProblemCause, admin_client::AdminClient, observe_event::Event},
+};
+use raftdeck_text::{
+    cells::clean,
+    values::{ms, now_ms},
 };
 use tokio::{
     sync::{
@@ -37,16 +46,7 @@ use tokio::{
 use tonic::{Code, Request, Streaming};
 
 use super::event_loop::QUEUE_MAX;
-use crate::{
-    model::msg::{Body, Msg},
-    style::text::clean,
-    world::{
-        event_text,
-        fact::{NodeMsg, Slot, Time},
-        node::Disconnect,
-        status::Status,
-    },
-};
+use crate::model::msg::{Body, Msg};
 
 /// The wait before the first new attempt. It doubles with each failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);

@@ -159,7 +159,7 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
         if text.trim().is_empty() {
             continue;
         }
-        let text = raftdeck_admin::text::values::xml(&text);
+        let text = raftdeck_text::values::xml(&text);
         let fill = if fore == inks.text { String::new() } else { format!(" style=\"fill:{fore}\"") };
         let bold = if run[0].modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
         let _ = write!(texts, "<text x=\"{left}\" y=\"{BASE}\" textLength=\"{wide}\"{fill}{bold}>{text}</text>");

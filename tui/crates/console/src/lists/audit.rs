@@ -1,6 +1,9 @@
 //! The last requests of operators, from the audit logs of all nodes, newest first.
 
-use raftdeck_admin::read::audit::{self, Entry, REQUESTS_MAX};
+use raftdeck_admin::audit::{
+    self,
+    rows::{Entry, REQUESTS_MAX},
+};
 use raftdeck_shared::operations::roles::READERS;
 
 use super::{
@@ -12,7 +15,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "audit",
     about: "what operators asked of the nodes",
-    columns: audit::COLUMNS,
+    columns: audit::rows::COLUMNS,
     read: Some(|reader, _| Box::pin(read(reader, ""))),
     roles: READERS,
     ..List::PLAIN
@@ -20,7 +23,7 @@ pub(crate) const LIST: List = List {
 
 /// Reads the requests whose description contains `text`.
 pub(super) async fn read(reader: Reader, text: &str) -> Answer {
-    let read = audit::latest(&reader, text).await?;
+    let read = audit::rows::latest(&reader, text).await?;
     let state = format!("the last {REQUESTS_MAX} requests; `raftdeck audit` finds older ones");
     Ok(Table { state, ..read.found.iter().map(Entry::row).collect() }.without(&read.missing))
 }

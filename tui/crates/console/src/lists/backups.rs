@@ -1,6 +1,6 @@
 //! The backups that were requested, as far as the audit logs have them.
 
-use raftdeck_admin::read::audit::BACKUP_TEXT;
+use raftdeck_admin::audit::rows::BACKUP_TEXT;
 
 use super::{
     audit,

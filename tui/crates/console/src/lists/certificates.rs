@@ -1,6 +1,6 @@
 //! The certificates in the folder that the cluster file names, on this machine.
 
-use raftdeck_admin::read::certificates::{Listed, listed};
+use raftdeck_admin::certificates::rows::{Listed, listed};
 use raftdeck_shared::task;
 
 use super::{

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use raftdeck_text::tone::Tone;
+
 use super::{
     declaration::{Does, List, on},
     row::{Row, Value, lines},
     source::Known,
 };
-use crate::style::theme::Tone;
 
 pub(crate) const LIST: List = List {
     name: "commands",

@@ -2,8 +2,9 @@
 
 use std::mem::discriminant;
 
-pub(crate) use raftdeck_admin::commands::operation::{Arity, Operation};
-use raftdeck_admin::text::table::Columns;
+pub(crate) use raftdeck_admin::command::operation::{Arity, Operation};
+use raftdeck_admin::list::table::Columns;
+use raftdeck_cluster::world::events::filter::{Fields, Takes};
 use raftdeck_shared::identity::Role;
 use raftdeck_types::JobState;
 
@@ -11,7 +12,6 @@ use super::{
     row::Table,
     source::{Known, Read},
 };
-use crate::world::filter::{Fields, Takes};
 
 #[derive(Debug)]
 pub(crate) struct List {

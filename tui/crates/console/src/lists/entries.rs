@@ -1,6 +1,6 @@
 //! The entries of the Raft log of one node, newest first. The node decides how much of them a user may see.
 
-use raftdeck_admin::read::entries::{self, row};
+use raftdeck_admin::nodes::entries::{self, row};
 use raftdeck_shared::operations::roles::READERS;
 
 use super::{

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::{
-    commands::jobs::filter::describe_unavailable,
-    read::errors::{self, row},
+use raftdeck_admin::jobs::{
+    errors::{self, row},
+    filter::describe_unavailable,
 };
 use raftdeck_shared::{
     operations::roles::READERS_OF_JOBS,
     query::Query,
     wire::{JobSummary, ListRequest},
 };
+use raftdeck_text::tone::Tone;
 
 use super::{
     declaration::{Arity, Does, List, Operation, on},
@@ -18,7 +19,6 @@ use super::{
     row::Table,
     source::{Answer, Reader, Request},
 };
-use crate::style::theme::Tone;
 
 pub(crate) const LIST: List = List {
     name: "errors",

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_admin::faults::rows::Listed;
+use raftdeck_cluster::{faults, world::fact::NEVER};
+
 use super::{
     declaration::{Arity, Does, List, Operation, on},
     row::{Row, Table, Value},
     source::Known,
 };
-use crate::world::{fact::NEVER, fault};
 
 pub(crate) const LIST: List = List {
     name: "faults",
@@ -29,8 +31,8 @@ pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
     let (mut links, mut rows) = (BTreeMap::new(), Vec::<Row>::new());
     for (status, at) in world.nodes.iter().filter(|node| node.live()).filter_map(|node| node.status.as_ref()) {
         for fault in &status.faults {
-            let listed = fault::Listed::of(status.id(), fault, false, &|id| world.name(id));
-            if let Some(peer) = fault::cut(fault) {
+            let listed = Listed::of(status.id(), fault, false, &|id| world.name(id));
+            if let Some(peer) = faults::cut(fault) {
                 let place = *links.entry((status.id().min(peer), status.id().max(peer))).or_insert(rows.len());
                 if let Some(other_end) = rows.get_mut(place) {
                     other_end.objects.push(listed.object);

@@ -1,6 +1,10 @@
 //! The Raft groups, the worst first.
 
-use raftdeck_admin::{cluster::groups::Group, read::groups};
+use raftdeck_admin::groups;
+use raftdeck_cluster::{
+    health::groups::Group,
+    world::{World, groups::ONE_GROUP},
+};
 use raftdeck_types::JobState;
 
 use super::{
@@ -8,7 +12,6 @@ use super::{
     row::Row,
     source::Known,
 };
-use crate::world::{World, groups::ONE_GROUP};
 
 pub(crate) const LIST: List = List {
     name: "groups",
@@ -43,6 +46,6 @@ const MOVE: FormSpec = FormSpec::new(
 );
 
 fn row(world: &World, group: &Group) -> Row {
-    groups::row(&|id| world.name(id), group)
+    groups::rows::row(&|id| world.name(id), group)
         .field("waiting", world.jobs_of(group.id).map(|jobs| jobs.count(JobState::Available)))
 }

@@ -1,13 +1,14 @@
 //! The problems of the past and the present, each with its start and end.
 
-use raftdeck_admin::{read::incidents, text::row::Value};
+use raftdeck_admin::{list::row::Value, problems::incidents};
+use raftdeck_cluster::world::outage::Outage;
+use raftdeck_text::tone::Tone;
 
 use super::{
     declaration::{Does, List},
     row::{Row, Table},
     source::Known,
 };
-use crate::{style::theme::Tone, world::outage::Outage};
 
 pub(crate) const LIST: List = List {
     name: "incidents",

@@ -7,26 +7,26 @@ use std::{
 };
 
 use raftdeck_admin::{
-    commands::jobs::filter::{describe_group, describe_search, describe_unavailable},
     failure::Failure,
-    read::jobs::{row, with_details},
-    text::{job_error, now_ms},
+    jobs::{
+        filter::{describe_group, describe_search, describe_unavailable},
+        rows::{row, with_details},
+        text::job_error,
+    },
 };
+use raftdeck_cluster::world::{fact::Fact, work::jobs};
 use raftdeck_shared::{
     ids::JobId,
     operations::roles::READERS_OF_JOBS,
     wire::{Job, JobSummary, ListReply, ListRequest},
 };
+use raftdeck_text::{now_ms, tone::Tone};
 use raftdeck_types::JobState;
 
 use super::{
     declaration::{Arity, Does, List, Operation, on},
     row::Table,
     source::{Answer, CALL_MAX, Known, Reader, Request, SEARCH_MAX},
-};
-use crate::{
-    style::theme::Tone,
-    world::{fact::Fact, jobs},
 };
 
 pub(crate) const LIST: List = List {

@@ -6,13 +6,13 @@ use base64::{Engine as _, prelude::BASE64_STANDARD as BASE64};
 use bytes::Bytes;
 use raftdeck_admin::{
     failure::Failure,
-    read::keys::{self, key_row as row},
-    text::count,
+    keys::{self, rows::key_row as row},
 };
 use raftdeck_shared::{
     operations::roles::READERS,
     wire::{FindKeysRequest, KeyRow, KeysSummary},
 };
+use raftdeck_text::count;
 
 use super::{
     declaration::{Arity, Does, FormSpec, List, Operation, Scope, Word, on},
@@ -65,7 +65,7 @@ pub(super) async fn find(reader: &Reader, request: &Request, from: Option<Bytes>
         .filter(|(field, _)| matches!(*field, "" | "key" | "value" | "lock" | "client"));
     let (without_keys, words) = (from.is_none(), words.map(|(_, word)| word.to_owned()).collect());
     let message = FindKeysRequest { from: from.unwrap_or_default(), words, without_keys };
-    keys::find(reader, request.query.group, message).await
+    keys::rows::find(reader, request.query.group, message).await
 }
 
 async fn read(reader: Reader, request: Request) -> Answer {

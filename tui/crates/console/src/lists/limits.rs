@@ -1,6 +1,6 @@
 //! The queues that have limits.
 
-use raftdeck_admin::read::limits;
+use raftdeck_admin::queues::limit_rows;
 use raftdeck_shared::operations::roles::READERS_OF_JOBS;
 
 use super::{
@@ -36,6 +36,6 @@ pub(crate) const LIST: List = List {
 const SET: FormSpec = FormSpec::new("Limits of a queue", "limit _", &[("queue", Word::Name)]);
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    let read = limits::read(&reader).await?;
-    Ok(Table::from_iter(read.found.queues.iter().map(limits::limits_row)).without(&read.missing))
+    let read = limit_rows::read(&reader).await?;
+    Ok(Table::from_iter(read.found.queues.iter().map(limit_rows::limits_row)).without(&read.missing))
 }

@@ -1,21 +1,21 @@
 //! The clients that hold a lock or wait for it, in their order. An election is a lock, too.
 
-use raftdeck_admin::read;
+use raftdeck_admin::keys::rows;
 use raftdeck_shared::{operations::roles::READERS, wire::KeysSummary};
+use raftdeck_text::tone::Tone;
 
-use super::keys;
 use super::{
     declaration::{Arity, Does, List, Operation, Scope, on},
+    keys,
     row::Table,
     source::Known,
 };
-use crate::style::theme::Tone;
 
 pub(crate) const LIST: List = List {
     name: "locks",
     about: "locks with their holders and waiters",
     view: "keys",
-    columns: read::keys::LOCK_COLUMNS,
+    columns: rows::LOCK_COLUMNS,
     scope: Scope::Group,
     read: Some(|reader, request| Box::pin(async move { Ok(table(&keys::find(&reader, &request, None).await?)) })),
     known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
@@ -32,5 +32,5 @@ pub(crate) const LIST: List = List {
 fn table(of: &KeysSummary) -> Table {
     let unknown = of.locks_unknown.then(|| "locks are not shown: there are too many leases to search".into());
     let more = (of.more_locks > 0).then(|| format!("and {} more (/ searches them)", of.more_locks));
-    of.locks.iter().map(read::keys::lock_row).collect::<Table>().lacking(Tone::Warn, unknown).lacking(Tone::Dim, more)
+    of.locks.iter().map(rows::lock_row).collect::<Table>().lacking(Tone::Warn, unknown).lacking(Tone::Dim, more)
 }

@@ -1,13 +1,16 @@
 //! The nodes as processes on machines. The cluster view has their part in Raft.
 
-use raftdeck_admin::{cluster::diagnosis::Finding, read::nodes};
+use raftdeck_admin::nodes;
+use raftdeck_cluster::{
+    diagnosis::Finding,
+    world::{World, node::Node},
+};
 
 use super::{
     declaration::{Arity, Does, List, Operation, on},
     row::Row,
     source::Known,
 };
-use crate::world::{World, node::Node};
 
 // The cluster view has these actions too.
 pub(crate) const KILL: Operation = Operation::new("kill", Arity::Together);
@@ -20,7 +23,7 @@ pub(crate) const REMOVE: Operation = Operation::new("remove", Arity::One);
 pub(crate) const LIST: List = List {
     name: "nodes",
     about: "nodes with their addresses, versions, memory and disks",
-    columns: nodes::COLUMNS,
+    columns: nodes::rows::COLUMNS,
     known: Some(|Known { world, .. }| {
         let findings = world.problems();
         world.nodes.iter().map(|node| row_with(world, node, &findings)).collect()
@@ -46,7 +49,7 @@ pub(crate) fn row(world: &World, node: &Node) -> Row {
 }
 
 fn row_with(world: &World, node: &Node, findings: &[Finding]) -> Row {
-    let listed = nodes::Node {
+    let listed = nodes::rows::Node {
         id: node.id,
         name: node.name.clone(),
         api: &node.api,

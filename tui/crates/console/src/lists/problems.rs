@@ -1,9 +1,10 @@
 //! The problems of the cluster. Each leads to the list that has its object and its actions.
 
-pub(crate) use raftdeck_admin::read::problems::{row_id, tone};
-use raftdeck_admin::{
-    cluster::diagnosis::{Finding, Kind, Object},
-    read::problems,
+use raftdeck_admin::problems;
+pub(crate) use raftdeck_admin::problems::rows::{row_id, tone};
+use raftdeck_cluster::{
+    diagnosis::{Finding, Kind, Object},
+    world::events::filter::{Fields, Filter, Takes},
 };
 use raftdeck_shared::query::Query;
 use raftdeck_types::JobState;
@@ -14,7 +15,6 @@ use super::{
     source::Known,
     throttled, users, workers,
 };
-use crate::world::filter::{Fields, Filter, Takes};
 
 /// The name of a cause is meant for scripts, so it has no column. A filter can still name it.
 pub(super) const CAUSE: Fields = &[("cause", Takes::Any)];
@@ -25,7 +25,7 @@ pub(crate) const LIST: List = List {
     view: "problems",
     columns: &[("object", 0), ("severity", 2), ("for", 0), ("problem", 0)],
     fields: CAUSE,
-    known: Some(|Known { world, .. }| world.problems().iter().map(problems::row).collect()),
+    known: Some(|Known { world, .. }| world.problems().iter().map(problems::rows::row).collect()),
     details: &["remedy", "problem", "effects"],
     empty: "no problems",
     open: Some(Does::Follow),

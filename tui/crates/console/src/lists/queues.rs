@@ -2,20 +2,18 @@
 
 use raftdeck_admin::{
     failure::Failure,
-    read::{
-        Partial, limits,
-        queues::{self, Queue},
-        schedules, workers,
-    },
-    text::now_ms,
+    list::Partial,
+    queues::{self, limit_rows, rows::Queue},
+    schedules, workers,
 };
+use raftdeck_cluster::world::node::Node;
+use raftdeck_text::{now_ms, tone::Tone};
 
 use super::{
     declaration::{Arity, Does, List, Operation, on},
     row::Table,
     source::{Answer, Known, Reader, Request},
 };
-use crate::{style::theme::Tone, world::node::Node};
 
 pub(crate) const LIST: List = List {
     name: "queues",
@@ -64,7 +62,7 @@ pub(crate) const LIST: List = List {
 const PAGES_MAX: usize = 10;
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    let Partial { found, missing } = queues::read(&reader, PAGES_MAX).await?;
+    let Partial { found, missing } = queues::rows::read(&reader, PAGES_MAX).await?;
     Ok(Table::from_iter(found.iter().map(Queue::row)).without(&missing))
 }
 
@@ -79,10 +77,10 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
 async fn read_details(reader: Reader, request: Request) -> Answer {
     let name = &request.query.from;
     let (queues, limits, workers, schedules) = tokio::join!(
-        queues::read(&reader, PAGES_MAX),
-        limits::of_queue(&reader, name),
-        workers::read(&reader),
-        schedules::read(&reader)
+        queues::rows::read(&reader, PAGES_MAX),
+        limit_rows::of_queue(&reader, name),
+        workers::rows::read(&reader),
+        schedules::rows::read(&reader)
     );
     let queue = queues?.found.into_iter().find(|queue| queue.name == *name).ok_or("the queue is gone")?;
     let workers = workers.map(|read| {
@@ -96,7 +94,7 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
             format!(
                 "{} ({}, runs {})",
                 worker.name,
-                workers::worker_row(worker, now_ms()).cell("state"),
+                workers::rows::worker_row(worker, now_ms()).cell("state"),
                 worker.running
             )
         })
@@ -109,7 +107,7 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
     });
     let row = queue
         .row()
-        .field("limits", listed(limits.map(|own| vec![limits::describe_limits(&own)]), "none"))
+        .field("limits", listed(limits.map(|own| vec![limit_rows::describe_limits(&own)]), "none"))
         .field("workers", listed(workers, "none has registered its handlers"))
         .field("schedules", listed(schedules, "none"));
     Ok(Table::from_iter([row]))

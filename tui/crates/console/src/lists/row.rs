@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::read::Missing;
-pub(crate) use raftdeck_admin::text::row::{Row, Value, lines};
+use raftdeck_admin::list::Missing;
+pub(crate) use raftdeck_admin::list::row::{Row, Value, lines};
+use raftdeck_cluster::world::{events::filter::Filter, fact::Fact};
 use raftdeck_shared::wire::ListReply;
-
-use crate::{
-    style::theme::Tone,
-    world::{fact::Fact, filter::Filter},
-};
+use raftdeck_text::tone::Tone;
 
 /// What a source returns.
 #[derive(Debug, Default)]

@@ -1,13 +1,11 @@
 //! The schedules with their next times. The page of one has its past times.
 
-use raftdeck_admin::{
-    read::schedules::{self, schedule_row},
-    text::values::date_time,
-};
+use raftdeck_admin::schedules::{self, rows::schedule_row};
 use raftdeck_shared::{
     operations::roles::READERS_OF_JOBS,
     wire::{ScheduleFire, ScheduleStatus},
 };
+use raftdeck_text::values::date_time;
 
 use super::{
     declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
@@ -63,7 +61,7 @@ const ADD: FormSpec = FormSpec {
 };
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    let read = schedules::read(&reader).await?;
+    let read = schedules::rows::read(&reader).await?;
     Ok(Table::from_iter(read.found.schedules.iter().map(schedule_row)).without(&read.missing))
 }
 

@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-pub(crate) use raftdeck_admin::read::Reader;
-use raftdeck_admin::{failure::Failure, read::Routes};
+pub(crate) use raftdeck_admin::list::Reader;
+use raftdeck_admin::{failure::Failure, list::Routes};
+use raftdeck_cluster::world::{World, events::filter::Filter};
 use raftdeck_shared::{ids::GroupId, wire::ListReply};
 
 use super::{commands::Output, row::Table};
-use crate::world::{World, filter::Filter};
 
 /// Time limit of one call.
 pub(crate) const CALL_MAX: Duration = Duration::from_secs(3);

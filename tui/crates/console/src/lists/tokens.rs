@@ -1,6 +1,6 @@
 //! The tokens of all users. The cluster keeps only their ids and hashes.
 
-use raftdeck_admin::read::users::{self, Token};
+use raftdeck_admin::users::{self, rows::Token};
 use raftdeck_shared::operations::roles::ADMINS;
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "tokens",
     about: "tokens of users",
-    columns: users::TOKEN_COLUMNS,
+    columns: users::rows::TOKEN_COLUMNS,
     read: Some(|reader, request| Box::pin(read(reader, request))),
     roles: ADMINS,
     empty: "none (A creates one)",
@@ -30,5 +30,5 @@ pub(crate) const LIST: List = List {
 pub(super) const CREATE: FormSpec = FormSpec::new("Create a token", "token create _", &[("user", Word::Name)]);
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    Ok(Token::of_all(&users::read(&reader).await?).iter().map(Token::row).collect())
+    Ok(Token::of_all(&users::rows::read(&reader).await?).iter().map(Token::row).collect())
 }

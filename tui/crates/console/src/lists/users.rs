@@ -1,10 +1,8 @@
 //! Who has access to a cluster with TLS: its users, and the holders of certificates.
 
-use raftdeck_admin::{
-    read::access::{AccessList, Account},
-    text::tone::Tone,
-};
+use raftdeck_admin::users::access::{AccessList, Account};
 use raftdeck_shared::operations::roles::ADMINS;
+use raftdeck_text::tone::Tone;
 
 use super::{
     declaration::{Arity, Does, FormSpec, List, Operation, Word, on},

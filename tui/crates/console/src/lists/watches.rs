@@ -1,19 +1,19 @@
 //! The ranges of keys that clients watch. Each node has watches of its own.
 
-use raftdeck_admin::read::{self, keys::Watched};
+use raftdeck_admin::keys::{self, rows::Watched};
+use raftdeck_text::tone::Tone;
 
 use super::{
     declaration::{List, Scope},
     row::Table,
     source::Known,
 };
-use crate::style::theme::Tone;
 
 pub(crate) const LIST: List = List {
     name: "watches",
     about: "watches of keys",
     view: "keys",
-    columns: read::keys::WATCH_COLUMNS,
+    columns: keys::rows::WATCH_COLUMNS,
     scope: Scope::Group,
     known: Some(known),
     ..List::PLAIN

@@ -1,7 +1,8 @@
 //! The workers that have registered.
 
-use raftdeck_admin::{read::workers, text::now_ms};
+use raftdeck_admin::workers;
 use raftdeck_shared::operations::roles::READERS_OF_JOBS;
+use raftdeck_text::now_ms;
 
 use super::{
     declaration::{Arity, Does, List, Operation, on},
@@ -30,7 +31,7 @@ pub(crate) const LIST: List = List {
 };
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    let read = workers::read(&reader).await?;
-    Ok(Table::from_iter(read.found.workers.iter().map(|worker| workers::worker_row(worker, now_ms())))
+    let read = workers::rows::read(&reader).await?;
+    Ok(Table::from_iter(read.found.workers.iter().map(|worker| workers::rows::worker_row(worker, now_ms())))
         .without(&read.missing))
 }

@@ -6,19 +6,17 @@
 
 use std::sync::LazyLock;
 
-use raftdeck_admin::{commands::Verb, verbs::Verbs};
+use raftdeck_admin::command::{Verb, verbs::Verbs};
+use raftdeck_cluster::world::events::hidden::Hidden;
 
 use super::{
     form,
     view::{Pane, View},
 };
-use crate::{
-    lists::{
-        self,
-        declaration::{Does, FormSpec, List, Operation},
-        nodes,
-    },
-    world::hidden::Hidden,
+use crate::lists::{
+    self,
+    declaration::{Does, FormSpec, List, Operation},
+    nodes,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_cluster::world::{events::caption::Caption, overview::Overview};
 use raftdeck_shared::wire::ClusterClock;
 
 use super::{Model, Source, bindings::Action};
-use crate::{
-    lists::nodes::TIMEOUT,
-    world::{caption::Caption, overview::Overview},
-};
+use crate::lists::nodes::TIMEOUT;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {

@@ -5,7 +5,7 @@
 //! its form.
 
 use clap::Arg;
-use raftdeck_admin::{commands::Command, verbs::Verbs};
+use raftdeck_admin::command::{Command, verbs::Verbs};
 
 use super::{form_hints, text_field::Field};
 use crate::lists::declaration::{FormSpec, Word};

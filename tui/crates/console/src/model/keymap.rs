@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_admin::verbs::Verbs;
+use raftdeck_admin::command::verbs::Verbs;
 
 use super::{
     bindings::{ALL, Action, Binding, Place, When},

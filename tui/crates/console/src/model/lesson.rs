@@ -12,7 +12,7 @@ use raftdeck_shared::ids::NodeId;
 use raftdeck_types::ordered::Collect as _;
 
 use super::view::{Pane, View};
-use crate::world::fact::{Fact, Record};
+use raftdeck_cluster::world::fact::{Fact, Record};
 
 /// What the reader wants of the runner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

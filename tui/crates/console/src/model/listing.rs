@@ -6,15 +6,13 @@ use raftdeck_shared::ids::GroupId;
 use raftdeck_types::{JobState, Role, ordered::Order as _};
 
 use super::{Model, Source, view::View};
-use crate::{
-    lists::{
-        self,
-        declaration::{List, Scope},
-        row::{self, Row, Table, Value},
-        source::{Known, Query},
-    },
-    world::fact::Slot,
+use crate::lists::{
+    self,
+    declaration::{List, Scope},
+    row::{self, Row, Table, Value},
+    source::{Known, Query},
 };
+use raftdeck_cluster::world::fact::Slot;
 
 /// Data that is older says so.
 pub(crate) const FRESH_MS: u64 = 2_000;

@@ -1,14 +1,16 @@
 //! The rows of the messages view.
 
+use raftdeck_cluster::world::{
+    events::{
+        event_text,
+        filter::{Fields, Takes},
+    },
+    messages::trace::{self, Row, with_acks},
+};
 use raftdeck_shared::{describe::kind, ids::NodeId};
 use raftdeck_types::ordered::Order as _;
 
 use super::Model;
-use crate::world::{
-    event_text,
-    filter::{Fields, Takes},
-    trace::{self, Row, with_acks},
-};
 
 /// The fields of a message that a filter can name.
 pub(crate) const FIELDS: Fields =

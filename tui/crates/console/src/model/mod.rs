@@ -13,6 +13,7 @@ pub(crate) mod listing;
 pub(crate) mod messages;
 pub mod msg;
 pub(crate) mod picture;
+pub mod placement;
 pub(crate) mod range;
 pub(crate) mod register;
 pub(crate) mod section;
@@ -26,14 +27,33 @@ use std::{
 
 use crossterm::event::KeyEvent;
 use raftdeck_admin::{
-    commands::{Command, Verb},
-    ledger::Tally,
-    verbs::Verbs,
+    command::{Command, Verb, verbs::Verbs},
+    load::ledger::Tally,
+};
+use raftdeck_cluster::{
+    history::{
+        facts::History,
+        past::Playback,
+        simulation::{Goal, Run},
+    },
+    world::{
+        World,
+        events::{
+            self, Stamp,
+            filter::{Filter, Takes},
+            hidden::Hidden,
+        },
+        fact::{Fact, Record, Slot, Time},
+        log::entries::EntryId,
+        messages::traffic::Flight,
+        order::Order,
+    },
 };
 use raftdeck_shared::{
     ids::{GroupId, Index},
     wire::SentMessage,
 };
+use raftdeck_text::tone::Tone;
 use raftdeck_types::Role;
 use ratatui::layout::Rect;
 
@@ -45,30 +65,15 @@ use self::{
     lesson::LessonState,
     listing::{Listing, Page},
     msg::ActId,
+    placement::Placement,
     range::Range,
     register::Register,
     text_field::Field,
     view::{Pane, View},
 };
 use crate::{
-    history::{
-        facts::History,
-        past::Playback,
-        simulation::{Goal, Run},
-    },
     lists::{commands::Output, declaration::List},
-    style::theme::{Skin, Tone},
-    world::{
-        World,
-        entries::EntryId,
-        events::{self, Stamp},
-        fact::{Fact, Record, Slot, Time},
-        filter::{Filter, Takes},
-        hidden::Hidden,
-        order::Order,
-        placement::Placement,
-        traffic::Flight,
-    },
+    style::theme::Skin,
 };
 
 /// Time between two frames while time is played.
@@ -400,7 +405,7 @@ impl Model {
         if own.iter().any(|role| roles.contains(role)) {
             return Ok(());
         }
-        let role = raftdeck_admin::read::users::role_list(own);
+        let role = raftdeck_admin::users::rows::role_list(own);
         let roles = Vec::from_iter(roles.iter().map(|role| role.as_str())).join(" or ");
         Err(format!("{what} needs the role {roles}, and {user} is {role}"))
     }

@@ -5,7 +5,14 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
-use raftdeck_admin::{commands::Command, ledger::Tally, register, submission::Step};
+use raftdeck_admin::{command::Command, keys::register, load::ledger::Tally};
+use raftdeck_cluster::{
+    history::simulation::Stretch,
+    world::{
+        fact::{KeysRead, NodeMsg, Slot, Time},
+        submit_step::Step,
+    },
+};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{ClusterClock, JournalPage, SentMessage},
@@ -15,14 +22,10 @@ use super::{
     lesson::{News, Order},
     listing::Part,
 };
-use crate::{
-    history::simulation::Stretch,
-    lists::{
-        declaration::List,
-        row::Table,
-        source::{Query, Request},
-    },
-    world::fact::{KeysRead, NodeMsg, Slot, Time},
+use crate::lists::{
+    declaration::List,
+    row::Table,
+    source::{Query, Request},
 };
 
 /// Names a command that runs, until its [`Body::Done`].

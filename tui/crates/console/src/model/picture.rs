@@ -1,10 +1,11 @@
 //! What the picture of the cluster shows, as far as that depends on the operator.
 
-use super::{Model, Source, view::View};
-use crate::world::{
-    entries::EntryId,
-    traffic::{Flight, Pace, is_eventful},
+use raftdeck_cluster::world::{
+    log::entries::EntryId,
+    messages::traffic::{Flight, Pace, is_eventful},
 };
+
+use super::{Model, Source, view::View};
 
 /// How long the cards take to slide to their new seats.
 pub(crate) const SLIDE_MS: u64 = 400;

@@ -1,6 +1,6 @@
 //! The time range of the graphs.
 
-use crate::world::{
+use raftdeck_cluster::world::{
     World,
     figures::{DAY_MS, HOUR_MS, MINUTE_MS},
 };

@@ -1,19 +1,17 @@
 //! The writes and reads of `x` in the slow demo, and the sentence about each.
 
-use raftdeck_admin::register::{Answer, KEY};
-use raftdeck_shared::{client::ClientError, ids::Index};
-
-use crate::{
-    style::{
-        text::{clean, fit},
-        theme::Tone,
-    },
-    world::{
+use raftdeck_admin::keys::register::{Answer, KEY};
+use raftdeck_cluster::world::{
+    log::{
         entries::{Entries, EntryId},
         followed::Phrase,
-        node::Node,
     },
+    node::Node,
 };
+use raftdeck_shared::{client::ClientError, ids::Index};
+use raftdeck_text::{cells::clean, tone::Tone};
+
+use crate::style::text::fit;
 
 /// A longer value can only come from another client.
 const VALUE_CELLS_MAX: usize = 4;

@@ -1,6 +1,7 @@
 //! What each key does to the model, and the effects that it starts.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use raftdeck_cluster::world::{fact::Slot, messages::trace::Row};
 use raftdeck_shared::{ids::NodeId, wire};
 
 use super::{
@@ -15,7 +16,6 @@ use crate::{
         view::{Pane, View},
     },
     update::commands,
-    world::{fact::Slot, trace::Row},
 };
 
 fn events(console: &TestConsole) -> Vec<String> {
@@ -448,9 +448,9 @@ fn enter_on_an_incident_goes_to_its_time() {
     let mut console = TestConsole::healthy();
     console.run_ms = 2_000;
     console.tell(Body::Tick);
-    console.model.add_fact(crate::world::fact::Fact::Did {
+    console.model.add_fact(raftdeck_cluster::world::fact::Fact::Did {
         text: "YOU remove n5".into(),
-        action: raftdeck_admin::commands::ActionKind::Change,
+        action: raftdeck_admin::command::ActionKind::Change,
     });
     console.run_ms = 9_000;
     console.tell(Body::Tick);

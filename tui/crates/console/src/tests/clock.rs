@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::register::Call;
+use raftdeck_admin::keys::register::Call;
+use raftdeck_cluster::world::fact::{NodeMsg, Slot};
 use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part};
 use raftdeck_shared::wire::{
     ClusterClock, KeyRow, KeysSummary, MessageKind, NodeStarted, NodeStatus, Observation, SentMessage,
@@ -19,7 +20,6 @@ use crate::{
         register::Register,
     },
     update::clock,
-    world::fact::{NodeMsg, Slot},
 };
 
 fn with_clock(clock: Option<ClusterClock>) -> TestConsole {

@@ -1,8 +1,8 @@
 //! Commands from keys, forms and the palette, and what the operator reads before they run.
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::commands::{
-    Preview,
+use raftdeck_admin::{
+    command::Preview,
     members::{
         add::{Addition, Newcomer},
         remove::{Departure, Removal},

@@ -2,11 +2,18 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
+use raftdeck_cluster::{
+    history::{recording, simulation::Stop},
+    world::{
+        events::Stamp,
+        fact::{Fact, NodeMsg, Slot, Time},
+        status::Status,
+    },
+};
 use raftdeck_shared::wire::{self, Role, observation::What};
 
 use super::fixture::{TestConsole, UNIX_MS, committed, role, seen, status};
 use crate::{
-    history::{recording, simulation::Stop},
     io::event_loop,
     model::{
         Model,
@@ -18,11 +25,6 @@ use crate::{
         theme::{Skin, Theme},
     },
     update::playback,
-    world::{
-        events::Stamp,
-        fact::{Fact, NodeMsg, Slot, Time},
-        status::Status,
-    },
 };
 
 /// The state of a node according to its observations.

@@ -11,10 +11,10 @@ use super::{
 use crate::{
     io::event_loop,
     model::{msg::Body, view::Pane},
-    world::{
-        fact::{NodeMsg, Slot},
-        status::Status,
-    },
+};
+use raftdeck_cluster::world::{
+    fact::{NodeMsg, Slot},
+    status::Status,
 };
 
 fn row(console: &TestConsole, name: &str) -> String {

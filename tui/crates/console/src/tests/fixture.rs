@@ -3,7 +3,11 @@
 use std::sync::{Arc, LazyLock};
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_admin::verbs::Verbs;
+use raftdeck_admin::command::verbs::Verbs;
+use raftdeck_cluster::world::{
+    fact::{Fact, NodeMsg, Slot, Time},
+    status::Status,
+};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{self, observation::What},
@@ -21,10 +25,6 @@ use crate::{
         theme::{Skin, Theme},
     },
     update::update,
-    world::{
-        fact::{Fact, NodeMsg, Slot, Time},
-        status::Status,
-    },
 };
 
 /// 12:04:31 UTC.
@@ -91,7 +91,7 @@ impl TestConsole {
             NodeMsg::Retrying {
                 at_run_ms,
                 why: "connection refused".into(),
-                cause: Some(crate::world::node::Disconnect::NoProcess),
+                cause: Some(raftdeck_cluster::world::node::Disconnect::NoProcess),
             },
         );
     }
@@ -107,7 +107,8 @@ impl TestConsole {
 
     /// Answers the list of jobs as its source would.
     pub(super) fn list_jobs(&mut self, page: wire::ListReply) -> Vec<Effect> {
-        let table = lists::jobs::table(Arc::new(crate::world::jobs::clean_page(page)), self.at().unix_ms);
+        let table =
+            lists::jobs::table(Arc::new(raftdeck_cluster::world::work::jobs::clean_page(page)), self.at().unix_ms);
         self.answer(&lists::jobs::LIST, Part::Rows, table)
     }
 
@@ -154,7 +155,7 @@ impl TestConsole {
 
 /// The effect that runs this command line.
 pub(super) fn run(act: u64, line: &str) -> Effect {
-    let words = raftdeck_admin::verbs::split(line).expect("its quotes are closed");
+    let words = raftdeck_admin::command::verbs::split(line).expect("its quotes are closed");
     Effect::Run {
         act: ActId(act),
         command: Box::new(VERBS.parse(&Vec::from_iter(words.iter().map(String::as_str))).expect("a command")),

@@ -4,7 +4,14 @@ use std::sync::Arc;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use proptest::prelude::*;
+use raftdeck_cluster::world::{
+    fact::{NodeMsg, Slot},
+    node::Node,
+    status::Status,
+    work::jobs::clean_page,
+};
 use raftdeck_shared::wire::{self, observation::What};
+use raftdeck_text::cells::clean;
 
 use super::{
     fixture::{TestConsole, split},
@@ -15,13 +22,6 @@ use crate::{
     model::{
         listing::Part,
         msg::{ActId, Body},
-    },
-    style::text::clean,
-    world::{
-        fact::{NodeMsg, Slot},
-        jobs::clean_page,
-        node::Node,
-        status::Status,
     },
 };
 

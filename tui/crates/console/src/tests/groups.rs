@@ -9,9 +9,9 @@ use super::{
     fixture::{self, TestConsole, UNIX_MS, role, seen, set_link, toast},
     screens::{snapshot, text},
 };
-use crate::{
+use crate::update::playback;
+use raftdeck_cluster::{
     history::{facts::History, recording},
-    update::playback,
     world::fact::NodeMsg,
 };
 

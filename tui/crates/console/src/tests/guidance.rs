@@ -1,7 +1,7 @@
 //! How a newcomer finds the way: the bar, the help, messages, and a demo without questions.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_admin::submission::{Step, Told};
+use raftdeck_cluster::world::submit_step::{Step, Told};
 use raftdeck_shared::wire;
 
 use super::fixture::{TestConsole, acts, run, split, status, toast};

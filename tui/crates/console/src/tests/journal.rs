@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::cluster::diagnosis::Kind;
+use raftdeck_cluster::diagnosis::Kind;
 use raftdeck_shared::wire::{self, JournalRecord, observation::What};
 
 use super::fixture::{TestConsole, UNIX_MS, role, seen};

@@ -354,7 +354,7 @@ fn one_page_of_several_is_not_sorted_and_a_group_that_is_down_is_named() {
 fn the_log_is_that_of_the_node_under_the_cursor() {
     let mut console = TestConsole::healthy();
     console.enter("log n1");
-    console.tell(Body::Log(crate::world::fact::Slot(0), Ok(vec!["only in n1".into()])));
+    console.tell(Body::Log(raftdeck_cluster::world::fact::Slot(0), Ok(vec!["only in n1".into()])));
     assert!(console.draw(80, 24).contains("only in n1"));
     console.enter("node n2");
     assert!(!console.draw(80, 24).contains("only in n1"));
@@ -372,8 +372,8 @@ fn refused_credentials_are_no_outage() {
     let mut console = TestConsole::healthy();
     for id in 1..=5 {
         let why = "the token is revoked".to_owned();
-        let cause = Some(crate::world::node::Disconnect::AccessRefused);
-        console.node(id, crate::world::fact::NodeMsg::Retrying { at_run_ms: 500, why, cause });
+        let cause = Some(raftdeck_cluster::world::node::Disconnect::AccessRefused);
+        console.node(id, raftdeck_cluster::world::fact::NodeMsg::Retrying { at_run_ms: 500, why, cause });
     }
     let screen = console.draw(80, 24);
     assert!(

@@ -2,7 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_admin::cluster::target::Target;
+use raftdeck_admin::connect::target::Target;
+use raftdeck_cluster::world::{fact::Fact, node::Conn};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{self, observe_event::Event},
@@ -28,7 +29,6 @@ use crate::{
         theme::{Skin, Theme},
     },
     update::update,
-    world::{fact::Fact, node::Conn},
 };
 
 /// Limit for each step, so that a test fails instead of hanging.

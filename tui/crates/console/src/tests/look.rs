@@ -3,6 +3,10 @@
 use std::ops::RangeInclusive;
 
 use crossterm::event::KeyCode;
+use raftdeck_cluster::world::{
+    fact::Slot,
+    log::{entries::EntryId, replication::conflicts},
+};
 use raftdeck_shared::{
     ids::{Index, NodeId, Term},
     wire::{self, MessageKind, Role, VoteRefusal, observation::What},
@@ -27,7 +31,6 @@ use crate::{
     },
     update::playback,
     views,
-    world::{entries::EntryId, fact::Slot, replication::conflicts},
 };
 
 /// A small generator, so that a seed gives the same run everywhere.

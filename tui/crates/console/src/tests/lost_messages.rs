@@ -1,6 +1,7 @@
 //! Lost messages, replies to clients, and removed nodes.
 
 use crossterm::event::KeyCode;
+use raftdeck_cluster::world::messages::trace::Row;
 use raftdeck_shared::wire::{
     self,
     jobs_changed::Event::{self, Claimed, Due, Submitted},
@@ -11,10 +12,7 @@ use super::{
     fixture::{TestConsole, UNIX_MS, election, seen, set_link, status},
     screens::text,
 };
-use crate::{
-    model::{messages, msg::Body},
-    world::trace::Row,
-};
+use crate::model::{messages, msg::Body};
 
 fn lost(console: &TestConsole) -> Vec<String> {
     let name = |id| console.model.live.name(id);

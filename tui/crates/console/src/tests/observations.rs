@@ -6,7 +6,7 @@ use raftdeck_shared::{
 };
 
 use super::fixture::{TestConsole, UNIX_MS, committed, election, role, seen, set_link, split, status};
-use crate::world::{
+use raftdeck_cluster::world::{
     fact::{NodeMsg, Slot},
     node::Conn,
     status::Status,

@@ -1,11 +1,12 @@
 //! What the overview tells an operator.
 
-use raftdeck_admin::cluster::diagnosis::Kind;
+use raftdeck_cluster::diagnosis::Kind;
 use raftdeck_shared::{
     groups::group_of_queue,
     ids::GroupId,
     wire::{self, observation::What},
 };
+use raftdeck_text::tone::Tone;
 use ratatui::style::Color;
 
 use super::{
@@ -13,10 +14,7 @@ use super::{
     groups,
     screens::buffer,
 };
-use crate::{
-    model::msg::Body,
-    style::theme::{Theme, Tone},
-};
+use crate::{model::msg::Body, style::theme::Theme};
 
 fn queue(number: u64, available: u64, failed: u64) -> wire::QueueStatus {
     let handlers =

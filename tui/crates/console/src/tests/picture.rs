@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_admin::{cluster::diagnosis::Kind, scenario::library};
+use raftdeck_admin::scenario::library;
+use raftdeck_cluster::{
+    diagnosis::Kind,
+    world::fact::{Fact, NodeMsg},
+};
 use raftdeck_scenario::statement::Scenario;
 use raftdeck_shared::{
     ids::Index,
@@ -30,7 +34,6 @@ use crate::{
     },
     update::{lesson, playback},
     views,
-    world::fact::{Fact, NodeMsg},
 };
 
 /// Runs a scenario to its end, and shows the stage.

@@ -1,5 +1,12 @@
 //! Playback, recordings, and nodes that join later.
 
+use raftdeck_cluster::{
+    history::recording::{self, Writer},
+    world::{
+        fact::{NodeMsg, Slot},
+        status::Status,
+    },
+};
 use raftdeck_shared::{ids::NodeId, wire};
 
 use super::{
@@ -7,7 +14,6 @@ use super::{
     screens::{snapshot, text},
 };
 use crate::{
-    history::recording::{self, Writer},
     model::{
         Model,
         msg::{ActId, Body, Effect},
@@ -17,10 +23,6 @@ use crate::{
         theme::{Skin, Theme},
     },
     update::playback,
-    world::{
-        fact::{NodeMsg, Slot},
-        status::Status,
-    },
 };
 
 /// A cluster that commits an entry every 100 ms for five seconds; the operator heals faults each second.

@@ -1,17 +1,16 @@
 //! The diagnosis of a whole cluster, its pane, and where its problems lead.
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::{
-    cluster::diagnosis::{Finding, Kind, Severity, to_json},
-    read::limits::wait_row,
-};
+use raftdeck_admin::queues::limit_rows::wait_row;
+use raftdeck_cluster::diagnosis::{Finding, Kind, Severity, to_json};
 use raftdeck_shared::wire::{self, LinkState, Problem, ProblemCause};
+use raftdeck_text::tone::Tone;
 
 use super::{
     fixture::{TestConsole, UNIX_MS, set_link, status},
     screens::{buffer, snapshot},
 };
-use crate::{lists::throttled, model::listing::Part, style::theme::Tone};
+use crate::{lists::throttled, model::listing::Part};
 
 const NO_ANSWER: Kind = Kind::Cause(ProblemCause::NoAnswer);
 

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::read::{limits, schedules, workers};
+use raftdeck_admin::{queues::limit_rows, schedules, workers};
+use raftdeck_cluster::world::fact::{Fact, KeysRead, Slot};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire;
+use raftdeck_text::tone::Tone;
 use ratatui::{
     Terminal,
     backend::TestBackend,
@@ -18,12 +20,8 @@ use crate::{
     io::screenshot,
     lists::{self, row::Table},
     model::{Model, listing::Part, msg::Body, view::View},
-    style::{
-        glyphs::ASCII,
-        theme::{Theme, Tone},
-    },
+    style::{glyphs::ASCII, theme::Theme},
     views,
-    world::fact::{Fact, KeysRead, Slot},
 };
 
 const SIZES: [(u16, u16); 5] = [(80, 24), (120, 40), (200, 60), (40, 10), (1, 1)];
@@ -215,10 +213,10 @@ pub(super) fn answer_flow(console: &mut TestConsole) {
     };
     let worker = wire::Worker { name: "w1".into(), handlers: vec!["send".into()], quiet: true, ..Default::default() };
     for (list, row) in [
-        (&lists::schedules::LIST, schedules::schedule_row(&schedule)),
-        (&lists::limits::LIST, limits::limits_row(&limits.queues[0])),
-        (&lists::throttled::LIST, limits::wait_row(&limits.waits[0])),
-        (&lists::workers::LIST, workers::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS)),
+        (&lists::schedules::LIST, schedules::rows::schedule_row(&schedule)),
+        (&lists::limits::LIST, limit_rows::limits_row(&limits.queues[0])),
+        (&lists::throttled::LIST, limit_rows::wait_row(&limits.waits[0])),
+        (&lists::workers::LIST, workers::rows::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS)),
     ] {
         console.answer(list, Part::Rows, Table::from_iter([row]));
     }
@@ -423,7 +421,7 @@ fn a_slow_disk_is_visible_in_every_size() {
     let latency = |p99_us| Some(wire::Latency { p50_us: 900, p99_us });
     console.status(wire::NodeStatus { fsync_latency: latency(212_000), ..status(3) });
     assert!(!text(&console.model, 80, 24).contains("slow disk"), "one slow write is no problem");
-    let problems = vec![raftdeck_admin::cluster::diagnosis::Kind::SlowDisk.problem(3, "disk is slow")];
+    let problems = vec![raftdeck_cluster::diagnosis::Kind::SlowDisk.problem(3, "disk is slow")];
     console.status(wire::NodeStatus { fsync_latency: latency(212_000), problems, ..status(3) });
     console.status(wire::NodeStatus { commit_latency: latency(14_000), fsync_latency: latency(900), ..status(2) });
     for (width, height) in [(80, 24), (120, 40), (200, 60)] {

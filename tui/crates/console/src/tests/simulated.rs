@@ -1,8 +1,16 @@
 //! The console with a simulation: steps, breakpoints, violations and screens.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use raftdeck_cluster::{
+    history::{
+        recording::Writer,
+        simulation::{Simulation, Stretch},
+    },
+    world::fact::Time,
+};
 use raftdeck_scenario::statement::Scenario;
 use raftdeck_sim::SwarmOptions;
+use raftdeck_text::tone::Tone;
 use tokio::sync::mpsc;
 
 use super::{
@@ -10,18 +18,12 @@ use super::{
     simulation,
 };
 use crate::{
-    history::{
-        recording::Writer,
-        simulation::{Simulation, Stretch},
-    },
     io::{headless::Headless, settings::ConsoleArgs},
     model::{
         Model, Source,
         msg::{Body, Msg},
     },
-    style::theme::Tone,
     update::{playback, update},
-    world::fact::Time,
 };
 
 /// A leader that is cut off accepts a job and cannot commit it; the others elect a new leader.
@@ -276,9 +278,9 @@ fn a_recording_of_a_seed_shows_its_faults() {
     console.type_keys(":until end\n");
     assert!(toast(&console).1.starts_with("the seed is over: no invariant was broken"), "{:?}", toast(&console));
     writer.follow(&console.model.history).unwrap();
-    let records = crate::history::recording::read(&file).unwrap();
-    let (_, world) = crate::history::facts::History::of_records(records.into_iter());
-    let actions = |world: &crate::world::World| -> Vec<String> {
+    let records = raftdeck_cluster::history::recording::read(&file).unwrap();
+    let (_, world) = raftdeck_cluster::history::facts::History::of_records(records.into_iter());
+    let actions = |world: &raftdeck_cluster::world::World| -> Vec<String> {
         let lines = world.wanted(false, None).into_iter().map(|line| line.text);
         lines.filter(|line| line.starts_with("> ")).collect()
     };

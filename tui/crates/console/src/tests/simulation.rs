@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raftdeck_scenario::statement::Scenario;
 use raftdeck_sim::{SwarmOptions, show_scenario, show_seed};
 
-use crate::history::simulation::Simulation;
+use raftdeck_cluster::history::simulation::Simulation;
 
 /// `again` is the command that runs it without a screen.
 pub(super) fn of_scenario(scenario: Scenario, seed: u64, again: String) -> Simulation {

@@ -1,10 +1,11 @@
 //! The demo's line about its jobs.
 
-use raftdeck_admin::ledger::Tally;
+use raftdeck_admin::load::ledger::Tally;
+use raftdeck_text::tone::Tone;
 use ratatui::{buffer::Buffer, layout::Rect};
 
 use super::fixture::TestConsole;
-use crate::{model::msg::Body, style::theme::Tone, views};
+use crate::{model::msg::Body, views};
 
 const CLEAN: Tally =
     Tally { acknowledged: 431, completed: 420, ended_otherwise: 4, lost: 0, completed_twice: 0, is_unconfirmed: false };

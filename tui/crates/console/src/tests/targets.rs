@@ -4,7 +4,12 @@ use std::collections::BTreeSet;
 
 use crossterm::event::KeyCode;
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
-use raftdeck_admin::read::{errors, jobs, keys, limits, queues::Queue, schedules, users, workers};
+use raftdeck_admin::{
+    jobs::{self, errors},
+    keys,
+    queues::{limit_rows, rows::Queue},
+    schedules, users, workers,
+};
 use raftdeck_shared::wire;
 
 use super::fixture::{TestConsole, acts, status, toast};
@@ -57,7 +62,10 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
     let (row, argument) = match list {
         "jobs" => {
             let state = if id == 2 { wire::JobState::Suspended } else { wire::JobState::Available };
-            (jobs::row(&wire::Job { id, error: own, state: state.into(), ..Default::default() }, 0), id.to_string())
+            (
+                jobs::rows::row(&wire::Job { id, error: own, state: state.into(), ..Default::default() }, 0),
+                id.to_string(),
+            )
         }
         "errors" => {
             let (state, word) = match action {
@@ -72,20 +80,22 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
                 .row(),
             own,
         ),
-        "limits" => {
-            (limits::limits_row(&wire::QueueLimits { queue: own.clone(), running: Some(1), ..Default::default() }), own)
-        }
+        "limits" => (
+            limit_rows::limits_row(&wire::QueueLimits { queue: own.clone(), running: Some(1), ..Default::default() }),
+            own,
+        ),
         "schedules" => {
             let schedule = Some(wire::Schedule { name: own.clone(), ..Default::default() });
-            (schedules::schedule_row(&wire::ScheduleStatus { schedule, ..Default::default() }), own)
+            (schedules::rows::schedule_row(&wire::ScheduleStatus { schedule, ..Default::default() }), own)
         }
-        "workers" => {
-            (workers::worker_row(&wire::Worker { name: own.clone(), quiet: id == 2, ..Default::default() }, 0), own)
-        }
-        "users" => (users::user_row(&user), own),
-        "tokens" => (users::Token::of_all(&[user])[0].row(), format!("t{id}")),
+        "workers" => (
+            workers::rows::worker_row(&wire::Worker { name: own.clone(), quiet: id == 2, ..Default::default() }, 0),
+            own,
+        ),
+        "users" => (users::rows::user_row(&user), own),
+        "tokens" => (users::rows::Token::of_all(&[user])[0].row(), format!("t{id}")),
         "keys" => (
-            keys::key_row(&wire::KeyRow {
+            keys::rows::key_row(&wire::KeyRow {
                 whole_key: own.clone().into(),
                 whole_value: Some("v".into()),
                 ..Default::default()
@@ -93,11 +103,15 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
             own,
         ),
         "locks" => (
-            keys::lock_row(&wire::LockRow { lock: own, whole_key: format!("{name}/1").into(), ..Default::default() }),
+            keys::rows::lock_row(&wire::LockRow {
+                lock: own,
+                whole_key: format!("{name}/1").into(),
+                ..Default::default()
+            }),
             format!("{name}/1"),
         ),
         "leases" => (
-            keys::lease_row(&wire::LeaseRow { lease: 0xa0 + id as i64, first_key: own, ..Default::default() }),
+            keys::rows::lease_row(&wire::LeaseRow { lease: 0xa0 + id as i64, first_key: own, ..Default::default() }),
             format!("a{id}"),
         ),
         "nodes" | "cluster" => (known(&lists::nodes::LIST, name), own),
@@ -399,7 +413,7 @@ fn each_list_of_the_cluster_is_a_command_of_the_same_name() {
 }
 
 /// A command is built as a value, and the operator copies its words. The tests of a selection compare those of queries.
-fn assert_is_as_its_words(console: &TestConsole, command: &raftdeck_admin::commands::Command) {
+fn assert_is_as_its_words(console: &TestConsole, command: &raftdeck_admin::command::Command) {
     let words = Vec::from_iter(command.words().iter().map(String::as_str));
     let parsed = console.model.verbs.parse(&words).unwrap();
     if !words.contains(&"--query") {

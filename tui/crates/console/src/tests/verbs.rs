@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::commands::Runs;
+use raftdeck_admin::command::Runs;
 use raftdeck_shared::ids::GroupId;
 
 use super::fixture::{TestConsole, VERBS, acts, run, toast};

@@ -1,8 +1,10 @@
 //! Runs the action of a key, or one that was chosen by its name.
 
+use raftdeck_cluster::{history::simulation::Stop, world::fact::Slot};
+use raftdeck_text::tone::Tone;
+
 use super::{clock, commands, copy, groups, leaving, navigation, picture, playback, register, rows, targets};
 use crate::{
-    history::simulation::Stop,
     lists,
     model::{
         Dialog, Model, Palette, Source,
@@ -13,8 +15,7 @@ use crate::{
         text_field::Field,
         view::View,
     },
-    style::theme::{Theme, Tone},
-    world::fact::Slot,
+    style::theme::Theme,
 };
 
 /// Lines of a page, and half the log entries of one.

@@ -3,16 +3,14 @@
 //! Keys change only the [`Mode`]. After each message, [`follow`] derives the speed from it, and sets or renews the nodes' clocks.
 
 use raftdeck_shared::{ids::NodeId, wire::ClusterClock};
+use raftdeck_text::tone::Tone;
 
-use crate::{
-    model::{
-        Model,
-        bindings::Direction,
-        clock::{Mode, Reading},
-        msg::Effect,
-        view::View,
-    },
-    style::theme::Tone,
+use crate::model::{
+    Model,
+    bindings::Direction,
+    clock::{Mode, Reading},
+    msg::Effect,
+    view::View,
 };
 
 const NORMAL: u32 = ClusterClock::NORMAL_SPEED;

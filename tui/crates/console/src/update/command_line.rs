@@ -1,20 +1,20 @@
 //! Lines that are typed after `:`: those of the command line, such as `kill n3`, and the console's own, such as `job 17`.
 
-use raftdeck_admin::{
-    text::{span_ms, values},
-    verbs::{
-        completion::{self, Hints},
-        split,
-    },
+use raftdeck_admin::command::{
+    completion::{self, Hints},
+    verbs::split,
 };
+use raftdeck_cluster::{
+    history::simulation::{Goal, Stop},
+    world::{fact::Slot, order::Order},
+};
+use raftdeck_text::{span_ms, values};
 
 use super::{commands, groups, navigation, playback, rows};
 use crate::{
-    history::simulation::{Goal, Stop},
     lists,
     model::{Model, Source, bindings::Direction, msg::Effect, view::View},
     style::theme::Theme,
-    world::{fact::Slot, order::Order},
 };
 
 /// The console's own commands: each with its usage, and what it does.

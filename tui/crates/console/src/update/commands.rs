@@ -8,15 +8,15 @@
 //!   throwaway cluster are exempt.
 
 use raftdeck_admin::{
-    commands::{
+    command::{
         Cluster, Command, Impact, Node, Preview, Risk, Runs, Shown,
         operation::{Operation, only},
     },
     failure::Failure,
-    submission::Step,
-    text::{count, shell_line},
 };
+use raftdeck_cluster::world::{fact::Fact, node, submit_step::Step};
 use raftdeck_scenario::action::ActionKind;
+use raftdeck_text::{cells::clean, count, shell_line, tone::Tone};
 
 use super::{feeds, rows, targets};
 use crate::{
@@ -31,8 +31,6 @@ use crate::{
         msg::{ActId, Effect},
         view::View,
     },
-    style::{text::clean, theme::Tone},
-    world::{fact::Fact, node},
 };
 
 /// Most outputs that are kept of commands that have ended, and their size.

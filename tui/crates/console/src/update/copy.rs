@@ -1,13 +1,12 @@
 //! What `y` copies: what is under the cursor, or the last command. In a question, `c` copies its command.
 
-use raftdeck_admin::text::values::shell_line;
+use raftdeck_cluster::world::fact::Slot;
+use raftdeck_text::{cells::clean, tone::Tone, values::shell_line};
 
 use super::{commands, targets};
 use crate::{
     lists::row::{Row, Value},
     model::{Dialog, Model, msg::Effect, view::View},
-    style::{text::clean, theme::Tone},
-    world::fact::Slot,
 };
 
 /// Terminals drop a longer text: 100,000 bytes of base64.

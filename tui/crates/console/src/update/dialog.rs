@@ -6,18 +6,16 @@
 use std::{sync::Arc, time::Duration};
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_admin::commands::Preview;
+use raftdeck_admin::command::Preview;
+use raftdeck_cluster::world::events::filter::Filter;
+use raftdeck_text::tone::Tone;
 
 use super::{commands, copy, leaving, navigation, palette};
-use crate::{
-    model::{
-        Button, Confirm, Dialog, Model,
-        form::Form,
-        msg::Effect,
-        text_field::{BYTES_MAX, Field},
-    },
-    style::theme::Tone,
-    world::filter::Filter,
+use crate::model::{
+    Button, Confirm, Dialog, Model,
+    form::Form,
+    msg::Effect,
+    text_field::{BYTES_MAX, Field},
 };
 
 /// The durations of a fault that the arrow keys offer.

@@ -6,7 +6,11 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::read::{Contact, Routes};
+use raftdeck_admin::list::{Contact, Routes};
+use raftdeck_cluster::world::{
+    World,
+    fact::{Fact, Slot},
+};
 use raftdeck_shared::ids::GroupId;
 
 use super::targets;
@@ -18,10 +22,6 @@ use crate::{
         source::{Query, Request},
     },
     model::{Dialog, LogText, Model, listing::Part, msg::Effect, view::View},
-    world::{
-        World,
-        fact::{Fact, Slot},
-    },
 };
 
 const ASK_EVERY_MS: u64 = 750;

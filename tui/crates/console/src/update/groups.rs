@@ -6,8 +6,8 @@ use super::rows;
 use crate::{
     lists::{self, declaration::Scope},
     model::{Model, Source},
-    world::{fact::Fact, groups::ONE_GROUP},
 };
+use raftdeck_cluster::world::{fact::Fact, groups::ONE_GROUP};
 
 /// Selects the group that is so many rows further.
 pub(crate) fn step(model: &mut Model, by: isize) -> Result<(), String> {

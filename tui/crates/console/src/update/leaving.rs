@@ -2,7 +2,7 @@
 //! deleted anyway.
 
 use crossterm::event::{KeyCode, KeyEvent};
-use raftdeck_admin::commands::Runs;
+use raftdeck_admin::command::Runs;
 use raftdeck_types::ordered::Collect as _;
 
 use crate::{

@@ -1,21 +1,18 @@
 //! Moves through a lesson: takes the keys of its reader, and what its runner reports.
 
 use crossterm::event::{KeyCode, KeyEvent};
+use raftdeck_cluster::{history::simulation::Stop, world::fact::Fact};
 use raftdeck_scenario::part::Part;
+use raftdeck_text::tone::Tone;
 
 use super::{clock, playback};
-use crate::{
-    history::simulation::Stop,
-    model::{
-        Model,
-        bindings::Direction,
-        clock::Mode,
-        lesson::{News, Order, Phase, Text},
-        msg::Effect,
-        view::View,
-    },
-    style::theme::Tone,
-    world::fact::Fact,
+use crate::model::{
+    Model,
+    bindings::Direction,
+    clock::Mode,
+    lesson::{News, Order, Phase, Text},
+    msg::Effect,
+    view::View,
 };
 
 /// Takes what the runner reports.

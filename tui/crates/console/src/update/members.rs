@@ -4,21 +4,19 @@
 //! that cannot be reached at the old one, and only if the leader reports it, or a follower in the newest term if the leader
 //! itself moved. So old information of a node that was cut off changes no address.
 
+use raftdeck_cluster::world::{
+    NODES_MAX,
+    fact::{Fact, Slot},
+    node::Node,
+    status::Status,
+};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{MemberAddress, Role},
 };
+use raftdeck_text::tone::Tone;
 
-use crate::{
-    model::{Model, msg::Effect},
-    style::theme::Tone,
-    world::{
-        NODES_MAX,
-        fact::{Fact, Slot},
-        node::Node,
-        status::Status,
-    },
-};
+use crate::model::{Model, msg::Effect};
 
 /// Takes the members that a node reported with a status. The commands connect to the new ones. Those of the first status of
 /// a stream are no news.

@@ -24,19 +24,17 @@ pub(crate) mod targets;
 use std::sync::Arc;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use raftdeck_cluster::world::fact::{Fact, NodeMsg, Slot};
+use raftdeck_text::{cells::clean, tone::Tone};
 
 use self::actions::{act, is_elsewhere};
-use crate::{
-    model::{
-        Model, Source,
-        bindings::{Action, When},
-        is_too_small,
-        keymap::{self, Row},
-        msg::{ActId, Body, Effect, Msg},
-        view::View,
-    },
-    style::{text::clean, theme::Tone},
-    world::fact::{Fact, NodeMsg, Slot},
+use crate::model::{
+    Model, Source,
+    bindings::{Action, When},
+    is_too_small,
+    keymap::{self, Row},
+    msg::{ActId, Body, Effect, Msg},
+    view::View,
 };
 
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {

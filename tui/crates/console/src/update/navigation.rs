@@ -5,7 +5,16 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_cluster::world::{
+    events::{Stamp, filter::Filter, scrolled},
+    fact::Slot,
+    messages::{
+        lost::{Loss, Lost},
+        trace::Row,
+    },
+};
 use raftdeck_shared::ids::Index;
+use raftdeck_text::tone::Tone;
 use ratatui::layout::Rect;
 
 use super::{groups, playback, rows};
@@ -17,14 +26,6 @@ use crate::{
         messages,
         msg::Effect,
         view::{Pane, View},
-    },
-    style::theme::Tone,
-    world::{
-        events::{Stamp, scrolled},
-        fact::Slot,
-        filter::Filter,
-        lost::{Loss, Lost},
-        trace::Row,
     },
 };
 

@@ -3,14 +3,14 @@
 use raftdeck_shared::wire::SentMessage;
 
 use super::{clock, navigation, playback};
-use crate::{
+use crate::model::{
+    Model, Source,
+    bindings::{Action, Direction},
+    clock::Mode,
+    view::{Pane, View},
+};
+use raftdeck_cluster::{
     history::{facts::KEPT_MS, replay::Replay, simulation::Stop},
-    model::{
-        Model, Source,
-        bindings::{Action, Direction},
-        clock::Mode,
-        view::{Pane, View},
-    },
     world::node::Node,
 };
 

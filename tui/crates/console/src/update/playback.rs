@@ -3,18 +3,17 @@
 //! In a recording, the present is its end. In a simulation it is as far as has been simulated, and a move beyond that makes the
 //! simulation run on.
 
-use raftdeck_admin::text::zone::Zone;
-
-use crate::{
+use raftdeck_cluster::{
     history::{
         facts::History,
         past::Playback,
         simulation::{Goal, Run, Simulation, Stop, Stretch},
     },
-    model::{Model, Source, bindings::Direction},
-    style::theme::Tone,
     world::{World, fact::Record},
 };
+use raftdeck_text::{tone::Tone, zone::Zone};
+
+use crate::model::{Model, Source, bindings::Direction};
 
 pub(super) const STEP_MS: u64 = 100;
 

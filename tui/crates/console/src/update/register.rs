@@ -1,24 +1,22 @@
 //! Writes `x` to the selected node of the slow demo, and reads it there.
 
 use raftdeck_admin::{
-    commands::operation::only,
-    register::{Answer, Call},
+    command::operation::only,
+    keys::register::{Answer, Call},
 };
+use raftdeck_cluster::world::{fact::Fact, log::entries::EntryId, node::Node};
 use raftdeck_shared::{
     client::ClientError,
     ids::{Index, NodeId, Term},
     wire::Role,
 };
+use raftdeck_text::{cells::clean, tone::Tone};
 
 use super::{commands, picture, targets};
-use crate::{
-    model::{
-        Model,
-        msg::{ActId, Effect},
-        register::{Request, SentWrite},
-    },
-    style::{text::clean, theme::Tone},
-    world::{entries::EntryId, fact::Fact, node::Node},
+use crate::model::{
+    Model,
+    msg::{ActId, Effect},
+    register::{Request, SentWrite},
 };
 
 /// Sends the next value. For a follower, it goes to the node that this follower takes for the leader, as after a redirect.

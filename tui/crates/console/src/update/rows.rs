@@ -1,6 +1,10 @@
 //! The keys of every list: cursor, pages, order, and the actions that the list declares.
 
-use raftdeck_admin::{cluster::diagnosis::Finding, commands::operation::only};
+use raftdeck_admin::command::operation::only;
+use raftdeck_cluster::{
+    diagnosis::Finding,
+    world::{World, events::filter::Filter},
+};
 use raftdeck_shared::query::Query;
 
 use super::{commands, feeds, navigation, playback, targets};
@@ -17,7 +21,6 @@ use crate::{
         msg::{ActId, Effect},
         view::View,
     },
-    world::{World, filter::Filter},
 };
 
 /// Shows a list, and gives it the keys.

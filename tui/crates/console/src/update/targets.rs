@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::object::ObjectId;
+use raftdeck_admin::list::object::ObjectId;
+use raftdeck_cluster::world::{fact::Slot, node::Node};
+use raftdeck_text::tone::Tone;
 use raftdeck_types::{JobState, ordered::Collect as _};
 
 use crate::{
@@ -12,8 +14,6 @@ use crate::{
         row::{self, Row, Table},
     },
     model::{Model, listing::Part, view::View},
-    style::theme::Tone,
-    world::{fact::Slot, node::Node},
 };
 
 /// Each marked row may become a command of its own.

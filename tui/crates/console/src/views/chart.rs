@@ -7,7 +7,15 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_admin::cluster::quorum::Voters;
+use raftdeck_cluster::{
+    health::quorum::Voters,
+    world::{
+        fact::Slot,
+        messages::trace::{Answered, Row, acks},
+        node::Node,
+        overview::Overview,
+    },
+};
 use raftdeck_shared::{
     describe::{fault_end, kind},
     faults,
@@ -15,25 +23,17 @@ use raftdeck_shared::{
     job_events,
     wire::{self, Role, VoteRefusal, observation::What},
 };
+use raftdeck_text::{
+    cells::{clean, width},
+    tone::Tone,
+};
 use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{
     node_state::mark,
     widgets::canvas::{Canvas, Line},
 };
-use crate::{
-    model::Model,
-    style::{
-        text::{clean, fit, width},
-        theme::Tone,
-    },
-    world::{
-        fact::Slot,
-        node::Node,
-        overview::Overview,
-        trace::{Answered, Row, acks},
-    },
-};
+use crate::{model::Model, style::text::fit};
 
 /// Cells of the time.
 const STAMP: usize = 13;

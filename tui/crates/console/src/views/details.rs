@@ -1,15 +1,16 @@
 //! The object under the cursor, beside or below its list. It has only what its row does not show in full.
 
+use raftdeck_text::{
+    cells::{clean, width},
+    tone::Tone,
+};
 use raftdeck_types::ordered::Order as _;
 
 use super::widgets::canvas::{Canvas, Line};
 use crate::{
     lists::{declaration::List, row::Row},
     model::{Model, listing::Part},
-    style::{
-        text::{clean, fit, fold, width},
-        theme::Tone,
-    },
+    style::text::{fit, fold},
 };
 
 /// Cells of a label, with the spaces around it.

@@ -1,8 +1,13 @@
 //! One election: the candidates, the answer of each voter and the reason of each refusal; and below, the messages from the first pre-vote
 //! to the new leader's first commit.
 
-use raftdeck_admin::text::span_ms;
+use raftdeck_cluster::world::{
+    messages::{lost::Loss, trace::Row, votes::Election},
+    node::Node,
+    overview::Overview,
+};
 use raftdeck_shared::wire::{Role, VoteRefusal, observation::What};
+use raftdeck_text::{span_ms, tone::Tone};
 use raftdeck_types::ordered::Order as _;
 
 use super::{
@@ -12,8 +17,7 @@ use super::{
 };
 use crate::{
     model::{Model, view::View},
-    style::{text::fit, theme::Tone},
-    world::{lost::Loss, node::Node, overview::Overview, trace::Row, votes::Election},
+    style::text::fit,
 };
 
 /// Cells of the first column of the table, and of the column of a voter.

@@ -1,6 +1,11 @@
 //! The events, the newest at the bottom, and below them the invariants that are checked all the time.
 
+use raftdeck_cluster::world::{
+    events::{Line as Event, Stamp, shown},
+    figures::DAY_MS,
+};
 use raftdeck_shared::wire::Role;
+use raftdeck_text::tone::Tone;
 
 use super::{
     in_group,
@@ -11,14 +16,7 @@ use super::{
 };
 use crate::{
     model::{Model, Source, bindings::Action, view::Pane},
-    style::{
-        text::{count, fit, shorten},
-        theme::Tone,
-    },
-    world::{
-        events::{Line as Event, Stamp, shown},
-        figures::DAY_MS,
-    },
+    style::text::{count, fit, shorten},
 };
 
 /// The least height at which the checks are shown while no invariant is broken.

@@ -1,5 +1,6 @@
 //! The pane of a lesson, below the views: one text at a time, in plain words.
 
+use raftdeck_text::tone::Tone;
 use ratatui::layout::Margin;
 
 use super::widgets::canvas::{Canvas, Line, Span, labelled};
@@ -8,7 +9,7 @@ use crate::{
         Model,
         lesson::{LessonState, Text},
     },
-    style::theme::{Surface, Tone},
+    style::theme::Surface,
 };
 
 /// Fewest lines of text, so that the views above keep their size from page to page.

@@ -1,22 +1,22 @@
 //! The links: a row for each node, a column for each peer, for the messages that the row's node receives; and below them the votes of the
 //! newest election.
 
-use raftdeck_admin::text::span_ms;
+use raftdeck_cluster::{
+    faults,
+    world::{node::Node, overview::Overview, status::SLOW_MS},
+};
 use raftdeck_shared::wire::LinkState;
+use raftdeck_text::{cells::width as cells, span_ms, tone::Tone};
 
 use super::{
     is_lit,
-    nodes::listed,
+    overview::nodes::listed,
     votes,
     widgets::canvas::{Canvas, Line},
 };
 use crate::{
     model::{Hit, Model, view::Pane},
-    style::{
-        text::{fit, width as cells},
-        theme::Tone,
-    },
-    world::{fault, node::Node, overview::Overview, status::SLOW_MS},
+    style::text::fit,
 };
 
 /// Cells of a column with its space.
@@ -86,7 +86,7 @@ fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String
     let leader = overview.leader.and_then(|slot| world.node(slot)?.id);
     // A node reports the state of its outgoing links, so the sender knows whether messages reach this row.
     let incoming = match peer.live_status().and_then(|sender| sender.peer(id)) {
-        _ if node.last_status().is_some_and(|own| own.faults.iter().any(|f| fault::cut(f) == Some(other))) => {
+        _ if node.last_status().is_some_and(|own| own.faults.iter().any(|f| faults::cut(f) == Some(other))) => {
             LinkState::Cut
         }
         Some(outgoing) => outgoing.link(),

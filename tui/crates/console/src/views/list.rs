@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_admin::text::{count, span_ms};
+use raftdeck_text::{
+    cells::{clean, width},
+    count, span_ms,
+    tone::Tone,
+};
 use ratatui::layout::Rect;
 
 use super::{
-    depth,
     details::Details,
     in_group,
+    overview::depth,
     widgets::{
         canvas::{Canvas, Line, Span, window},
         table::{self, Column, MARGIN, Table},
@@ -25,10 +29,7 @@ use crate::{
         listing::{FRESH_MS, Listed, Part},
         view::View,
     },
-    style::{
-        text::{clean, fit, fit_name, width},
-        theme::Tone,
-    },
+    style::text::{fit, fit_name},
 };
 
 /// The greatest width of a column while others need the room. The last column usually has a long text, of which less has to show.

@@ -1,18 +1,15 @@
 //! The page of a node: its details, and below them its log, wrapped, with the matches of the search marked. If the console cannot read
 //! the log, what the node observed is shown instead.
 
-use raftdeck_admin::text::{span_ms, values::moment_ms};
+use raftdeck_cluster::world::{fact::Slot, node::Node};
 use raftdeck_shared::ids::NodeId;
+use raftdeck_text::{cells::width, span_ms, tone::Tone, values::moment_ms};
 
 use super::widgets::canvas::{Canvas, Line, Span};
 use crate::{
     lists::nodes,
     model::{Model, listing::FRESH_MS},
-    style::{
-        text::{fit, fold, width},
-        theme::Tone,
-    },
-    world::{fact::Slot, node::Node},
+    style::text::{fit, fold},
 };
 
 /// Cells of the time of a line.

@@ -9,8 +9,8 @@ use crate::{
         section::Tab,
         view::{Pane, View},
     },
-    world::fact::Slot,
 };
+use raftdeck_cluster::world::fact::Slot;
 
 /// With the cluster's clock at hand, these come first.
 const FIRST_WITH_CLOCK: [&str; 8] = ["pause", "event-on", "kill", "restart", "cut", "submit", "write-x", "read-x"];

@@ -1,6 +1,15 @@
 //! The messages between the nodes, and the cause of the one under the cursor.
 
+use raftdeck_cluster::world::{
+    events::{Stamp, event_text, hidden::Hidden, shown},
+    messages::{
+        lost::Loss,
+        trace::{Row, acks},
+    },
+    overview::Overview,
+};
 use raftdeck_shared::ids::NodeId;
+use raftdeck_text::tone::Tone;
 
 use super::{
     chart::Chart,
@@ -9,15 +18,7 @@ use super::{
 };
 use crate::{
     model::{Model, messages},
-    style::{text::fit, theme::Tone},
-    world::{
-        event_text,
-        events::{Stamp, shown},
-        hidden::Hidden,
-        lost::Loss,
-        overview::Overview,
-        trace::{Row, acks},
-    },
+    style::text::fit,
 };
 
 const DETAILS: usize = 5;

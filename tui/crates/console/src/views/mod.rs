@@ -3,48 +3,32 @@
 //! The text of a cell carries the fact; its colour only repeats it. Each view is a file that draws on the [`Canvas`] that it is
 //! given, however small that is.
 
-mod bands;
+mod bars;
 mod chart;
-mod confirm;
-mod dashboard;
-mod depth;
 mod details;
+mod dialogs;
 mod election;
 mod events;
-mod footer;
-mod form;
-mod groups;
-mod header;
-mod help;
-mod leaving;
 mod lesson;
 mod links;
 mod list;
-mod log_bar;
-mod log_columns;
-mod log_entries;
-mod log_fields;
 mod log_file;
+mod logs;
 mod main_keys;
 mod messages;
 mod node_state;
-mod nodes;
+mod overview;
 mod page;
-mod palette;
 mod panes;
 mod picture;
 mod placement;
-mod problems;
-mod queues;
 mod stage;
-mod tabs;
-mod tally;
 mod timeline;
-mod verdict;
 mod votes;
 mod widgets;
-mod work;
 
+use raftdeck_cluster::world::{node::Node, overview::Overview};
+use raftdeck_text::tone::Tone;
 use ratatui::{
     Frame,
     buffer::Buffer,
@@ -54,14 +38,15 @@ use ratatui::{
     },
 };
 
-use self::{panes::Panes, widgets::canvas::Canvas};
-use crate::{
-    model::{
-        COLUMNS_MIN, Dialog, Drawn, Model, ROWS_MIN, is_too_small,
-        view::{Pane, View},
-    },
-    style::theme::Tone,
-    world::{node::Node, overview::Overview},
+use self::{
+    bars::{footer, header, tabs, tally, verdict},
+    dialogs::{confirm, form, help, leaving, palette},
+    panes::Panes,
+    widgets::canvas::Canvas,
+};
+use crate::model::{
+    COLUMNS_MIN, Dialog, Drawn, Model, ROWS_MIN, is_too_small,
+    view::{Pane, View},
 };
 
 /// A commit or a write of a disk that takes longer is slow. Nodes send heartbeats more often.
@@ -106,7 +91,7 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
     match model.view {
         View::Cluster if model.zoom => cluster.draw(model.focus, canvas.part(panes)),
         View::Cluster if model.is_stage() => stage::draw(cluster, canvas.part(panes)),
-        View::Cluster => dashboard::draw(cluster, canvas.part(panes)),
+        View::Cluster => overview::draw(cluster, canvas.part(panes)),
         view => single(view, model, &overview, canvas.part(panes)),
     }
     lesson::draw(model, canvas.part(lesson));

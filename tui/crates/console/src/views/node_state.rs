@@ -1,11 +1,7 @@
 //! What the table, the logs and the picture all say about a node: its role, its side of a partition, and its election timer.
 
-use raftdeck_admin::cluster::quorum::is_frozen;
-use raftdeck_shared::wire::Role;
-
-use crate::{
-    model::Model,
-    style::theme::Tone,
+use raftdeck_cluster::{
+    health::quorum::is_frozen,
     world::{
         fact::Slot,
         node::{Conn, Disconnect, Node},
@@ -13,6 +9,10 @@ use crate::{
         status::Status,
     },
 };
+use raftdeck_shared::wire::Role;
+use raftdeck_text::tone::Tone;
+
+use crate::model::Model;
 
 /// Returns the tone of a node's side in a partition. A side that can have a leader is good.
 pub(super) fn side(overview: &Overview, node: &Node) -> Option<Tone> {

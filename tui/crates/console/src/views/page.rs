@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
+use raftdeck_text::tone::Tone;
+
 use super::{
     list::{title, trouble},
     widgets::canvas::{Canvas, Line},
 };
 use crate::{
     model::{Model, listing::Part},
-    style::{
-        text::{fit, fold},
-        theme::Tone,
-    },
+    style::text::{fit, fold},
 };
 
 /// Cells of a label, with the spaces around it.

@@ -1,14 +1,20 @@
 //! The panes of the cluster view, for both of its layouts: the dashboard and the stage.
 
-use raftdeck_admin::cluster::diagnosis::{Finding, Kind, injected};
-use raftdeck_shared::ids::NodeId;
-
-use super::{events, groups, links, log_entries, nodes, picture::Picture, problems, verdict, widgets::canvas::Canvas};
-use crate::{
-    model::{Hit, Model, bindings::Action, view::Pane},
-    style::theme::Tone,
+use raftdeck_cluster::{
+    diagnosis::{Finding, Kind, injected},
     world::{node::Node, overview::Overview},
 };
+use raftdeck_shared::ids::NodeId;
+use raftdeck_text::tone::Tone;
+
+use super::{
+    bars::verdict,
+    events, links, logs,
+    overview::{groups, nodes, problems},
+    picture::Picture,
+    widgets::canvas::Canvas,
+};
+use crate::model::{Hit, Model, bindings::Action, view::Pane};
 
 #[derive(Clone, Copy)]
 pub(super) struct Panes<'a> {
@@ -35,7 +41,7 @@ impl Panes<'_> {
                 picture.draw(self.picture_state(), canvas);
             }
             Pane::Nodes => nodes::draw(model, overview, canvas),
-            Pane::Logs => log_entries::draw(model, overview, self.has_job_line(), canvas),
+            Pane::Logs => logs::draw(model, overview, self.has_job_line(), canvas),
             Pane::Links => links::draw(model, overview, canvas),
             Pane::Groups => groups::draw(model, overview, canvas),
             Pane::Events => events::draw(model, canvas),

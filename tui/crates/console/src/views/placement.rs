@@ -1,10 +1,9 @@
 //! Draws the placement view.
 
+use raftdeck_text::tone::Tone;
+
 use super::widgets::canvas::Canvas;
-use crate::{
-    model::{Model, view::View},
-    style::theme::Tone,
-};
+use crate::model::{Model, view::View};
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let mut canvas = canvas.frame("Placement", Tone::Dim, "calculated for these nodes; the cluster uses the table");

@@ -5,7 +5,7 @@
 use ratatui::layout::Rect;
 
 use super::{
-    log_entries,
+    logs,
     panes::{Panes, Spare},
     picture::Picture,
     widgets::canvas::Canvas,
@@ -46,7 +46,7 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
         spare.grow_fully(&mut events, EVENT_ROWS);
     }
     spare.grow(&mut picture, PICTURE_ROWS[2]);
-    spare.grow_fully(&mut logs, around_logs + log_entries::spaced_rows(replicas));
+    spare.grow_fully(&mut logs, around_logs + logs::spaced_rows(replicas));
     spare.grow(&mut picture, PICTURE_ROWS[3]);
     spare.grow_fully(&mut events, EVENT_ROWS);
     picture += spare.0;

@@ -2,14 +2,12 @@
 
 use std::ops::RangeInclusive;
 
+use raftdeck_cluster::world::events::timeline::{Mark, Timeline};
+use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::Rect;
 
 use super::widgets::canvas::Canvas;
-use crate::{
-    model::Model,
-    style::{text::width, theme::Tone},
-    world::timeline::{Mark, Timeline},
-};
+use crate::model::Model;
 
 /// A mark gives way to a later one by at most this many cells. Beyond that, it is left out.
 const SHIFT_MAX: usize = 14;

@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_cluster::world::{messages::votes::Election, node::Node};
 use raftdeck_shared::{describe::refusal, ids::NodeId, wire::VoteRefusal};
+use raftdeck_text::{cells::natural, tone::Tone};
 use raftdeck_types::ordered::Order as _;
 
 use super::widgets::canvas::{Line, Span, labelled};
 use crate::{
     model::Model,
-    style::{
-        text::{fit, fit_name, natural},
-        theme::Tone,
-    },
-    world::{node::Node, votes::Election},
+    style::text::{fit, fit_name},
 };
 
 /// Returns the row of a candidate: its name, and its mark if it won; then the answer of each voter.

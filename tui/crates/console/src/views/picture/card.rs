@@ -3,12 +3,24 @@
 //! A large card also shows one value in large digits: that of `x` in the slow demo, and otherwise the term. A theme without
 //! backgrounds draws a frame instead.
 
-use raftdeck_admin::{cluster::quorum::is_frozen, register::KEY};
+use raftdeck_admin::keys::register::KEY;
+use raftdeck_cluster::{
+    faults,
+    health::quorum::is_frozen,
+    world::{
+        fact::Slot,
+        log::entries::{EntryId, Fate},
+        node::Node,
+        overview::Overview,
+        status::Status,
+    },
+};
 use raftdeck_look::font;
 use raftdeck_shared::{
     ids::{Index, NodeId},
     wire::Role,
 };
+use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::{
     layout::{Margin, Rect},
     style::Style,
@@ -17,20 +29,12 @@ use ratatui::{
 use crate::{
     model::{Hit, Model, register},
     style::{
-        text::{fit, grouped, width},
-        theme::{Skin, Surface, Tone},
+        text::{fit, grouped},
+        theme::{Skin, Surface},
     },
     views::{
         is_lit, node_state,
         widgets::canvas::{Canvas, Line, Span},
-    },
-    world::{
-        entries::{EntryId, Fate},
-        fact::Slot,
-        fault,
-        node::Node,
-        overview::Overview,
-        status::Status,
     },
 };
 
@@ -352,11 +356,11 @@ impl Card<'_> {
         let peers = || status.peers.iter().map(|peer| NodeId(peer.node)).filter(|peer| self.overview.up(*peer));
         let is_mute = peers().all(|peer| world.is_cut(id, peer));
         let is_deaf = peers().all(|peer| world.is_cut(peer, id));
-        let own = status.faults.iter().find(|own| fault::peer(own).is_none() && !fault::freezes(own));
+        let own = status.faults.iter().find(|own| faults::peer(own).is_none() && !faults::freezes(own));
         match (is_mute, is_deaf) {
             (true, false) => Some("cannot send".into()),
             (false, true) => Some("hears nobody".into()),
-            _ => own.map(fault::describe),
+            _ => own.map(faults::describe),
         }
     }
 

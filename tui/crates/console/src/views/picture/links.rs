@@ -2,10 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_cluster::{
+    faults,
+    world::{
+        messages::traffic::{CUT_AT, Flight, is_heartbeat},
+        status::Status,
+    },
+};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{MessageKind, Role, SentMessage, VoteRefusal},
 };
+use raftdeck_text::tone::Tone;
 use raftdeck_types::ordered::Order as _;
 use ratatui::layout::{Position, Rect};
 
@@ -16,13 +24,7 @@ use super::{
 };
 use crate::{
     model::Hit,
-    style::theme::Tone,
     views::widgets::canvas::{Canvas, Span},
-    world::{
-        fault,
-        status::Status,
-        traffic::{CUT_AT, Flight, is_heartbeat},
-    },
 };
 
 /// The length of the trail behind a message, and the share of its colour at the far end.
@@ -142,7 +144,7 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
         pairs.extend(others.into_iter().map(|to| (from, to)));
     }
     for (from, status) in statuses.iter().enumerate() {
-        let peers = status.iter().flat_map(|status| &status.faults).filter_map(fault::peer);
+        let peers = status.iter().flat_map(|status| &status.faults).filter_map(faults::peer);
         pairs.extend(peers.filter_map(|peer| picture.card_of(peer)).map(|to| (from, to)));
     }
     let mut seen = BTreeSet::new();
@@ -181,7 +183,7 @@ fn state(picture: &Picture<'_>, link: &Standing) -> State {
         State::Cut(format!("{} {sender}{}{receiver}", glyphs.down, glyphs.leads_to))
     };
     let fault_towards = |status: Option<&Status>, peer: NodeId| {
-        status?.faults.iter().find(|own| fault::peer(own) == Some(peer)).map(fault::describe)
+        status?.faults.iter().find(|own| faults::peer(own) == Some(peer)).map(faults::describe)
     };
     let is_candidate = from.live_status().is_some_and(|status| status.role() == Role::Candidate);
     match (world.is_cut(from_id, to_id), world.is_cut(to_id, from_id)) {

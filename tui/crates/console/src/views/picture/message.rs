@@ -1,17 +1,18 @@
 //! A message in words: the label with which it travels, and its details when it is opened.
 
+use raftdeck_cluster::world::{log::entries::EntryId, messages::traffic::Flight};
 use raftdeck_shared::{
     describe::refusal,
     ids::{Index, NodeId},
     wire::{MessageKind, SentMessage, VoteRefusal},
 };
+use raftdeck_text::tone::Tone;
 use ratatui::layout::Rect;
 
 use crate::{
     model::Model,
-    style::{text::wrap, theme::Tone},
+    style::text::wrap,
     views::widgets::canvas::{Canvas, Line},
-    world::{entries::EntryId, traffic::Flight},
 };
 
 const NAME_CELLS: usize = 9;

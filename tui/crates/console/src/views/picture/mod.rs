@@ -11,7 +11,9 @@ mod routes;
 mod tear;
 mod wires;
 
+use raftdeck_cluster::world::{World, fact::Slot, node::Node, overview::Overview, seating::Sides};
 use raftdeck_shared::ids::NodeId;
+use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::{Margin, Rect};
 
 use self::{card::Card, geometry::Geometry};
@@ -21,11 +23,7 @@ use super::{
 };
 use crate::{
     model::{Model, picture::SLIDE_MS},
-    style::{
-        text::{fit, width, wrap},
-        theme::Tone,
-    },
-    world::{World, fact::Slot, node::Node, overview::Overview, seating::Sides},
+    style::text::{fit, wrap},
 };
 
 /// A narrower pane gives the sentence a second line.

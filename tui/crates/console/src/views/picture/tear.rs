@@ -1,12 +1,10 @@
 //! A partition: a tinted and named area for each side, and a tear between them.
 
+use raftdeck_text::tone::Tone;
 use ratatui::layout::{Position, Rect};
 
 use super::Picture;
-use crate::{
-    style::theme::Tone,
-    views::widgets::canvas::{Canvas, Line, Span},
-};
+use crate::views::widgets::canvas::{Canvas, Line, Span};
 
 /// The bit of each dot of a Braille character, by column and row.
 const DOTS: [[u32; 4]; 2] = [[0x01, 0x02, 0x04, 0x40], [0x08, 0x10, 0x20, 0x80]];

@@ -3,6 +3,10 @@
 //! Nothing is drawn outside of the part: a line that is too long is cut, and a row that does not exist is left out.
 
 use raftdeck_shared::plain::escaped;
+use raftdeck_text::{
+    cells::{CHARS_MAX, width},
+    tone::Tone,
+};
 pub(in crate::views) use ratatui::text::{Line, Span};
 use ratatui::{
     buffer::Buffer,
@@ -13,10 +17,7 @@ use ratatui::{
 
 use crate::{
     model::{Drawn, Hit, text_field::Field},
-    style::{
-        text::{CHARS_MAX, width, wrap},
-        theme::{Skin, Tone},
-    },
+    style::{text::wrap, theme::Skin},
 };
 
 /// Removes all that a cell has of a style, except for its background.

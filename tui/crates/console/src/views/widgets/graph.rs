@@ -1,9 +1,10 @@
 //! Graphs: a shaded area with one column for each value, and its one-row form for tables.
 
+use raftdeck_text::tone::Tone;
 use ratatui::{layout::Position, style::Modifier};
 
 use super::canvas::{Canvas, Span};
-use crate::style::theme::{Skin, Tone};
+use crate::style::theme::Skin;
 
 /// How much of its colour an area has at its base and at the far edge, in percent.
 const SHADE_AT_BASE: usize = 34;

@@ -1,11 +1,12 @@
 //! One log entry. Its colour is its term, its fill is its commitment, and a conflict is red and struck through.
 
+use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::style::Modifier;
 
 use super::canvas::{Line, Span};
 use crate::style::{
-    text::{fit, width},
-    theme::{Fill, Skin, Tone},
+    text::fit,
+    theme::{Fill, Skin},
 };
 
 /// Returns an entry as a box with its name. A box without a name shows its term, as in the Raft paper.

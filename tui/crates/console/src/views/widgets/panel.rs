@@ -1,5 +1,6 @@
 //! A panel: a frame with a title at the left of its upper border, and a note at the right.
 
+use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::{
     layout::{Margin, Rect},
     style::Style,
@@ -8,10 +9,7 @@ use ratatui::{
 };
 
 use super::canvas::{Canvas, Line, Span};
-use crate::style::{
-    text::{fit, width},
-    theme::{Surface, Tone},
-};
+use crate::style::{text::fit, theme::Surface};
 
 /// The corner and one piece of the border, before the title and after the note.
 const CORNER_CELLS: usize = 2;

@@ -1,7 +1,9 @@
 //! Sentences and key hints, with their important words set off.
 
+use raftdeck_text::tone::Tone;
+
 use super::canvas::{Line, Span};
-use crate::style::theme::{Skin, Tone};
+use crate::style::theme::Skin;
 
 /// Returns a sentence in which each term has its own colour. A warning keeps one colour throughout.
 pub(in crate::views) fn sentence(skin: &Skin, tone: Tone, text: &str) -> Line<'static> {

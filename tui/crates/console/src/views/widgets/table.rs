@@ -1,10 +1,9 @@
 //! A table: columns that give way to a narrow screen, and rows with a mark in front.
 
+use raftdeck_text::{cells::width, tone::Tone};
+
 use super::canvas::{Canvas, Line, Span};
-use crate::style::{
-    text::{fit, width},
-    theme::{Skin, Tone},
-};
+use crate::style::{text::fit, theme::Skin};
 
 /// The cells before the first column, which hold the cursor and a mark.
 pub(in crate::views) const MARGIN: usize = 2;

@@ -1,0 +1,130 @@
+//! `audit`: what operators asked of the nodes, merged by time.
+
+use clap::Args;
+use raftdeck_shared::{
+    audit,
+    describe::describe,
+    moment,
+    plain::plain,
+    wire::{SearchAuditRequest, observation::What},
+};
+use raftdeck_text::{clock, day, duration, ms, now_ms};
+use serde_json::json;
+
+use super::rows;
+use crate::{
+    command::{Context, Execute, Impact, Outcome, Roles, roles},
+    connect::{Target, View},
+    failure::Failure,
+    list::{Partial, Reader, Routes},
+    out::Out,
+};
+
+#[derive(Debug, Default, Args)]
+pub struct Audit {
+    /// Number of requests
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    lines: u32,
+    /// Show only the requests of this user
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Show only the requests that contain this text, ignoring case
+    #[arg(long = "match", value_name = "TEXT")]
+    text: Option<String>,
+    /// Show only the requests with this outcome
+    #[arg(long, value_parser = audit::OUTCOMES)]
+    outcome: Option<String>,
+    /// Start at this time: RFC 3339, or an age such as 2h
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<u64>,
+    /// End at this time or age
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<u64>,
+    /// Show the page before the entry with this id
+    #[arg(long, value_name = "ID", value_parser = audit::parse_id)]
+    before: Option<String>,
+    /// Include the traffic of applications: events, and the ranges of keys that they delete. --json includes it too
+    #[arg(long)]
+    all: bool,
+    #[arg(skip)]
+    hides_keys: bool,
+}
+
+impl Audit {
+    /// A report is passed on, so it gets no names of keys.
+    pub(crate) fn for_report(lines: u32) -> Audit {
+        Audit { lines, hides_keys: true, ..Audit::default() }
+    }
+
+    fn search(&self) -> SearchAuditRequest {
+        SearchAuditRequest {
+            limit: self.lines,
+            before: self.before.clone().unwrap_or_default(),
+            user: self.user.clone().unwrap_or_default(),
+            outcome: self.outcome.clone().unwrap_or_default(),
+            text: self.text.clone().unwrap_or_default(),
+            since_ms: self.since.unwrap_or(0),
+            // In a request, 0 means no end.
+            until_ms: self.until.map_or(0, |until_ms| until_ms.max(1)),
+            with_applications: self.all,
+        }
+    }
+}
+
+fn time(text: &str) -> Result<u64, &'static str> {
+    let ago = || duration(text).ok().map(|ago| now_ms().saturating_sub(ms(ago)));
+    moment::parse(text)
+        .ok()
+        .or_else(ago)
+        .ok_or("expected a time such as 2026-03-01T09:00:00Z, or a duration such as 2h")
+}
+
+impl Execute for Audit {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
+    let view = View::gather(target).await.reached()?;
+    // A program that exports the log must get all of it.
+    let search = &SearchAuditRequest { with_applications: args.all || (out.json && !args.hides_keys), ..args.search() };
+    let reader = Reader::of(target)?.with_routes(Routes::of(&view));
+    let Partial { found: mut page, missing } = rows::search(&reader, search).await?;
+    let mut missing = Vec::from_iter(missing.into_iter().map(|node| node.source));
+    // A removed node that still runs refuses the search.
+    missing.retain(|name| !view.row(name).is_ok_and(|row| view.is_removed(row)));
+    if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
+        target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
+    }
+    for request in &mut page.requests {
+        if let Some(What::Operator(asked)) = &mut request.what
+            && args.hides_keys
+        {
+            audit::hide_keys(asked);
+        }
+        let text = plain(&describe(request, &|node| view.name_of(node.0)).unwrap_or_default());
+        let Some(operator) = audit::request(request) else { continue };
+        let typed = match (&operator.bulk, &operator.request) {
+            (Some(bulk), _) => json!({ "bulk": bulk }),
+            (None, Some(typed)) => json!(typed),
+            (None, None) if !operator.config_change.is_empty() => json!({ "config_change": operator.config_change }),
+            (None, None) if let Some(share) = &operator.share => json!({ "share": share }),
+            (None, None) => json!({ "local_command": operator.local_command }),
+        };
+        let json = json!({
+            "at_ms": request.at_ms, "node": view.name_of(request.node), "principal": operator.principal,
+            "from": operator.from, "text": text, "request": typed, "arguments": operator.arguments,
+            "outcome": operator.outcome, "detail": operator.detail, "id": operator.id,
+        });
+        out.print(&json, || format!("{} {}  {text}", day(request.at_ms), clock(request.at_ms)))?;
+    }
+    match missing.is_empty() {
+        true => Ok(()),
+        false => Err(format!("the list is incomplete: cannot reach {}", missing.join(", ")).into()),
+    }
+}

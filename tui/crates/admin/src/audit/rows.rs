@@ -1,0 +1,107 @@
+//! The requests of operators, from the audit logs of all nodes.
+
+use futures_util::future::join_all;
+use raftdeck_shared::{
+    audit::{self, Page},
+    describe,
+    ids::NodeId,
+    wire::{AuditReply, Observation, SearchAuditRequest, observation::What, operator_request::Request as Asked},
+};
+use serde::Serialize;
+
+use crate::{
+    connect::one_node,
+    failure::Failure,
+    list::{
+        reader::{Missing, Partial, Reader},
+        row::{Row, Value},
+        table::Columns,
+    },
+};
+
+pub const COLUMNS: Columns = &[("age", 0), ("at", 2), ("node", 3), ("user", 1), ("from", 4), ("request", 0)];
+
+pub const REQUESTS_MAX: u32 = 500;
+
+/// The description of a request for a backup contains this.
+pub const BACKUP_TEXT: &str = "to make a backup";
+
+/// Requests for copies within this time are one backup.
+const BACKUP_MS: u64 = 2_000;
+
+/// Merges the logs by time, the oldest request first.
+pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Partial<AuditReply>, Failure> {
+    let routes = reader.routes().await?;
+    let (reached, silent): (Vec<_>, Vec<_>) = routes.nodes.iter().partition(|node| node.answers);
+    let mut missing = Vec::from_iter(
+        silent.iter().map(|node| Missing { source: node.name.clone(), why: "it does not answer".to_owned() }),
+    );
+    let calls = Vec::from_iter(
+        reached.iter().map(|node| reader.admin_status((&node.api, None), search.clone(), one_node::search_audit)),
+    );
+    let replies = join_all(calls).await;
+    let mut page = Page::new(search);
+    for (node, reply) in reached.iter().zip(replies) {
+        match reply {
+            Ok(reply) => page.merge(reply, &|id| routes.name(id)),
+            // A removed or empty node refuses only for itself.
+            Err(status) if one_node::refused(&status) && status.code() != tonic::Code::FailedPrecondition => {
+                return Err(one_node::why(&status).into());
+            }
+            Err(status) => missing.push(Missing { source: node.name.clone(), why: one_node::why(&status) }),
+        }
+    }
+    Ok(Partial { found: page.finish(), missing })
+}
+
+#[derive(Debug, Serialize)]
+pub struct Entry {
+    id: String,
+    at_ms: u64,
+    node: String,
+    user: String,
+    from: String,
+    request: String,
+}
+
+impl Entry {
+    pub fn row(&self) -> Row {
+        Row::new(&self.id)
+            .field("age", Value::Age(self.at_ms))
+            .field("at", Value::Time(self.at_ms))
+            .field("node", &*self.node)
+            .field("user", &*self.user)
+            .field("from", &*self.from)
+            .field("request", &*self.request)
+    }
+}
+
+/// Reads the last requests whose description contains `text`, the newest first.
+pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, Failure> {
+    let Partial { found, missing } =
+        search(reader, &SearchAuditRequest { limit: REQUESTS_MAX, text: text.into(), ..Default::default() }).await?;
+    let routes = reader.routes().await?;
+    let mut all = found.requests;
+    all.reverse();
+    // A backup asks for each group.
+    all.dedup_by(|a, b| backup_by(a).is_some() && backup_by(a) == backup_by(b) && b.at_ms - a.at_ms < BACKUP_MS);
+    let entry = |seen: &Observation| {
+        let asked = audit::request(seen)?;
+        Some(Entry {
+            id: asked.id.clone(),
+            at_ms: seen.at_ms,
+            node: routes.name(NodeId(seen.node)),
+            user: asked.principal.clone(),
+            from: asked.from.clone(),
+            request: describe::operator_request(asked, &|id| routes.name(id))?,
+        })
+    };
+    Ok(Partial { found: all.iter().filter_map(entry).collect(), missing })
+}
+
+fn backup_by(seen: &Observation) -> Option<&str> {
+    match &seen.what {
+        Some(What::Operator(asked)) if matches!(asked.request, Some(Asked::Backup(_))) => Some(&asked.principal),
+        _ => None,
+    }
+}

@@ -1,0 +1,132 @@
+//! `cert client`: issues a client certificate, and tells the cluster about it if that runs.
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_shared::{cluster::check_name, identity::Role, wire::UsersReply};
+
+use super::{
+    Place, WRITES,
+    rows::{days, issued},
+};
+use crate::{
+    command::{Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
+    failure::Failure,
+    launch::certificates::{CERTIFICATE_LASTS, CertificateAuthority, DAY, OWN_CLIENT},
+    list::Reader,
+    users::{
+        access::{AccessList, Account, issued_here},
+        rows::{describe_grant, role_list},
+        similar_name,
+    },
+};
+
+/// Issuing needs no cluster, so it does not wait long for one.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Debug, Args)]
+pub struct Client {
+    /// Name of the person or the program
+    name: String,
+    /// Role of the client: viewer, submitter, worker, operator or admin
+    #[arg(long)]
+    role: Role,
+    /// Days until it expires
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+impl Change for Client {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = (Place, AccessList);
+    type Plan = Place;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        check_name("client", &self.name).map_err(Failure::Usage)?;
+        let place = Place::with_ca(context).await?;
+        if let Some(cluster) = connect(context, &place)
+            && let Some(list) = context.for_hint(AccessList::read(&cluster)).await
+        {
+            return Ok((place, list));
+        }
+        let certificates = issued(&place.directory, &place.file.cluster_id);
+        Ok((place, AccessList::of(UsersReply { certificates, ..UsersReply::default() })))
+    }
+
+    fn plan(&self, _: &Cluster, (place, list): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Client { name, role, days } = self;
+        let own_file = format!("client.{name}.crt");
+        let after = format!("role {role}, valid for {days} days");
+        let mut preview = place.preview(&format!("Issue a certificate to {name}"), after, |file| file == own_file);
+        if name == OWN_CLIENT && *role != Role::Admin {
+            preview
+                .warnings
+                .push(format!("your own commands use {own_file}, which loses the role admin; `cert all` restores it"));
+        }
+        preview.hints.extend(list.get(name).and_then(|account| self.other_rights(account)));
+        preview.hints.extend(similar_name(name, list.names()));
+        Ok((place.clone(), preview))
+    }
+
+    async fn apply(&self, place: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let name = &self.name;
+        // The credentials are loaded first, because the new certificate may replace them.
+        let cluster = connect(context, &place);
+        let ca = CertificateAuthority::open(&place.directory)?;
+        ca.sign_client(&place.file.cluster_id, name, self.role, DAY * self.days)?;
+        place.print_files(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")), &context.out)?;
+        if let Some(cluster) = cluster {
+            record(context, &cluster).await;
+        }
+        place.finish(&context.out)
+    }
+}
+
+impl Client {
+    /// Returns a warning if the new certificate does not decide what its holder may do.
+    fn other_rights(&self, account: &Account) -> Option<String> {
+        let Client { name, role, .. } = self;
+        if let Some(user) = &account.user {
+            if user.disabled {
+                return Some(format!("user {name} is disabled, so the cluster refuses this certificate"));
+            }
+            let grant = user.grant.clone().unwrap_or_default();
+            if grant.all_roles() == [role.as_str()] {
+                return None;
+            }
+            return Some(format!("user {name} overrides this certificate with the {}", describe_grant(&grant)));
+        }
+        let mut others = account.certified_roles();
+        others.remove(role);
+        if others.is_empty() {
+            return None;
+        }
+        let others = role_list(&Vec::from_iter(others));
+        Some(format!(
+            "earlier certificates of {name} keep the role {others}; `user set {name} --role {role}` overrides them"
+        ))
+    }
+}
+
+/// Returns `None` if the cluster has no TLS yet, or there are no usable credentials.
+pub(super) fn connect(context: &Context, place: &Place) -> Option<Reader> {
+    place.file.tls.as_ref()?;
+    let target = context.target().ok()?;
+    let client = target.client().ok()?.interactive(|_| {});
+    Some(Reader::new(target, client, CLUSTER_TIMEOUT))
+}
+
+/// Reports all client certificates of the directory, and so also those that were issued while the cluster was down.
+pub(super) async fn record(context: &Context, cluster: &Reader) {
+    let is_recorded = match issued_here(&cluster.target).await {
+        Ok(issued) => cluster.client.record_certificates(&issued, cluster.timeout).await.is_ok(),
+        Err(_) => false,
+    };
+    if !is_recorded {
+        context.out.caller.tell(
+            "the cluster has not confirmed a record: until first use, only `user list` on this machine may show it",
+        );
+    }
+}

@@ -1,0 +1,467 @@
+//! `cert`: the certificates of a cluster with TLS.
+
+mod client;
+pub mod rows;
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
+
+use clap::Args;
+use raftdeck_shared::{
+    certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_authorities, read_certificates},
+    cluster::{ClusterFile, NodeEntry},
+    identity::{Identity, Owner, Role},
+    issuer,
+    wire::UsersReply,
+};
+use raftdeck_text::{count, host, nearest::nearest};
+use serde_json::json;
+
+use self::rows::{DAYS_MIN, Listed, days, listed, paths};
+use crate::{
+    command::{
+        ANYBODY, ActionKind, Change, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Shown, Statuses, roles,
+    },
+    connect::ClusterArgs,
+    failure::Failure,
+    launch::{
+        certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY, Needed},
+        machines,
+    },
+    list::Table,
+};
+
+pub use self::client::Client;
+use crate::out::Out;
+
+/// The folder of a cluster file that does not name one.
+pub const DIRECTORY: &str = "certs";
+
+/// Nodes load new certificates while they run, so a command that writes one changes the cluster.
+const WRITES: Impact = Impact::Changes(ActionKind::Request);
+
+#[derive(Clone, Debug, Args)]
+pub struct Ca {
+    /// Create a new CA and keep trusting the old one; run `cert renew` afterwards
+    #[arg(long, conflicts_with = "forget_old")]
+    replace: bool,
+    /// Trust only the newest CA
+    #[arg(long)]
+    forget_old: bool,
+    /// Days until it expires
+    #[arg(long, value_name = "N", default_value_t = days(CA_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+#[derive(Clone, Debug)]
+pub enum CaStep {
+    Create,
+    /// The one CA that stays trusted, in PEM.
+    TrustOnly(String),
+}
+
+impl Change for Ca {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    const SHOWN: Shown = Shown::Page;
+    type Facts = (Place, CaStep);
+    type Plan = (Place, CaStep);
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        if self.forget_old {
+            let newest = CertificateAuthority::newest(&place.directory, &place.file.nodes)?;
+            return Ok((place, CaStep::TrustOnly(newest)));
+        }
+        let existing = place.directory.join(AUTHORITIES);
+        if !self.replace && existing.exists() {
+            return Err(format!("{} exists; --replace adds a new authority", existing.display()).into());
+        }
+        CertificateAuthority::check_creatable(&place.directory)?;
+        Ok((place, CaStep::Create))
+    }
+
+    fn plan(&self, _: &Cluster, (place, step): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let (action, after) = match step {
+            CaStep::Create => ("Create a certificate authority", format!("a new one is valid for {} days", self.days)),
+            CaStep::TrustOnly(_) => {
+                ("Forget the old certificate authorities", "only the newest one is trusted".to_owned())
+            }
+        };
+        let preview = place.preview(action, after, |file| file == AUTHORITIES);
+        let note = "Nodes refuse each other if an authority of their certificates is missing.".into();
+        Ok(((place.clone(), step.clone()), Preview { note, loses_quorum: true, ..preview }))
+    }
+
+    async fn apply(&self, (place, step): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let out = &context.out;
+        match step {
+            CaStep::Create => {
+                CertificateAuthority::create(&place.directory, DAY * self.days)?;
+                place.print_files(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()], out)?;
+            }
+            CaStep::TrustOnly(newest) => {
+                CertificateAuthority::trust_only(&place.directory, &newest)?;
+                place.print_files(&[AUTHORITIES.to_owned()], out)?;
+                for why in problems(&place.directory, &place.file)?.iter().filter_map(|(_, why)| why.as_ref()) {
+                    out.note(why)?;
+                }
+            }
+        }
+        place.finish(out)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Node {
+    /// Name of the node
+    node: Option<String>,
+    /// Additional host names and IP addresses for the certificate [default: those of its last certificate, or those that all other nodes share]
+    #[arg(requires = "node", value_parser = host_or_wildcard)]
+    hosts: Vec<String>,
+    /// Days until it expires
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+impl Change for Node {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Place;
+    type Plan = (Place, Vec<NodeEntry>);
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Place::with_ca(context).await
+    }
+
+    fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let mut nodes = place.file.nodes.clone();
+        if let Some(name) = &self.node {
+            nodes.retain(|node| node.name == *name);
+            if nodes.is_empty() {
+                let similar = nearest(name, place.file.nodes.iter().map(|node| &node.name));
+                let advice = similar.map(|name| format!("; did you mean {name:?}?")).unwrap_or_default();
+                return Err(format!("{}: there is no node {name:?}{advice}", place.path.display()).into());
+            }
+        }
+        let action = format!("Issue a certificate to {}", self.node.as_deref().unwrap_or("each node"));
+        let is_replaced = |file: &str| nodes.iter().any(|node| file == format!("node.{}.crt", node.name));
+        let preview = place.preview(&action, format!("valid for {} days", self.days), is_replaced);
+        Ok(((place.clone(), nodes), preview))
+    }
+
+    async fn apply(&self, (place, nodes): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let ca = CertificateAuthority::open(&place.directory)?;
+        let mut made = Vec::new();
+        for node in &nodes {
+            ca.sign_node(&place.file, node, &self.hosts, DAY * self.days)?;
+            made.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
+        }
+        place.print_files(&made, &context.out)?;
+        place.finish(&context.out)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct All {}
+
+impl Change for All {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = (Place, Needed);
+    type Plan = (Place, Needed);
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        let needed = Needed::find(&place.directory, &place.file)?;
+        Ok((place, needed))
+    }
+
+    fn plan(&self, _: &Cluster, (place, needed): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let files = needed.files();
+        let after = if files.is_empty() {
+            "the same: none is missing or expiring".to_owned()
+        } else {
+            format!("new: {}", files.join(", "))
+        };
+        Ok(((place.clone(), needed.clone()), place.preview("Complete the certificates", after, |_| true)))
+    }
+
+    async fn apply(&self, (place, needed): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        needed.issue(&place.directory, &place.file)?;
+        list(&place.directory, &context.out)?;
+        refresh_machines(&place.path, &place.file, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Renew {
+    /// Days until they expire
+    #[arg(long, value_name = "N", default_value_t = days(CERTIFICATE_LASTS), value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+impl Change for Renew {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = WRITES;
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Place;
+    type Plan = Place;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Place::with_ca(context).await
+    }
+
+    fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let after = format!("the same names and roles, valid for {} days", self.days);
+        let is_renewed = |file: &str| file.starts_with("node.") || file.starts_with("client.");
+        Ok((place.clone(), place.preview("Reissue all certificates", after, is_renewed)))
+    }
+
+    async fn apply(&self, place: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let cluster = client::connect(context, &place);
+        let made = renew(&place.directory, &place.file, DAY * self.days, &context.out)?;
+        place.print_files(&made, &context.out)?;
+        if let Some(cluster) = cluster {
+            client::record(context, &cluster).await;
+        }
+        place.finish(&context.out)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Check {}
+
+impl Execute for Check {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        check(&place.directory, &place.file, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct List {}
+
+impl Execute for List {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let place = Place::find(&context.cluster_args)?;
+        list(&place.directory, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+fn host_or_wildcard(text: &str) -> Result<String, String> {
+    text.strip_prefix("*.").map_or_else(|| host(text), |domain| Ok(format!("*.{}", host(domain)?)))
+}
+
+/// A cluster file, and the folder of its certificates.
+#[derive(Clone, Debug)]
+pub struct Place {
+    path: PathBuf,
+    file: ClusterFile,
+    directory: PathBuf,
+    existing: Vec<Listed>,
+    /// The running cluster does not trust every CA of the directory.
+    has_unknown_ca: bool,
+}
+
+impl Place {
+    fn find(cluster_args: &ClusterArgs) -> Result<Place, Failure> {
+        let path = cluster_args.cluster_file("cert")?;
+        let file = ClusterFile::load(&path)?;
+        let directory = file.tls.as_ref().map_or_else(|| path.with_file_name(DIRECTORY), |tls| tls.folder(&path));
+        let existing = listed(&directory).unwrap_or_default();
+        Ok(Place { path, file, directory, existing, has_unknown_ca: false })
+    }
+
+    /// Fails unless the directory has a CA that can sign.
+    async fn with_ca(context: &Context) -> Result<Place, Failure> {
+        let mut place = Place::find(&context.cluster_args)?;
+        CertificateAuthority::open(&place.directory)?.time_left()?;
+        let own = &read_authorities(&place.directory.join(AUTHORITIES))?.roots;
+        // Only a rotation has several. The cluster may be down, and an older release names none.
+        if own.len() > 1
+            && let Some(cluster) = client::connect(context, &place)
+            && let Ok(UsersReply { trusted_issuers, .. }) = cluster.client.users(cluster.timeout).await
+            && !trusted_issuers.is_empty()
+        {
+            place.has_unknown_ca =
+                own.iter().any(|ca| !trusted_issuers.contains(&issuer::id(&place.file.cluster_id, ca)));
+        }
+        Ok(place)
+    }
+
+    /// `is_replaced` selects the existing certificates that the command writes again, by the names of their files.
+    fn preview(&self, action: &str, after: String, is_replaced: impl Fn(&str) -> bool) -> Preview {
+        let replaced = Vec::from_iter(self.existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
+        let now = if replaced.is_empty() { "there is no such certificate".to_owned() } else { replaced.join("; ") };
+        let mut preview = Preview::new(
+            format!("{action} for cluster {}, in {}?", self.file.cluster_id, self.directory.display()),
+            now,
+            after,
+        );
+        if self.has_unknown_ca {
+            preview.warnings.push(format!(
+                "the leader does not trust the new CA yet, and refuses its certificates until it has this {AUTHORITIES}"
+            ));
+        }
+        preview
+    }
+
+    fn print_files(&self, made: &[String], out: &Out) -> Result<(), Failure> {
+        out.print(&json!({ "folder": self.directory, "files": made }), || {
+            format!("{}: {}", self.directory.display(), made.join(", "))
+        })
+    }
+
+    /// Passes new certificates on to the folders for machines, and says what is left to do.
+    fn finish(&self, out: &Out) -> Result<Outcome, Failure> {
+        refresh_machines(&self.path, &self.file, out)?;
+        if self.file.tls.is_none() {
+            out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{DIRECTORY}\"", self.path.display()))?;
+        }
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// Updates the folders for machines, if `init` has made them.
+fn refresh_machines(path: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
+    let directory = machines::directory(path);
+    if !directory.is_dir() {
+        return Ok(());
+    }
+    machines::fill(path, file)?;
+    let how =
+        "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
+    out.note(&format!("copy the folders in {} to their machines, {how}", directory.display()))
+}
+
+/// Returns the name and the role in a certificate, if it is that of a client of this cluster, under its usual file name.
+pub fn client_in(directory: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
+    let identity = read_certificates(path).and_then(|chain| Identity::of(&chain[0])).ok()?;
+    let Owner::Client { name, role } = identity.owner else { return None };
+    (identity.cluster == cluster_id && Files::of_client(directory, &name).certificate == path).then_some((name, role))
+}
+
+/// Returns the names of the files that it has written.
+fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Result<Vec<String>, Failure> {
+    let (ca, mut made) = (CertificateAuthority::open(directory)?, Vec::new());
+    for node in &file.nodes {
+        ca.sign_node(file, node, &[], lasts)?;
+        made.push(format!("node.{}", node.name));
+    }
+    for path in paths(directory)? {
+        if let Some((name, role)) = client_in(directory, &path, &file.cluster_id) {
+            ca.sign_client(&file.cluster_id, &name, role, lasts)?;
+            made.push(format!("client.{name}"));
+        } else if !path.ends_with(AUTHORITIES) && !made.iter().any(|owner| path.ends_with(format!("{owner}.crt"))) {
+            out.note(&format!("{} is not renewed: it is of no node or client of this cluster", path.display()))?;
+        }
+    }
+    Ok(made.iter().flat_map(|owner| ["crt", "key"].map(|kind| format!("{owner}.{kind}"))).collect())
+}
+
+/// The name of each certificate's file, and why it cannot be used.
+fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<String>)>, String> {
+    let test = |path: &Path| {
+        let files = Files::beside(path);
+        let Identity { cluster, owner } = Certificate::load(&files)?.identity;
+        let named = file.nodes.iter().find(|node| Files::of_node(directory, &node.name) == files);
+        if let Some(node) = named.or_else(|| file.nodes.iter().find(|node| owner == Owner::Node(node.id))) {
+            Certificate::load_node(&files, &file.cluster_id, node.id)?;
+            let hosts = certificates::hosts_in(path);
+            let covers = |host: &str| {
+                let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+                hosts.iter().any(|known| known.eq_ignore_ascii_case(host) || Some(known) == wildcard.as_ref())
+            };
+            if !covers(node.api.host()) {
+                let (path, host) = (path.display(), node.api.host());
+                return Err(format!(
+                    "{path}: it lacks the name {host}, so clients such as grpcurl, etcdctl and Python refuse the node"
+                ));
+            }
+        }
+        match cluster == file.cluster_id {
+            true => Ok(()),
+            false => {
+                Err(format!("{}: the certificate is for cluster {cluster}, not {}", path.display(), file.cluster_id))
+            }
+        }
+    };
+    let test_certificate_authorities = |path: &Path| {
+        let ends: Result<Vec<_>, _> = read_certificates(path)?.iter().map(expires).collect();
+        let has_expired = ends?.iter().all(|end| *end <= SystemTime::now());
+        if has_expired { Err(format!("{}: the authority has expired", path.display())) } else { Ok(()) }
+    };
+    let mut paths = BTreeSet::from_iter(paths(directory)?);
+    // The folder of one machine has only the certificate of its node.
+    let nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(directory, &node.name).certificate));
+    if directory.join(AUTHORITY_KEY).exists() || nodes.iter().filter(|path| path.exists()).count() > 1 {
+        paths.extend(nodes);
+    }
+    let problem =
+        |path: &Path| if path.ends_with(AUTHORITIES) { test_certificate_authorities(path) } else { test(path) }.err();
+    Ok(paths
+        .iter()
+        .map(|path| (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), problem(path)))
+        .collect())
+}
+
+/// Returns the line for a certificate that can be used now.
+fn verdict(path: &Path) -> String {
+    let chain = read_certificates(path).unwrap_or_default();
+    let ends = chain.iter().filter_map(|certificate| expires(certificate).ok());
+    // One valid authority is enough, but a chain needs all of its certificates.
+    let end = if path.ends_with(AUTHORITIES) { ends.max() } else { ends.min() };
+    match end.map(|end| days(end.duration_since(SystemTime::now()).unwrap_or_default())) {
+        Some(left) if left < DAYS_MIN => {
+            format!("{}: ok, but it expires within {}; renew it", path.display(), count(left as usize + 1, "day"))
+        }
+        _ => format!("{}: ok", path.display()),
+    }
+}
+
+fn check(directory: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
+    let all = problems(directory, file)?;
+    if all.iter().all(|(name, _)| name == AUTHORITIES) {
+        return Err(format!("{} has no certificate of a node or a client", directory.display()).into());
+    }
+    let json = Vec::from_iter(all.iter().map(|(file, problem)| json!({ "file": file, "problem": problem })));
+    out.print(&json!({ "folder": directory, "certificates": json }), || {
+        let line = |(file, problem): &(String, Option<String>)| {
+            problem.clone().unwrap_or_else(|| verdict(&directory.join(file)))
+        };
+        Vec::from_iter(all.iter().map(line)).join("\n")
+    })?;
+    match all.iter().filter(|(_, problem)| problem.is_some()).count() {
+        0 => Ok(()),
+        bad => Err(format!("{} cannot be used", count(bad, "certificate")).into()),
+    }
+}
+
+const TABLE: Table<4> = Table {
+    columns: [("FILE", "file"), ("OWNER", "owner"), ("EXPIRES", "expires"), ("DAYS", "days")],
+    short: None,
+    optional: &[2],
+};
+
+fn list(directory: &Path, out: &Out) -> Result<(), Failure> {
+    let all = listed(directory)?;
+    out.print(&json!({ "folder": directory, "certificates": all }), || {
+        TABLE.text(out.columns, &Vec::from_iter(all.iter().map(Listed::row)))
+    })
+}

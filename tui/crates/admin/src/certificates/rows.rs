@@ -1,0 +1,123 @@
+//! The certificates of a folder, as JSON and as rows.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use raftdeck_shared::{
+    certificate::{AUTHORITIES, chain_expires, expires, read_authorities, read_certificates},
+    identity::{Identity, Owner},
+    issuer,
+    wire::ClientCertificate,
+};
+use raftdeck_text::{
+    tone::Tone,
+    values::{day, ms},
+};
+use serde::Serialize;
+
+use crate::list::row::Row;
+
+/// A certificate with fewer days left is due for renewal.
+pub const DAYS_MIN: u32 = 30;
+
+/// The subdirectory for client certificates whose files were replaced, while their copies still work.
+pub const REPLACED: &str = "replaced";
+
+const SECONDS_PER_DAY: u64 = 86_400;
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Listed {
+    pub file: String,
+    owner: String,
+    expires: Option<String>,
+    days: Option<u32>,
+}
+
+impl Listed {
+    pub fn describe(&self) -> String {
+        format!("{} ({}) until {}", self.file, self.owner, self.expires.as_deref().unwrap_or("an unknown day"))
+    }
+
+    pub fn row(&self) -> Row {
+        let expires = self.expires.as_deref().unwrap_or_default();
+        let tone = if self.days < Some(DAYS_MIN) { Tone::Bad } else { Tone::Good };
+        Row::new(&format!("{} {expires}", self.file))
+            .name("file", &self.file)
+            .field("owner", &*self.owner)
+            .field("expires", expires)
+            .toned("days", self.days, tone)
+    }
+}
+
+pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
+    let mut all = Vec::new();
+    let mut replaced = paths(&directory.join(REPLACED)).unwrap_or_default();
+    replaced.retain(|path| valid_client(directory, path).is_some());
+    for path in paths(directory)?.into_iter().chain(replaced) {
+        let is_ca = path.ends_with(AUTHORITIES);
+        let file = path.strip_prefix(directory).unwrap_or(&path).to_string_lossy();
+        let Ok(chain) = read_certificates(&path) else {
+            all.push(Listed {
+                file: file.to_string(),
+                owner: "no certificate in PEM".into(),
+                expires: None,
+                days: None,
+            });
+            continue;
+        };
+        for certificate in chain.iter().take(if is_ca { usize::MAX } else { 1 }) {
+            let (owner, expires) = match is_ca {
+                true => ("authority".to_owned(), expires(certificate)),
+                false => {
+                    (Identity::of(certificate).map_or_else(|why| why, |owner| owner.to_string()), chain_expires(&chain))
+                }
+            };
+            let expires = expires.map_err(|why| format!("{}: {why}", path.display()))?;
+            let days = days(expires.duration_since(SystemTime::now()).unwrap_or_default());
+            let date = day(ms(expires.duration_since(UNIX_EPOCH).unwrap_or_default()));
+            all.push(Listed { file: file.to_string(), owner, expires: Some(date), days: Some(days) });
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the valid client certificates of a cluster in a directory, including replaced ones. Skips what cannot be read.
+pub fn issued(directory: &Path, cluster_id: &str) -> Vec<ClientCertificate> {
+    let mut all = paths(directory).unwrap_or_default();
+    all.extend(paths(&directory.join(REPLACED)).unwrap_or_default());
+    let clients = all.iter().filter_map(|path| valid_client(directory, path));
+    clients.filter(|client| client.cluster_id == cluster_id).map(|client| client.record).collect()
+}
+
+pub(crate) struct ValidClient {
+    cluster_id: String,
+    pub(crate) record: ClientCertificate,
+}
+
+/// Reads a client certificate, if a CA of the directory makes it valid now.
+pub(crate) fn valid_client(directory: &Path, path: &Path) -> Option<ValidClient> {
+    let chain = read_certificates(path).ok()?;
+    let identity = Identity::of(&chain[0]).ok()?;
+    let Owner::Client { name, role } = identity.owner else { return None };
+    let trusted = read_authorities(&directory.join(AUTHORITIES)).ok()?;
+    let issuer = issuer::find(&identity.cluster, &chain, &trusted)?;
+    let expires_ms = ms(expires(&chain[0]).ok()?.duration_since(UNIX_EPOCH).ok()?);
+    let record = ClientCertificate { name, role: role.to_string(), expires_ms, issuer };
+    Some(ValidClient { cluster_id: identity.cluster, record })
+}
+
+/// The files of certificates in a folder, by name.
+pub fn paths(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
+    let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");
+    let mut paths: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).filter(is_certificate).collect();
+    paths.sort();
+    Ok(paths)
+}
+
+pub fn days(time: Duration) -> u32 {
+    u32::try_from(time.as_secs() / SECONDS_PER_DAY).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,328 @@
+//! `status`: the nodes, the leader, the quorum and the queues.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use raftdeck_cluster::{
+    diagnosis::{self, Finding, Kind},
+    health::groups::State,
+};
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::{ProblemCause, QueueStatus},
+};
+use raftdeck_text::{count, now_ms};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::{
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
+    connect::{InGroup, Target, View},
+    failure::Failure,
+    groups,
+    list::{Reader, Routes, Table, row},
+    nodes::rows::{Node, ms_of},
+    out::Out,
+    queues::{self, rows::Queue},
+};
+
+/// The last columns to go are those by which a cluster is judged: which node, in which role, and how far it has applied.
+const NODES: Table<12> = Table {
+    columns: [
+        ("NODE", "node"),
+        ("API", "api"),
+        ("PEER", "peer"),
+        ("PID", "pid"),
+        ("ROLE", "role"),
+        ("TERM", "term"),
+        ("LEADER", "leader"),
+        ("LAST", "last"),
+        ("COMMIT", "commit"),
+        ("APPLIED", "applied"),
+        ("FSYNC", "fsync"),
+        ("HASH", "hash"),
+    ],
+    short: None,
+    optional: &[2, 3, 11, 1, 6, 10, 5, 7, 8],
+};
+
+/// Most queues of several groups that are shown.
+const QUEUES_MAX: usize = 200;
+
+/// An election or a transfer of leadership that ends within this time is no outage: `status` waits for it.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Serialize)]
+struct Report {
+    nodes: Vec<Value>,
+    leader: Option<String>,
+    term: u64,
+    quorum: Quorum,
+    /// Every group has a leader with a quorum.
+    can_commit: bool,
+    /// The state of each group that cannot commit.
+    #[serde(skip)]
+    outages: Vec<State>,
+    /// How long commits of the leader take, in milliseconds.
+    commit_p50_ms: Option<f64>,
+    commit_p99_ms: Option<f64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    groups: Vec<Value>,
+    /// A line for each group that is not ok.
+    #[serde(skip)]
+    group_lines: Vec<String>,
+    #[serde(skip)]
+    is_time_stopped: bool,
+    #[serde(skip)]
+    node_rows: Vec<row::Row>,
+    /// A line for each node that is draining or dead.
+    #[serde(skip)]
+    node_lines: Vec<String>,
+    /// The nodes that only the cluster file lists.
+    #[serde(skip)]
+    removed: Vec<String>,
+    #[serde(serialize_with = "as_json")]
+    problems: Vec<Finding>,
+    faults: usize,
+    #[serde(serialize_with = "counts_as_json")]
+    queues: Vec<QueueStatus>,
+    /// A line for each group whose queues are missing.
+    #[serde(skip)]
+    missing_queues: Vec<String>,
+    #[serde(skip)]
+    other_queues: u64,
+}
+
+#[derive(Debug, Serialize)]
+struct Quorum {
+    needed: usize,
+    /// The voters that reach each other: those that the leader reaches, itself included.
+    up: usize,
+    ok: bool,
+    #[serde(skip)]
+    voters: usize,
+}
+
+#[derive(Debug, Default, Args)]
+pub struct Status {
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for Status {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&self.group.select(context.target()?).await?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Status { group: self.group.default_to(group)? })
+    }
+}
+
+fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(diagnosis::to_json(findings))
+}
+
+fn counts_as_json<S: serde::Serializer>(all: &[QueueStatus], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(all.iter().map(queues::rows::counts_json))
+}
+
+fn report(view: &View) -> Report {
+    let leader = view.leader();
+    let health = view.health();
+    let votes = health.first().votes();
+    let states = health.groups().iter().map(|group| group.state);
+    // The only group of a cluster is shown as the cluster.
+    let all = if health.has_several_groups() { health.groups() } else { &[] };
+    let not_ok = all.iter().filter(|group| group.state != State::Ok);
+    let first = view.newest().and_then(|status| status.groups.first());
+    let name = |id: NodeId| view.name_of(id.0);
+    // Without a leader, the nodes that answer may not know the latest members.
+    let has_left = |node: &Node<'_>| node.is_gone && node.status.is_none() && health.first().leader.is_some();
+    let (removed, nodes): (Vec<_>, Vec<_>) = Node::of_all(view).into_iter().partition(has_left);
+    let is_learner = |node: &Node<'_>| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
+    Report {
+        can_commit: health.can_commit(),
+        outages: states.filter(|state| !state.can_commit()).collect(),
+        removed: removed.into_iter().map(|node| node.name).collect(),
+        node_rows: nodes.iter().map(|node| node.raft_row(is_learner(node), &name)).collect(),
+        missing_queues: Vec::new(),
+        node_lines: node_lines(view),
+        is_time_stopped: view
+            .statuses()
+            .any(|status| status.clock.is_some_and(|clock| clock.speed_at(raftdeck_text::now_ms()) == 0)),
+        groups: all.iter().map(|group| groups::rows::to_json(&name, group)).collect(),
+        group_lines: not_ok
+            .map(|group| format!("\ngroup {}: {}", group.id.0, groups::rows::state(&name, group)))
+            .collect(),
+        nodes: nodes.iter().map(|node| node.to_json(&name)).collect(),
+        leader: health.first().leader.map(name),
+        term: health.first().term,
+        quorum: Quorum { needed: votes.needed(), up: votes.have, ok: votes.is_majority(), voters: votes.of },
+        commit_p50_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p50_us))),
+        commit_p99_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p99_us))),
+        problems: Vec::new(),
+        faults: view.statuses().map(|status| status.faults.len()).sum(),
+        queues: view.queues().to_vec(),
+        other_queues: view.most_applied().map_or(0, |status| status.other_queue_count),
+    }
+}
+
+fn node_lines(view: &View) -> Vec<String> {
+    let Some(status) = view.most_applied() else { return Vec::new() };
+    let draining = status.draining.iter().map(|id| format!("\n{} is draining", view.name_of(*id)));
+    let dead = status.dead.iter().map(|id| format!("\n{} is marked as dead", view.name_of(*id)));
+    draining.chain(dead).collect()
+}
+
+impl Report {
+    /// Says why the cluster, or a part of it, cannot commit.
+    fn outage(&self) -> Option<String> {
+        let worst = *self.outages.iter().max()?;
+        let what = if worst == State::Electing { "no leader".to_owned() } else { worst.to_string() };
+        let groups = count(self.outages.iter().filter(|state| **state == worst).count(), "group");
+        Some(if worst == State::Lost {
+            format!("all replicas of {groups} are lost: see `raftdeck recover --help`")
+        } else if self.groups.is_empty() {
+            format!("{what}: nothing can be committed")
+        } else {
+            format!("{what} in {groups}")
+        })
+    }
+
+    fn text(&self, columns: Option<usize>) -> String {
+        let nodes = NODES.text(columns, &self.node_rows);
+        let leader = match &self.leader {
+            Some(leader) => format!("leader {leader} in term {}", self.term),
+            None => format!("no leader (term {})", self.term),
+        };
+        let Quorum { needed, up, ok, voters } = self.quorum;
+        let quorum = if ok {
+            format!("quorum: {up} of {voters} voters")
+        } else if self.problems.iter().any(|finding| finding.kind == Kind::Cause(ProblemCause::AwaitsFounder)) {
+            "NO QUORUM: the first election has not been held".to_owned()
+        } else {
+            format!("NO QUORUM: {up} of {voters} voters reach each other and store entries, {needed} are needed")
+        };
+        let mut words = format!("{nodes}\n{leader}; {quorum}");
+        if let (Some(p50), Some(p99)) = (self.commit_p50_ms, self.commit_p99_ms) {
+            words += &format!("; commit p50 {p50}ms p99 {p99}ms");
+        }
+        if self.is_time_stopped {
+            words += "\ntime stands: a console has stopped the clock, and nothing commits until it runs again";
+        }
+        if let all @ 1.. = self.groups.len() {
+            let ok = all - self.group_lines.len();
+            words += &format!("\n{ok} of {all} groups are ok (above: group 1; all: `raftdeck groups`)");
+            words += &self.group_lines.concat();
+            words += &self.node_lines.concat();
+        }
+        for name in &self.removed {
+            words += &format!("\n{name} is in the cluster file, but is not a member");
+        }
+        if !self.queues.is_empty() {
+            let all = Vec::from_iter(self.queues.iter().map(|queue| Queue::of_status(queue, None, 0)));
+            words += &format!("\n{}", queues::rows::table(&all, columns));
+        }
+        words += &self.missing_queues.concat();
+        if self.other_queues > 0 {
+            words += &format!("\nand {} other queues: see `raftdeck queues`", self.other_queues);
+        }
+        // The problems come last, so that no number of queues scrolls them away.
+        for finding in &self.problems {
+            words += &format!("\n{}", finding.text(now_ms()));
+        }
+        if self.faults > 0 {
+            words += &format!("\n{} active: see `raftdeck faults`", count(self.faults, "fault"));
+        }
+        words
+    }
+}
+
+pub fn print(view: &View, out: &Out) -> Result<(), Failure> {
+    // Nodes that have just started may still be reported as unreachable.
+    let mut problems = view.findings(None);
+    problems.retain(|finding| matches!(finding.kind, Kind::LowDisk | Kind::ClockSkew));
+    let report = Report { problems, ..report(view) };
+    out.print(&report, || report.text(out.columns))
+}
+
+async fn gather(target: &Target) -> Result<View, Failure> {
+    let mut view = View::gather(target).await.reached()?;
+    if target.group.is_some() {
+        // The selected group is shown like a cluster with one group.
+        view.rows = view.rows.iter().filter(|row| !view.is_removed(row)).cloned().collect();
+        view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| status.groups.clear());
+    }
+    Ok(view)
+}
+
+async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
+    let mut view = gather(target).await?;
+    let start = Instant::now();
+    let may_elect = |view: &View| {
+        report(view).outages.iter().max() == Some(&State::Electing) || view.unreachable_leader().is_some()
+    };
+    while may_elect(&view) && start.elapsed() < ELECTION_TIMEOUT {
+        tokio::time::sleep(ELECTION_LOOK_EACH).await;
+        view = gather(target).await?;
+    }
+    let cluster_id = target.file.as_ref().map(|file| &*file.cluster_id);
+    let problems = view.findings(cluster_id);
+    for row in &mut view.rows {
+        // The problems name a node of another cluster. Its role and its log say nothing about this one.
+        row.status.take_if(|status| cluster_id.is_some_and(|id| id != status.cluster_id));
+    }
+    let mut report = Report { problems, ..report(&view) };
+    if !report.groups.is_empty() {
+        let all = queues::rows::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await?;
+        report.queues = all.found.iter().take(QUEUES_MAX).map(Queue::sum).collect();
+        report.other_queues = all.found.len().saturating_sub(QUEUES_MAX) as u64;
+        report.missing_queues = all.missing.iter().map(|missing| format!("\nqueues: {missing}")).collect();
+    }
+    out.print(&report, || report.text(out.columns))?;
+    if let Some(outage) = report.outage() {
+        return Err(outage.into());
+    }
+    if let Some(row) = view.unreachable_leader() {
+        return Err(format!(
+            "{} leads, but does not answer at {}: clients that cannot reach it fail",
+            row.name(),
+            row.member.api
+        )
+        .into());
+    }
+    match conflicting_replica(&view) {
+        Some(conflict) => Err(conflict.into()),
+        None => Ok(()),
+    }
+}
+
+/// Describes a replica, of any group, whose data contradicts that of the others.
+fn conflicting_replica(view: &View) -> Option<String> {
+    if let Some(status) = view.statuses().find(|status| status.second_copy) {
+        let name = view.name_of(status.node);
+        return Some(format!(
+            "{name} has a second copy of the cluster, and has halted: export its jobs, and give it an empty directory"
+        ));
+    }
+    if let Some(peer) = view.statuses().flat_map(|status| &status.peers).find(|peer| peer.differs_at > 0) {
+        let node = view.name_of(peer.node);
+        let index = peer.differs_at;
+        return Some(format!("{node} has another state than its leader as of entry {index}"));
+    }
+    // The fields above describe one group. The others appear only among the problems.
+    let findings = view.findings(None);
+    let mut all = findings.iter().chain(findings.iter().flat_map(|finding| &finding.effects));
+    let finding = all.find(|finding| matches!(finding.kind, Kind::SecondCopy | Kind::Diverged))?;
+    Some(format!("{}: {}", finding.node, finding.detail))
+}
+
+#[cfg(test)]
+mod tests;

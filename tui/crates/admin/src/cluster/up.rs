@@ -1,0 +1,491 @@
+//! `up` and `down`: the nodes of a folder.
+//!
+//! After `up` every node of the folder runs: nodes that are running are left alone, the others are started. A call that
+//! contradicts the cluster file is refused.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_shared::{
+    cluster::{Address, ClusterFile, GroupSettings, Handler, NODES_MAX, NodeEntry, Timing, TlsSettings},
+    groups::GROUPS_MAX,
+};
+use raftdeck_text::{count, duration, shell_line, shell_path};
+use raftdeck_types::ordered::Collect as _;
+use serde_json::{Value, json};
+
+use super::{status, tab_args::TabArgs};
+use crate::{
+    certificates,
+    command::{
+        ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles,
+    },
+    connect::{
+        ClusterArgs, Target, View,
+        ready::{self, Answer},
+        target::DEFAULT_DIR,
+    },
+    failure::Failure,
+    launch::{CLUSTER_FILE, ClusterDirectory, Stopped, Terminal, new_file, ports},
+    out::Out,
+};
+
+/// With five nodes, two may fail.
+const NODES_DEFAULT: u8 = 5;
+
+#[derive(Clone, Debug, Args)]
+pub struct Up {
+    #[command(flatten)]
+    new: NewCluster,
+    #[command(flatten)]
+    place: TabArgs,
+    /// Run in the background (the default outside tmux; inside, each node gets a tab)
+    #[arg(long, group = "place", conflicts_with = "terminal")]
+    bg: bool,
+    /// Print the commands without running them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// `up` has a dry run of its own, which takes the path of a real run and stops before a node is started.
+impl Change for Up {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InChild;
+    const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = ();
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    async fn read(&self, _: &Context) -> Result<Self::Facts, Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, _: &Cluster, (): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        Ok(((), Preview::new("Start the local nodes that are down?", "", "all local nodes run")))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        up(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// The options of a new cluster. Those that an existing one contradicts are refused.
+#[derive(Clone, Debug, Args)]
+pub struct NewCluster {
+    /// Number of nodes of a new cluster [default: 5, or as many as the backed-up cluster had]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
+    pub nodes: Option<u8>,
+    /// Number of Raft groups of a new cluster; queues are spread over them [default: 1, or as in the backup]
+    #[arg(long, value_name = "G", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
+    groups: Option<u8>,
+    /// With several groups, the number of nodes that hold each [default: 3, or as in the backup]
+    #[arg(long, value_name = "R", value_parser = clap::value_parser!(u8).range(1..=9))]
+    replicas: Option<u8>,
+    /// Assign the nodes to this many zones (z1, z2, ..); each group's replicas are spread over them
+    #[arg(long, value_name = "Z", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
+    zones: Option<u8>,
+    /// Move a node's replicas after it has been unreachable for this long [default: 5m, or as in the backup]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
+    replace_after: Option<u32>,
+    /// TOML file with a `[handlers.NAME]` table for each handler
+    #[arg(long, value_name = "FILE")]
+    pub handlers: Option<PathBuf>,
+    /// Allow fault injection: kill, cut, link, disk, freeze, clock
+    #[arg(long)]
+    enable_faults: bool,
+    /// Run in slow motion: timers and messages are slow enough to watch
+    #[arg(long)]
+    slow: bool,
+    /// Encrypt connections, and accept only callers with a certificate or a token
+    #[arg(long)]
+    tls: bool,
+    /// First API port; peer ports are 100 higher [default: free ports]
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..=65_300))]
+    base_port: Option<u16>,
+    /// Port for etcd clients on the first node; each further node adds 10
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
+    etcd_port: Option<u16>,
+    /// Port for jobs over HTTP on the first node; each further node adds 1
+    #[arg(long, value_name = "P", value_parser = clap::value_parser!(u16).range(1..))]
+    http_port: Option<u16>,
+}
+
+fn whole_seconds(text: &str) -> Result<u32, String> {
+    let time = duration(text)?;
+    match (u32::try_from(time.as_secs()), time.subsec_nanos()) {
+        (Ok(seconds @ 1..=31_536_000), 0) => Ok(seconds),
+        _ => Err("expected whole seconds, from 1 second to 365 days".into()),
+    }
+}
+
+async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Failure> {
+    let dir = cluster_args.local_dir("up")?;
+    let is_new = !ClusterDirectory::exists(&dir);
+    let directory = match is_new {
+        true => ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?,
+        false => existing(&dir, &args.new, args.dry_run)?,
+    };
+    let named = if args.bg { Some("background".to_owned()) } else { args.place.chosen() };
+    let terminal = args.place.find(named.as_deref(), &directory.file.cluster_id, out)?;
+    if is_new {
+        warn_of_few_replicas(&directory.file, out);
+    }
+    let directory = match is_new {
+        _ if args.dry_run => directory,
+        true => ClusterDirectory::create(&dir, &directory.file)?,
+        false => directory.with_certificates()?,
+    };
+    let nodes = &directory.file.nodes;
+    let answers = join_all(nodes.iter().map(|node| ready::identify(&directory, node))).await;
+    let (mut running, mut absent) = (Vec::new(), Vec::new());
+    for (node, answer) in nodes.iter().zip(answers) {
+        match answer {
+            Answer::Other(words) => return Err(words.into()),
+            Answer::Node(pid) => {
+                directory.adopt(node, pid);
+                running.push(node);
+            }
+            Answer::Silent if directory.process(node).is_some() => running.push(node),
+            Answer::Silent => absent.push(node),
+        }
+    }
+    if args.dry_run {
+        return dry_run(&directory, &absent, terminal.as_ref(), out);
+    }
+    let view = ready::start_all(&directory, &absent, terminal.as_ref()).await?;
+    directory.handler_warnings().iter().for_each(|warning| out.warn(warning));
+    if out.json {
+        let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
+        let leader = view.leader().map(|leader| view.name_of(leader.node));
+        let json = json!({
+            "dir": directory.dir, "started": names(&absent), "running": names(&running), "leader": leader,
+        });
+        return out.print(&json, String::new);
+    }
+    status::print(&view, out)?;
+    for node in not_members(&directory, &view) {
+        out.note(&format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it"))?;
+    }
+    out.note(&format!("\n{}", next_steps(&directory, &dir, absent.len())))
+}
+
+/// Nodes that run here although the cluster has removed them: a removal that was not waited for.
+fn not_members(directory: &ClusterDirectory, view: &View) -> Vec<String> {
+    let runs = |id: u64| view.rows.iter().any(|row| row.id() == Some(id) && row.status.is_some());
+    let nodes = directory.file.nodes.iter();
+    let removed = nodes.filter(|node| runs(node.id.0) && view.has_member(node.id.0) == Some(false));
+    removed.map(|node| node.name.clone()).collect()
+}
+
+impl NewCluster {
+    /// The cluster file of a new cluster on this machine. The arguments are the defaults.
+    pub fn file(&self, nodes: u8, groups: GroupSettings) -> Result<ClusterFile, Failure> {
+        let nodes = self.nodes.unwrap_or(nodes);
+        let addresses = match self.base_port {
+            Some(base) => ports::from_base(base, nodes)?,
+            None => {
+                let extras = self
+                    .extra_ports()
+                    .flat_map(|(extra, first)| (first..=u16::MAX).step_by(extra.step.into()).take(nodes.into()));
+                ports::free_except(nodes.into(), &Vec::from_iter(extras))?
+            }
+        };
+        let mut file = new_file(addresses);
+        file.groups = self.group_settings(nodes, groups)?;
+        for (node, zone) in file.nodes.iter_mut().zip((1..=self.zones.unwrap_or(0)).cycle()) {
+            node.zone = format!("z{zone}");
+        }
+        file.enable_faults = self.enable_faults;
+        if self.slow {
+            file.timing = Timing::slow_motion();
+        }
+        file.tls = self.tls_settings();
+        self.extra_ports().try_for_each(|(extra, port)| extra.add(&mut file.nodes, port))?;
+        if let Some(path) = &self.handlers {
+            file.handlers = resolved_handlers(path)?;
+        }
+        Ok(file)
+    }
+
+    fn group_settings(&self, nodes: u8, default: GroupSettings) -> Result<GroupSettings, Failure> {
+        for (option, value) in [("--replicas", self.replicas), ("--zones", self.zones)] {
+            if let Some(value) = value.filter(|value| *value > nodes) {
+                return Err(Failure::Usage(format!("{option} is {value}, the limit is the number of nodes, {nodes}")));
+            }
+        }
+        let count = self.groups.map_or(default.count, usize::from);
+        if count > 1 {
+            let replicas = self.replicas.map_or(default.replicas.min(nodes.into()), usize::from);
+            return Ok(GroupSettings {
+                count,
+                replicas,
+                replace_after_s: self.replace_after.unwrap_or(default.replace_after_s),
+                ..default
+            });
+        }
+        let option = match () {
+            () if self.replicas.is_some_and(|replicas| replicas != nodes) => "--replicas",
+            () if self.zones.is_some() => "--zones",
+            () if self.replace_after.is_some() => "--replace-after",
+            () => return Ok(GroupSettings::default()),
+        };
+        Err(Failure::Usage(format!("{option} needs --groups of 2 or more: a single group has a replica on every node")))
+    }
+
+    fn extra_ports(&self) -> impl Iterator<Item = (ports::Extra, u16)> {
+        [(ports::ETCD, self.etcd_port), (ports::HTTP, self.http_port)]
+            .into_iter()
+            .filter_map(|(extra, port)| Some((extra, port?)))
+    }
+
+    fn tls_settings(&self) -> Option<TlsSettings> {
+        self.tls.then(|| TlsSettings { certificates: certificates::DIRECTORY.into(), ..TlsSettings::default() })
+    }
+}
+
+/// Reads handlers that are copied into a file in another directory.
+fn resolved_handlers(path: &Path) -> Result<BTreeMap<String, Handler>, Failure> {
+    let mut handlers = ClusterFile::load_handlers(path)?;
+    handlers.values_mut().for_each(|handler| handler.resolve_command(path));
+    Ok(handlers)
+}
+
+/// Opens the folder of an existing cluster. Fails if the arguments contradict it.
+pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterDirectory, Failure> {
+    let directory = ClusterDirectory::open(dir)?;
+    let file = &directory.file;
+    let has = file.nodes.len();
+    if let Some(nodes) = args.nodes.map(usize::from).filter(|nodes| *nodes != has) {
+        let how = match nodes > has {
+            true => format!("use `raftdeck add n{}` to grow it", has + 1),
+            false => "use `raftdeck remove` to shrink it".into(),
+        };
+        return Err(format!("this cluster was created with {}; {how}", count(has, "node")).into());
+    }
+    let edit = |why: &str| Err(format!("this cluster {why} {}", dir.join(CLUSTER_FILE).display()).into());
+    let replicas = if file.groups.count == 1 { has } else { file.groups.replicas };
+    for (noun, wanted, has) in [("group", args.groups, file.groups.count), ("replica", args.replicas, replicas)] {
+        if let Some(wanted) = wanted.filter(|wanted| usize::from(*wanted) != has) {
+            return Err(
+                format!("this cluster has {}, not {wanted}; --{noun}s is for a new cluster", count(has, noun)).into()
+            );
+        }
+    }
+    let zones = file.nodes.iter().map(|node| &node.zone).collect_set().len();
+    if let Some(wanted) = args.zones.filter(|wanted| usize::from(*wanted) != zones) {
+        return Err(
+            format!("this cluster has {}, not {wanted}; use `raftdeck add --zone`", count(zones, "zone")).into()
+        );
+    }
+    if args.replace_after.is_some_and(|seconds| seconds != file.groups.replace_after_s) {
+        return edit(&format!(
+            "replaces a node after {} s; to change that, edit [groups] in",
+            file.groups.replace_after_s
+        ));
+    }
+    let first = file.nodes.first();
+    if let (Some(base), Some(port)) = (args.base_port, first.map(|node| node.api.port()))
+        && base != port
+    {
+        return edit(&format!("uses ports from {port} on; to change them, edit"));
+    }
+    // A folder of an earlier release has only the slow timers.
+    if args.slow && ![Timing::slow_motion(), Timing::slow()].contains(&file.timing) {
+        return edit("does not run in slow motion; start a second one with `--dir slow`, or edit [timing] in");
+    }
+    if let Some(handlers) = &args.handlers
+        && ClusterFile::load_handlers(handlers)? != file.handlers
+        && resolved_handlers(handlers)? != file.handlers
+    {
+        return edit("has other handlers; to change them, edit");
+    }
+    let mut added = Vec::new();
+    for (extra, wanted) in args.extra_ports() {
+        match first.and_then(extra.of).map(Address::port) {
+            Some(port) if port != wanted => {
+                return edit(&format!("serves {} from port {port} on; to change that, edit", extra.serves));
+            }
+            Some(_) => {}
+            None => added.push((extra, wanted)),
+        }
+    }
+    let missing = match () {
+        () if args.enable_faults && !file.enable_faults => Some(("fault injection".into(), "--enable-faults".into())),
+        () if args.tls && file.tls.is_none() => Some(("TLS".into(), "--tls".into())),
+        () => added.first().map(|(extra, _)| (format!("a port for {}", extra.serves), format!("{} P", extra.option))),
+    };
+    let Some((what, option)) = missing else { return Ok(directory) };
+    if file.nodes.iter().any(|node| directory.process(node).is_some()) {
+        let how = format!("run `raftdeck down`, then `raftdeck up {option}`");
+        return Err(format!("the nodes run without {what}; {how}").into());
+    }
+    let mut nodes = file.nodes.clone();
+    added.iter().try_for_each(|(extra, port)| extra.add(&mut nodes, *port))?;
+    let change = |file: &mut ClusterFile| {
+        file.enable_faults |= args.enable_faults;
+        file.tls = file.tls.take().or(args.tls_settings());
+        for (node, with_port) in file.nodes.iter_mut().zip(nodes) {
+            (node.etcd, node.http) = (with_port.etcd, with_port.http);
+        }
+    };
+    let mut planned = file.clone();
+    if dry_run {
+        change(&mut planned);
+        return Ok(ClusterDirectory::planned(dir, planned)?);
+    }
+    Ok(directory.change(change)?)
+}
+
+fn dry_run(
+    directory: &ClusterDirectory,
+    absent: &[&NodeEntry],
+    terminal: Option<&Terminal>,
+    out: &Out,
+) -> Result<(), Failure> {
+    let plans = absent.iter().enumerate().map(|(at, node)| directory.plan(node, terminal, at == 0));
+    let plans = plans.collect::<Result<Vec<_>, String>>()?;
+    let node =
+        |(node, plan): (&&NodeEntry, &Vec<Vec<String>>)| json!({ "id": node.name, "name": node.name, "run": plan });
+    let nodes: Vec<Value> = absent.iter().zip(&plans).map(node).collect();
+    out.print(&json!({ "nodes": nodes }), || {
+        let lines: Vec<String> = plans.iter().flatten().map(|words| shell_line(words)).collect();
+        if lines.is_empty() { "nothing to start: all nodes are running".into() } else { lines.join("\n") }
+    })
+}
+
+fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize) -> String {
+    let what = if started == 0 { "already running".to_owned() } else { format!("{} started", count(started, "node")) };
+    let tab = directory.file.nodes.iter().find_map(|node| directory.tab(node));
+    let attach = tab.and_then(|tab| tab.terminal.attach()).map(|attach| format!("  {attach}    show the nodes"));
+    let at = if dir == Path::new(DEFAULT_DIR) { String::new() } else { format!(" --dir {}", shell_path(dir)) };
+    let lines = std::iter::once(format!("{what} in {}", directory.dir.display())).chain(attach).chain([
+        format!("  raftdeck{at} submit echo hello --wait    run a job"),
+        format!("  raftdeck{at}    open the console"),
+        format!("  raftdeck{at} down    stop the nodes"),
+    ]);
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Down {
+    /// Release running jobs immediately instead of waiting for them
+    #[arg(long)]
+    now: bool,
+}
+
+#[derive(Debug)]
+pub struct LocalNodes {
+    cluster: String,
+    directory: ClusterDirectory,
+    running: Vec<String>,
+}
+
+impl Change for Down {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::Uninterrupted;
+    const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = LocalNodes;
+    type Plan = ClusterDirectory;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let directory = ClusterDirectory::open(&context.cluster_args.local_dir("down")?)?;
+        let running = directory.file.nodes.iter().filter(|node| directory.process(node).is_some());
+        let running = running.map(|node| node.name.clone()).collect();
+        Ok(LocalNodes { cluster: Target::of_directory(&directory).name(), directory, running })
+    }
+
+    fn plan(&self, _: &Cluster, nodes: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let LocalNodes { cluster, directory, running } = nodes;
+        let now =
+            if running.is_empty() { "no node runs".to_owned() } else { format!("running: {}", running.join(", ")) };
+        let note =
+            if self.now { "Running jobs are released at once." } else { "Running jobs get some time to finish." };
+        let mut preview = Preview {
+            note: note.into(),
+            loses_quorum: true,
+            ..Preview::new(format!("Stop cluster {cluster}?"), now, "all local nodes are stopped; their data is kept")
+        };
+        // `up` would also start a node that is down now.
+        if running.len() == directory.file.nodes.len() {
+            preview = preview.with_undo(&["up"]);
+        }
+        Ok((directory.clone(), preview))
+    }
+
+    async fn apply(&self, directory: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        down(&directory, self.now, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn down(directory: &ClusterDirectory, is_now: bool, out: &Out) -> Result<(), Failure> {
+    let nodes: Vec<&NodeEntry> = directory.file.nodes.iter().collect();
+    join_all(nodes.iter().map(|node| ready::adopt(directory, node))).await;
+    let notice = (!is_now).then(|| directory.tell_if_jobs_take_long(out.caller.clone()));
+    let stopped = if is_now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
+    drop(notice);
+    nodes.iter().for_each(|node| directory.close_tab(node));
+    let (mut json, mut lines) = (Vec::new(), Vec::new());
+    for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {
+        let (pid, ended) = match stopped {
+            Stopped::NotRunning => (None, "was not running"),
+            Stopped::Ended { pid } => (Some(pid), "stopped"),
+            Stopped::Killed { pid } => (Some(pid), "killed"),
+        };
+        json.push(json!({ "id": name, "name": name, "pid": pid, "ended": ended }));
+        let pid = pid.map_or_else(String::new, |pid| format!(" (pid {pid})"));
+        lines.push(format!("{name} {ended}{pid}"));
+    }
+    out.print(&json!({ "nodes": json }), || lines.join("\n"))
+}
+
+/// Warns if the groups of a new cluster can never survive the loss of a node. A single group grows with its cluster.
+pub fn warn_of_few_replicas(file: &ClusterFile, out: &Out) {
+    const FAULT_TOLERANT_MIN: usize = 3;
+    if file.groups.count == 1 || file.groups.replicas >= FAULT_TOLERANT_MIN {
+        return;
+    }
+    let (replicas, risk) = match file.groups.replicas {
+        1 => ("a single replica", "a lost disk loses its queues"),
+        _ => ("two replicas", "a lost node stops its queues"),
+    };
+    out.warn(&format!(
+        "each group has {replicas} for good, even if you add nodes, so {risk}; to avoid that, begin with three nodes and replicas, or with one group"
+    ));
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::{Membership, NodeStatus};
+
+    use super::*;
+    use crate::connect::{Member, Row, Target};
+
+    /// Regression: a removal that timed out was completed later, and `up` did not report the node that still ran.
+    #[test]
+    fn a_removed_node_that_still_runs_is_reported() {
+        let directory = ClusterDirectory::planned(Path::new("d"), new_file(ports::free(3).unwrap())).unwrap();
+        let row = |(member, node): (Member, u64)| {
+            let voters = vec![1, 2];
+            let membership = Some(Membership { voters: voters.clone(), ..Membership::default() });
+            Row { member, status: Some(NodeStatus { node, voters, membership, ..NodeStatus::default() }) }
+        };
+        let rows = Target::of_directory(&directory).members.into_iter().zip(1..).map(row).collect();
+        let view = View { rows, unreached: Vec::new() };
+        assert_eq!(not_members(&directory, &view), ["n3"]);
+    }
+}

@@ -1,0 +1,57 @@
+//! Runs a command that declares `Runs::InChild` in a new process of this program. There is no shell: the words are its arguments.
+
+use std::process::Stdio;
+
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncRead, BufReader},
+    process::Command,
+};
+
+use crate::{
+    connect::Target,
+    failure::Failure,
+    launch::{binary, process::Process},
+    out::Out,
+};
+
+/// Asks a process to end when it is dropped.
+struct Terminate(Option<Process>);
+
+impl Drop for Terminate {
+    fn drop(&mut self) {
+        self.0.iter().for_each(Process::terminate);
+    }
+}
+
+/// Passes on all that the command prints, also its error. If the future is dropped, the process is asked to end.
+///
+/// # Errors
+/// The process could not be started, or its exit status is not 0.
+pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
+    let mut command = Command::new(binary::own()?);
+    command.args(&target.flags).args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.env(crate::terminal_input::TAKEN_VARIABLE, "1");
+    if target.ignores_environment {
+        command.env_remove("RAFTDECK_TOKEN").env_remove("RAFTDECK_CERT").env_remove("RAFTDECK_CA");
+    }
+    let mut child = command.spawn().map_err(|error| format!("cannot start this program again: {error}"))?;
+    let _terminate = Terminate(child.id().and_then(Process::of));
+    let (stdout, stderr) = (child.stdout.take().expect("it is a pipe"), child.stderr.take().expect("it is a pipe"));
+    let out = Out::new(target.caller.clone(), false);
+    let (status, (), ()) = tokio::join!(child.wait(), forward(stdout, &out), forward(stderr, &out));
+    let status = status?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(format!("it ended with {status}; its output in :commands says why").into())
+    }
+}
+
+/// Passes on whole lines, so that those of two pipes do not mix.
+async fn forward(pipe: impl AsyncRead + Unpin, out: &Out) {
+    let mut pipe = BufReader::new(pipe);
+    let mut line = Vec::new();
+    while matches!(pipe.read_until(b'\n', &mut line).await, Ok(1..)) && out.bytes(&line).is_ok() {
+        line.clear();
+    }
+}

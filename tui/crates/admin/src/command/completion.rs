@@ -1,0 +1,81 @@
+//! What may follow in a command line that is being typed.
+
+use clap::Arg;
+use raftdeck_text::shell_line;
+
+use super::verbs::{Verbs, split};
+
+/// Help for the last word of a line.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Hints {
+    /// The usage of the verb, and what it does.
+    pub usage: Vec<String>,
+    /// What the word may become, each with its meaning.
+    pub words: Vec<(String, String)>,
+}
+
+impl Hints {
+    /// The line with its last word completed as far as all possible words agree, or else with the first of them.
+    pub fn complete(&self, line: &str) -> Option<String> {
+        let (before, typed) = last_word(line);
+        let (first, _) = self.words.first()?;
+        let agree = |end: &usize| self.words.iter().all(|(word, _)| word.starts_with(&first[..*end]));
+        let ends = first.char_indices().map(|(at, c)| at + c.len_utf8());
+        Some(match ends.take_while(agree).last() {
+            Some(end) if self.words.len() > 1 && end > typed.len() => format!("{before}{}", &first[..end]),
+            _ => format!("{before}{first} "),
+        })
+    }
+
+    /// Offers those of some words that fit the end of a line.
+    pub fn offer(usage: Vec<String>, words: impl IntoIterator<Item = (String, String)>, line: &str) -> Hints {
+        let words = words.into_iter().map(|(word, meaning)| (shell_line(&[word]), meaning));
+        Hints { usage, words: words.filter(|(word, _)| word.starts_with(last_word(line).1)).collect() }
+    }
+}
+
+/// Splits before the last word, or before the last item of a list.
+fn last_word(line: &str) -> (&str, &str) {
+    line.split_at(line.rfind([' ', ',']).map_or(0, |at| at + 1))
+}
+
+/// `names` returns the known names of a kind of thing, such as `node` or `queue`.
+pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> Hints {
+    let (before, typed) = line.split_at(line.rfind(' ').map_or(0, |at| at + 1));
+    let words = split(before).unwrap_or_else(|_| before.split_whitespace().map(str::to_owned).collect());
+    let Some((parser, named)) = verbs.find(words.iter().map(String::as_str)) else { return Hints::default() };
+    let text = |text: Option<&clap::builder::StyledStr>| text.map(ToString::to_string).unwrap_or_default();
+    let usage = parser.clone().render_usage().to_string();
+    let usage =
+        vec![usage.replace("Usage: ", "").replace("raftdeck ", "").replace('\n', " or"), text(parser.get_about())];
+
+    let (mut awaited, mut given) = (None, 0);
+    for word in &words[named..] {
+        let option =
+            word.strip_prefix("--").and_then(|long| parser.get_arguments().find(|arg| arg.get_long() == Some(long)));
+        given += usize::from(awaited.is_none() && !word.starts_with('-'));
+        awaited = option.filter(|option| option.get_action().takes_values());
+    }
+    let repeated =
+        parser.get_positionals().last().filter(|last| last.get_num_args().is_some_and(|count| count.max_values() > 1));
+    let values = |argument: &Arg| {
+        let kind = argument.get_value_names().unwrap_or_default().concat().to_lowercase();
+        let kind = match kind.split(|c: char| !c.is_alphabetic()).next().unwrap_or_default() {
+            "a" | "b" | "from" | "to" | "nodes" if argument.is_positional() => "node",
+            "name" => &words[0],
+            kind => kind,
+        };
+        let possible = argument.get_possible_values().into_iter().map(|value| value.get_name().to_owned());
+        Vec::from_iter(possible.chain(names(kind)).map(|name| (name, text(argument.get_help()))))
+    };
+    let options = parser.get_arguments().filter(|option| !option.is_hide_set());
+    let options = options.filter_map(|option| Some((format!("--{}", option.get_long()?), text(option.get_help()))));
+    let offered = match awaited {
+        Some(option) => values(option),
+        None if parser.has_subcommands() && !typed.starts_with('-') => {
+            parser.get_subcommands().map(|verb| (verb.get_name().to_owned(), text(verb.get_about()))).collect()
+        }
+        None => parser.get_positionals().nth(given).or(repeated).into_iter().flat_map(values).chain(options).collect(),
+    };
+    Hints::offer(usage, offered, line)
+}

@@ -1,0 +1,215 @@
+//! What a command runs with: its cluster, its output, and how much its caller needs the facts of a preview.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::time::timeout;
+
+use crate::{
+    caller::Caller,
+    connect::{ClusterArgs, Target},
+    failure::Failure,
+    out::Out,
+};
+
+/// A fact for a warning delays a script by at most this long.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A fact for a hint delays any command by at most this long.
+const HINT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How much the caller needs a fact without which the change could still be made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Need {
+    Unused,
+    /// The command goes on without the fact after an error, or after this time.
+    Optional(Duration),
+    Required,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Needs {
+    pub(crate) warning: Need,
+    pub(crate) preview: Need,
+}
+
+impl Needs {
+    pub(crate) const SCRIPT: Needs = Needs { warning: Need::Optional(WARNING_TIMEOUT), preview: Need::Unused };
+
+    /// A dry run and a confirmation of the console exist to show the facts.
+    pub(crate) const ALL: Needs = Needs { warning: Need::Required, preview: Need::Required };
+}
+
+#[derive(Clone, Debug)]
+pub struct Context {
+    /// The options that name the cluster, for a command that works on its files.
+    pub cluster_args: ClusterArgs,
+    pub out: Out,
+    /// The command line looks for the cluster only on demand, because some commands need none.
+    found: Arc<OnceLock<Target>>,
+    /// The command line is about to change that cluster.
+    is_change: bool,
+    needs: Needs,
+    /// Why a fact for a warning could not be read.
+    missing_fact: Arc<OnceLock<String>>,
+    is_confirmed: bool,
+}
+
+impl Context {
+    pub fn of_command_line(cluster_args: ClusterArgs, json: bool, is_change: bool) -> Context {
+        Context {
+            cluster_args,
+            out: Out::new(Caller::CommandLine, json),
+            found: Arc::default(),
+            is_change,
+            needs: Needs::SCRIPT,
+            missing_fact: Arc::default(),
+            is_confirmed: false,
+        }
+    }
+
+    /// Returns the context for a cluster that was found already. Output goes to the caller of the target.
+    pub fn of_target(target: &Target, json: bool) -> Context {
+        Context {
+            cluster_args: target.location.clone(),
+            out: Out::new(target.caller.clone(), json),
+            found: Arc::new(target.clone().into()),
+            is_change: false,
+            needs: Needs::SCRIPT,
+            missing_fact: Arc::default(),
+            is_confirmed: false,
+        }
+    }
+
+    pub(crate) fn needing(&self, needs: Needs) -> Context {
+        Context { needs, ..self.clone() }
+    }
+
+    pub(crate) fn confirmed(&self) -> Context {
+        Context { is_confirmed: true, ..self.clone() }
+    }
+
+    /// Whether a person has seen the plan and said yes. Only then must a change fail if its facts are out of date: scripts that
+    /// race each other have confirmed nothing.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
+
+    /// Reads a fact from which a warning may follow. A script that cannot have it runs anyway, and is told so.
+    pub async fn for_warning<T>(
+        &self,
+        read: impl Future<Output = Result<T, impl Into<Failure>>>,
+    ) -> Result<Option<T>, Failure> {
+        match read_fact(self.needs.warning, read).await {
+            Err(why) if self.needs.warning != Need::Required => {
+                self.missing_fact.get_or_init(|| why.message().to_owned());
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
+    /// Reads a fact that only describes the change, unless nobody would see it.
+    pub async fn for_preview<T>(
+        &self,
+        read: impl Future<Output = Result<T, impl Into<Failure>>>,
+    ) -> Result<Option<T>, Failure> {
+        match read_fact(self.needs.preview, read).await {
+            Err(_) if self.needs.preview != Need::Required => Ok(None),
+            read => read,
+        }
+    }
+
+    /// Reads a fact that nobody misses, such as the names among which a typo is looked up.
+    pub async fn for_hint<T>(&self, read: impl Future<Output = Result<T, impl Into<Failure>>>) -> Option<T> {
+        read_fact(Need::Optional(HINT_TIMEOUT), read).await.unwrap_or_default()
+    }
+
+    pub(crate) fn missing_fact(&self) -> Option<&String> {
+        self.missing_fact.get()
+    }
+
+    pub fn target(&self) -> Result<Target, Failure> {
+        let target = match self.found.get() {
+            Some(target) => target,
+            None => {
+                let target = self.find()?;
+                let has_tls = target.file.as_ref().is_some_and(|file| file.tls.is_some());
+                if has_tls && self.out.caller.is_command_line() && self.cluster_args.has_only_empty_token() {
+                    self.out
+                        .caller
+                        .tell("warning: RAFTDECK_TOKEN is empty, so this uses the cluster's own client certificate");
+                }
+                self.found.get_or_init(|| target)
+            }
+        };
+        Ok(Target { caller: self.out.caller.clone(), ..target.clone() })
+    }
+
+    /// Returns the target of a trial, which must not break the installed cluster by accident.
+    pub fn named_target(&self) -> Result<Target, Failure> {
+        if self.found.get().is_none() {
+            let named = Target::find_named(&self.cluster_args)?;
+            self.found.get_or_init(|| named);
+        }
+        self.target()
+    }
+
+    fn find(&self) -> Result<Target, Failure> {
+        let target = Target::find(&self.cluster_args)?;
+        if self.is_change {
+            target.check_changeable()?;
+        }
+        if target.fallback.is_some() {
+            Caller::CommandLine.tell(&format!("using the installed cluster {}", target.name()));
+        }
+        Ok(target)
+    }
+
+    /// Names the cluster, if the command has asked for it.
+    pub fn cluster_name(&self) -> Option<String> {
+        self.found.get().map(Target::name)
+    }
+}
+
+async fn read_fact<T>(
+    need: Need,
+    read: impl Future<Output = Result<T, impl Into<Failure>>>,
+) -> Result<Option<T>, Failure> {
+    let answer = match need {
+        Need::Unused => return Ok(None),
+        Need::Optional(limit) => {
+            timeout(limit, Box::pin(read)).await.map_err(|_| format!("no answer within {} s", limit.as_secs()))?
+        }
+        Need::Required => Box::pin(read).await,
+    };
+    answer.map(Some).map_err(Into::into)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_preview_fails_for_an_optional_fact() {
+        let denied = || ready(Err::<(), _>("denied"));
+        let hanging = pending::<Result<(), Failure>>;
+        let script = Context::of_command_line(ClusterArgs::default(), false, true);
+        assert_eq!(script.for_preview(hanging()).await, Ok(None));
+        assert_eq!(script.for_hint(denied()).await, None);
+        assert_eq!(script.missing_fact(), None);
+        assert_eq!(script.for_warning(denied()).await, Ok(None));
+        assert_eq!(script.missing_fact().unwrap(), "denied");
+
+        let impatient = script.needing(Needs { warning: Need::Optional(Duration::ZERO), ..Needs::SCRIPT });
+        assert_eq!(impatient.for_warning(hanging()).await, Ok(None));
+
+        let dry_run = script.needing(Needs::ALL);
+        assert_eq!(dry_run.for_warning(denied()).await, Err("denied".into()));
+        assert_eq!(dry_run.for_preview(denied()).await, Err("denied".into()));
+    }
+}

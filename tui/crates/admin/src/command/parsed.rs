@@ -1,0 +1,333 @@
+//! A command of any type, with the words that mean it on the command line.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use clap::ArgMatches;
+use raftdeck_shared::{faults::TTL_MAX, ids::GroupId};
+use raftdeck_text::{format_duration, shell_line};
+
+use super::{
+    change::Risk,
+    cluster::Cluster,
+    context::{Context, Needs},
+    execute::{Impact, Outcome, Shown},
+    operation::Chosen,
+    planned::{Planned, Step},
+    preview::Preview,
+    value::{Facts, Value},
+    verb::{DRY_RUN, Verb, YES},
+    words,
+};
+use crate::{connect::Target, failure::Failure, launch::temporary, list::object::ObjectId};
+
+/// The word for the node that leads, and what separates the nodes within one argument.
+const LEADER: &str = "leader";
+const SEPARATORS: [char; 3] = [',', '/', ' '];
+
+/// A longer phrase would not fit into a line together with its copy and the buttons.
+const PHRASE_BYTES_MAX: usize = 16;
+
+#[derive(Clone)]
+pub struct Command {
+    pub verb: &'static Verb,
+    value: Value,
+    words: Vec<String>,
+    is_search: bool,
+    json: bool,
+    is_dry_run: bool,
+    has_yes: bool,
+    /// What the console has read for its confirmation.
+    facts: Facts,
+    /// The cluster as it was when the operator said yes. With the facts, it determines the plan that was shown.
+    confirmed_on: Option<Arc<Cluster>>,
+}
+
+impl fmt::Debug for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.value {
+            Value::Read(_) => self.words.fmt(f),
+            Value::Change(change) => change.fmt(f),
+        }
+    }
+}
+
+impl PartialEq for Command {
+    fn eq(&self, other: &Command) -> bool {
+        self.words == other.words
+    }
+}
+
+impl Command {
+    pub(crate) fn new(verb: &'static Verb, given: &ArgMatches) -> Result<Command, clap::Error> {
+        let value = (verb.value)(given)?;
+        let is_given = |id| given.try_get_raw(id).is_ok_and(|values| values.is_some());
+        let is_set = |id| matches!(given.try_get_one::<bool>(id), Ok(Some(true)));
+        let is_search = value.subject().is_none() && (is_given("query") || is_given("payload"));
+        Ok(Command {
+            is_search,
+            json: given.get_flag("json"),
+            is_dry_run: is_set(DRY_RUN),
+            has_yes: is_set(YES),
+            ..Command::of_value(verb, value, words::of_matches(verb, given))
+        })
+    }
+
+    pub(crate) fn for_rows(verb: &'static Verb, chosen: &Chosen<'_>) -> Result<Command, Failure> {
+        let build = verb.for_rows.ok_or_else(|| format!("{} takes no rows", verb.name))?;
+        let (value, arguments) = build(chosen)?;
+        let words = verb.name.split(' ').map(str::to_owned).chain(arguments).collect();
+        let is_search = chosen.objects.iter().any(|object| matches!(object, ObjectId::Jobs(_)));
+        Ok(Command { is_search, ..Command::of_value(verb, value, words) })
+    }
+
+    fn of_value(verb: &'static Verb, value: Value, words: Vec<String>) -> Command {
+        Command {
+            verb,
+            value,
+            words,
+            is_search: false,
+            json: false,
+            is_dry_run: false,
+            has_yes: false,
+            facts: Arc::new(()),
+            confirmed_on: None,
+        }
+    }
+
+    /// Keeps the words as they were typed, instead of their normal form.
+    pub(crate) fn as_typed(&self, words: &[&str]) -> Command {
+        Command { words: words.iter().map(|word| (*word).to_owned()).collect(), ..self.clone() }
+    }
+
+    pub fn risk(&self) -> Risk {
+        match &self.value {
+            Value::Change(change) if !self.is_dry_run => change.risk(),
+            Value::Change(_) | Value::Read(_) => Risk::ReadOnly,
+        }
+    }
+
+    /// Whether it changes anything with these arguments.
+    pub fn changes_cluster(&self) -> bool {
+        self.risk() != Risk::ReadOnly
+    }
+
+    pub fn shown(&self) -> Shown {
+        if self.is_dry_run { Shown::Page } else { self.verb.shown }
+    }
+
+    /// Whether it has to read facts before it has a preview.
+    pub fn lacks_facts(&self) -> bool {
+        matches!(&self.value, Value::Change(change) if !change.can_plan_with(&self.facts))
+    }
+
+    /// Whether `--yes` was given.
+    pub(crate) fn has_yes(&self) -> bool {
+        self.has_yes
+    }
+
+    pub fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        match &self.value {
+            Value::Read(_) => Ok(()),
+            Value::Change(change) => change.check_in_console(cluster),
+        }
+    }
+
+    /// Describes its plan for this cluster. There is no preview of a read, and none while facts are lacking.
+    ///
+    /// # Errors
+    /// The command would be refused.
+    pub fn preview(&self, cluster: &Cluster) -> Result<Option<Preview>, Failure> {
+        match &self.value {
+            Value::Change(change) if !self.lacks_facts() => Ok(Some(change.plan(cluster, &self.facts)?.preview)),
+            Value::Change(_) | Value::Read(_) => Ok(None),
+        }
+    }
+
+    /// Reads the facts for a confirmation of the console.
+    pub async fn with_facts(mut self, target: &Target) -> Result<Command, Failure> {
+        if let Value::Change(change) = &self.value
+            && self.lacks_facts()
+        {
+            self.facts = change.read(&Context::of_target(target, self.json).needing(Needs::ALL)).await?;
+        }
+        Ok(self)
+    }
+
+    /// Takes facts that were read elsewhere. Those of another type of command leave it without any.
+    pub fn with_given_facts(self, facts: impl Send + Sync + 'static) -> Command {
+        Command { facts: Arc::new(facts), ..self }
+    }
+
+    /// Fixes the plan that [`Command::preview`] shows for this cluster as the one to apply.
+    pub fn confirm(&mut self, cluster: Arc<Cluster>) {
+        if !self.lacks_facts() {
+            self.confirmed_on = Some(cluster);
+        }
+    }
+
+    /// Returns the confirmed plan, or reads the facts and makes one.
+    pub(crate) async fn plan(&self, context: &Context) -> Result<Planned<'_>, Failure> {
+        let Value::Change(change) = &self.value else {
+            return Err(format!("{} changes nothing", self.verb.name).into());
+        };
+        let planned = if let Some(cluster) = &self.confirmed_on {
+            change.plan(cluster, &self.facts)?
+        } else {
+            let (facts, cluster) = tokio::try_join!(change.read(context), Box::pin(change.statuses().gather(context)))?;
+            change.plan(&cluster, &facts)?
+        };
+        let is_fault = matches!(self.verb.impact, Impact::Changes(action) if action.is_fault());
+        Ok(if is_fault { self.noting_fault(planned) } else { planned })
+    }
+
+    /// Wraps a plan so that applying it records the fault. The demo lists these faults when it ends.
+    fn noting_fault<'a>(&'a self, planned: Planned<'a>) -> Planned<'a> {
+        let Planned { preview, apply } = planned;
+        let apply_and_note = move |context: Context| -> Step<'a, Outcome> {
+            Box::pin(async move {
+                let outcome = apply(context.clone()).await?;
+                let has_failed = outcome.failed.is_some() && outcome.text.is_empty();
+                if !has_failed && let Ok(target) = context.target() {
+                    temporary::note_fault(&target, &self.title());
+                }
+                Ok(outcome)
+            })
+        };
+        Planned { preview, apply: Box::new(apply_and_note) }
+    }
+
+    pub fn names_leader(&self) -> bool {
+        self.value.clone().adjust(|arguments| {
+            arguments.nodes.iter().flat_map(|nodes| nodes.split(SEPARATORS)).any(|name| name == LEADER)
+        })
+    }
+
+    /// Puts the name of the leader in place of the word `leader`, so that a later election does not change what is meant.
+    /// With several groups, it is the leader of the `selected` one.
+    pub fn with_leader(mut self, cluster: &Cluster, selected: Option<GroupId>) -> Result<Command, Failure> {
+        if !self.names_leader() || cluster.node(LEADER).is_ok() {
+            return Ok(self);
+        }
+        let leader = match selected {
+            _ if !cluster.health.has_several_groups() => cluster.health.first().leader,
+            Some(group) => cluster.health.group(group).and_then(|group| group.leader),
+            None => {
+                return Err(format!(
+                    "each of the {} groups has a leader: name a node from `raftdeck groups`",
+                    cluster.health.groups().len()
+                )
+                .into());
+            }
+        };
+        let name = cluster.name(leader.ok_or("there is no leader now: name a node")?);
+        let resolve = |part: &str| {
+            if part.trim_end_matches(SEPARATORS) == LEADER { part.replace(LEADER, &name) } else { part.to_owned() }
+        };
+        self.value.adjust(|arguments| {
+            for nodes in arguments.nodes.into_iter().chain(&mut self.words) {
+                *nodes = nodes.split_inclusive(SEPARATORS).map(resolve).collect();
+            }
+        });
+        Ok(self)
+    }
+
+    /// Runs it, and writes its outcome to the output. Fails if a part of it failed.
+    pub async fn execute(&self, context: &Context) -> Result<(), Failure> {
+        if let Value::Read(read) = &self.value {
+            return read.run(context).await?.print(&context.out);
+        }
+        if self.is_dry_run {
+            return self.plan(&context.needing(Needs::ALL)).await?.print_dry_run(context);
+        }
+        let context = if self.confirmed_on.is_some() { &context.confirmed() } else { context };
+        self.plan(context).await?.apply_and_reply(context).await
+    }
+
+    /// Runs it for a caller that judges the outcome itself.
+    pub async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
+        let context = Context::of_target(target, self.json);
+        if let Value::Read(read) = &self.value {
+            return read.run(&context).await;
+        }
+        let planned = self.plan(&context).await?;
+        (planned.apply)(context).await
+    }
+
+    /// Whether `--json` was given.
+    pub fn prints_json(&self) -> bool {
+        self.json
+    }
+
+    /// Returns its words for a log: without payloads and values, which may be secrets.
+    pub fn title(&self) -> String {
+        match self.value.subject() {
+            Some(subject) => format!("{} {}", self.verb.name, shell_line(&[subject.to_owned()])),
+            None => self.words.join(" "),
+        }
+    }
+
+    /// Whether its title has a key, or a text to search for in payloads. A recording must not have these.
+    pub fn has_private_title(&self) -> bool {
+        self.verb.name.starts_with("keys ") || self.is_search
+    }
+
+    pub fn words(&self) -> &[String] {
+        &self.words
+    }
+
+    /// The command line that does the same. `flags` name the cluster.
+    pub fn line(&self, flags: &[String]) -> String {
+        // Behind `--`, the flags would be values.
+        let (options, values) = self.words.split_at(words::end_of_options(&self.words));
+        shell_line(&[&["raftdeck".to_owned()], options, flags, values].concat())
+    }
+
+    /// The same line, with the options that limit it to what its preview shows.
+    pub fn bound_line(&self, cluster: &Cluster, flags: &[String]) -> String {
+        let preview = self.preview(cluster).ok().flatten().unwrap_or_default();
+        self.line(&[&preview.binding[..], flags].concat())
+    }
+
+    /// What has to be typed before it may take the quorum away: `kill n1`.
+    pub fn phrase(&self) -> String {
+        let phrase = self.words.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ");
+        if phrase.len() <= PHRASE_BYTES_MAX { phrase } else { self.verb.name.to_owned() }
+    }
+
+    /// How long its effect lasts, if that can be chosen.
+    pub fn duration(&self) -> Option<Duration> {
+        self.value.clone().adjust(|arguments| arguments.duration.copied())
+    }
+
+    /// Changes how long its effect lasts, if that can be chosen, up to the limit of a fault.
+    pub fn set_duration(&mut self, wanted: Duration) {
+        self.value.adjust(|arguments| {
+            if let Some(duration) = arguments.duration {
+                *duration = wanted.min(TTL_MAX);
+                words::set_option(&mut self.words, "--for", &format_duration(*duration));
+            }
+        });
+    }
+
+    /// Lets a command that acts on one group, and names none, act on this one instead of the first.
+    pub fn default_to_group(&mut self, group: GroupId) {
+        if group != GroupId::FIRST
+            && let Some(value) = self.value.in_group(group)
+        {
+            self.value = value;
+            words::add_option(&mut self.words, &["--group", &group.0.to_string()]);
+        }
+    }
+
+    /// Accepts that the cluster loses its quorum for good, if the command would otherwise refuse that.
+    pub fn force(&mut self) {
+        self.value.adjust(|arguments| {
+            if let Some(force) = arguments.force
+                && !*force
+            {
+                *force = true;
+                words::add_option(&mut self.words, &["--force"]);
+            }
+        });
+    }
+}

@@ -1,0 +1,70 @@
+//! The two ends of a plan: it is applied, or it is printed as a dry run.
+
+use futures_util::future::LocalBoxFuture;
+use raftdeck_shared::plain::plain;
+use serde_json::json;
+
+use super::{context::Context, execute::Outcome, preview::Preview};
+use crate::{failure::Failure, jobs::filter};
+
+pub(crate) type Step<'a, T> = LocalBoxFuture<'a, Result<T, Failure>>;
+
+/// The plan of any change.
+pub(crate) struct Planned<'a> {
+    pub(crate) preview: Preview,
+    pub(crate) apply: Box<dyn FnOnce(Context) -> Step<'a, Outcome> + 'a>,
+}
+
+impl Planned<'_> {
+    /// Applies the plan. Prints the old and the new values, the outcome, and the warnings that nobody has seen yet.
+    pub(crate) async fn apply_and_reply(self, context: &Context) -> Result<(), Failure> {
+        let Planned { preview, apply } = self;
+        let mut warnings = Vec::new();
+        if !context.is_confirmed() {
+            warnings.extend(preview.all_warnings().cloned());
+            warnings.extend(context.missing_fact().map(|why| format!("this change had no preview: {why}")));
+        }
+        // Warnings follow the change, so that a failure stays one line. But an outage is announced before it begins.
+        if preview.loses_quorum {
+            for warning in std::mem::take(&mut warnings) {
+                context.out.warn(&warning);
+            }
+        }
+        let outcome = apply(context.clone()).await?;
+        for change in &preview.changes {
+            context.out.note(&plain(&change.to_string()))?;
+        }
+        // What was done before a part failed still gets its warnings.
+        if outcome.failed.is_some() && outcome.text.is_empty() {
+            warnings.clear();
+        }
+        let printed = outcome.print(&context.out);
+        for warning in &warnings {
+            context.out.warn(warning);
+        }
+        printed
+    }
+
+    pub(crate) fn print_dry_run(self, context: &Context) -> Result<(), Failure> {
+        let preview = self.preview;
+        let cluster = context.cluster_name();
+        let mut lines = preview.lines(cluster.as_deref(), "now");
+        lines.insert(0, format!("dry run: {}", plain(&preview.question)));
+        let mut json = preview.summary.as_ref().map_or_else(|| json!({}), filter::summary_json);
+        json["cluster"] = json!(cluster);
+        json["preview"] = json!(preview);
+        if let Some(summary) = &preview.summary {
+            // Scripts read the count of jobs from stdout.
+            context.out.print(&json, || filter::describe_summary(summary))?;
+            if !context.out.json {
+                lines.iter().for_each(|line| context.out.caller.tell(line));
+            }
+            if summary.incomplete {
+                return Err(format!("the count is incomplete: {}", preview.now).into());
+            }
+        } else {
+            context.out.print(&json, || lines.join("\n"))?;
+        }
+        preview.partial_failure.map_or(Ok(()), |why| Err(why.into()))
+    }
+}

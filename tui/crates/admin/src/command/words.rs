@@ -1,0 +1,72 @@
+//! The words that mean a command on the command line. They are shown and copied, and what runs is the typed value.
+
+use clap::{Arg, ArgAction, ArgMatches, parser::ValueSource};
+
+use super::verb::Verb;
+
+/// Puts values and options in an order in which no value is taken for an option.
+pub fn arguments(values: &[impl AsRef<str>], options: &[&str]) -> Vec<String> {
+    let values = Vec::from_iter(values.iter().map(|value| value.as_ref()));
+    let words = if values.iter().any(|value| value.starts_with('-')) {
+        [options, &["--"], &values].concat()
+    } else {
+        [&values[..], options].concat()
+    };
+    words.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the position behind which every word is a value.
+pub(crate) fn end_of_options(words: &[String]) -> usize {
+    words.iter().position(|word| word == "--").unwrap_or(words.len())
+}
+
+pub(crate) fn add_option(words: &mut Vec<String>, option: &[&str]) {
+    let end = end_of_options(words);
+    words.splice(end..end, option.iter().map(|word| (*word).to_owned()));
+}
+
+/// Replaces the value of an option, or adds the option.
+pub(crate) fn set_option(words: &mut Vec<String>, name: &str, value: &str) {
+    match words[..end_of_options(words)].iter().position(|word| word == name) {
+        Some(at) => value.clone_into(&mut words[at + 1]),
+        None => add_option(words, &[name, value]),
+    }
+}
+
+/// Returns the only global option that the console accepts too.
+pub(crate) fn json_option() -> Arg {
+    Arg::new("json").long("json").global(true).action(ArgAction::SetTrue).help("Print JSON")
+}
+
+/// Returns the name of a command and the arguments that differ from their defaults, in the order of its help.
+pub(crate) fn of_matches(verb: &Verb, given: &ArgMatches) -> Vec<String> {
+    let mut words: Vec<String> = verb.name.split(' ').map(str::to_owned).collect();
+    let mut dashed = Vec::new();
+    // In a merge, naming a default differs from leaving the option out.
+    let is_merge = matches!(given.try_get_one::<bool>("merge"), Ok(Some(true)));
+    for argument in verb.parser().arg(json_option()).get_arguments() {
+        let id = argument.get_id().as_str();
+        let values: Vec<_> = given.get_raw(id).into_iter().flatten().collect();
+        let is_redundant = values == argument.get_default_values() && !is_merge;
+        if given.value_source(id) != Some(ValueSource::CommandLine) || is_redundant {
+            continue;
+        }
+        let name = || argument.get_long().map(|name| format!("--{name}"));
+        if !argument.get_action().takes_values() {
+            words.extend(name());
+            continue;
+        }
+        for value in values.iter().map(|value| value.to_string_lossy().into_owned()) {
+            let is_number = argument.is_allow_negative_numbers_set() && value.parse().is_ok_and(f64::is_finite);
+            let is_dashed =
+                value.starts_with('-') && value != "-" && !is_number && !argument.is_allow_hyphen_values_set();
+            match name() {
+                Some(name) if is_dashed => words.push(format!("{name}={value}")),
+                None if is_dashed || !dashed.is_empty() => dashed.push(value),
+                name => words.extend(name.into_iter().chain([value])),
+            }
+        }
+    }
+    words.extend((!dashed.is_empty()).then(|| "--".to_owned()).into_iter().chain(dashed));
+    words
+}

@@ -1,0 +1,123 @@
+//! What new settings would delete or reset.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use raftdeck_shared::{
+    client::Client,
+    cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
+    groups::GroupSet,
+    query::Query,
+    wire::{JobSummary, ListRequest},
+};
+
+use super::size_bound;
+use crate::{
+    connect::{CALL_TIMEOUT, Target},
+    failure::Failure,
+    jobs::text::count_jobs,
+};
+
+/// After this time, the warning comes without a count.
+pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
+const DAY: Duration = Duration::from_secs(86_400);
+
+pub(super) async fn warnings(
+    target: &Target,
+    old: &ClusterSettings,
+    new: &ClusterSettings,
+    groups: usize,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if keeps_fewer_jobs(old, new) {
+        warnings.push(match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
+            Ok(Ok(0)) => "retention falls; no finished job is beyond its count or age yet".to_owned(),
+            Ok(Ok(jobs)) => format!("retention falls, which deletes about {} now", count_jobs(jobs)),
+            Ok(Err(_)) | Err(_) => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
+        });
+    }
+    warnings.extend(size_bound::warning(target, &old.jobs, &new.jobs, groups).await);
+    let [old_keys, new_keys] = [old, new].map(|settings| settings.laid_over(&ClusterFile::default()).keys);
+    // `keep_for_s` replaces `keep_changes` unless it is 0, and a time cannot be compared with a count.
+    let may_shrink = match (old_keys.keep_for_s, new_keys.keep_for_s) {
+        (0, 0) => new_keys.keep_changes < old_keys.keep_changes,
+        (old_s, new_s) => old_s == 0 || new_s < old_s,
+    };
+    if may_shrink {
+        warnings.push("the history of keys may become shorter".to_owned());
+    }
+    let defaults = ClusterSettings::of(&ClusterFile::default(), old.retention_scope()).values();
+    let reset = old.differences(new).into_iter().filter(|change| defaults.get(&change.setting) == Some(&change.file));
+    warnings.extend(reset.map(|change| format!("{} returns to its default", change.setting)));
+    warnings
+}
+
+/// How many finished jobs are kept together, and for how long.
+#[derive(Clone, Copy)]
+struct Rule {
+    jobs: u64,
+    days: u32,
+}
+
+impl Rule {
+    fn general(settings: &JobSettings) -> Rule {
+        Rule { jobs: settings.keep_finished, days: settings.keep_finished_days }
+    }
+
+    fn of_queue(settings: &JobSettings, queue: &str) -> Rule {
+        let own = settings.queues.get(queue);
+        Rule {
+            jobs: own.and_then(|own| own.keep_finished).unwrap_or(settings.keep_finished),
+            days: own.and_then(|own| own.keep_finished_days).unwrap_or(settings.keep_finished_days),
+        }
+    }
+
+    fn is_below(self, other: Rule) -> bool {
+        self.jobs < other.jobs || self.days < other.days
+    }
+}
+
+fn keeps_fewer_jobs(old: &ClusterSettings, new: &ClusterSettings) -> bool {
+    let joins_groups = old.retention_scope() == RetentionScope::Group && new.retention_scope() != RetentionScope::Group;
+    // Without a rule of its own, a queue competes with all others for their count.
+    let drops_rule = old.jobs.queues.keys().any(|queue| !new.jobs.queues.contains_key(queue));
+    let lowers_rule =
+        new.jobs.queues.keys().any(|queue| Rule::of_queue(&new.jobs, queue).is_below(Rule::of_queue(&old.jobs, queue)));
+    joins_groups || drops_rule || lowers_rule || Rule::general(&new.jobs).is_below(Rule::general(&old.jobs))
+}
+
+/// Counts the finished jobs that are beyond the settings. With a count for each group, it assumes that jobs are spread evenly.
+async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize) -> Result<u64, Failure> {
+    let client = target.client()?;
+    let in_groups = |rule: Rule, holders: GroupSet| match settings.retention_scope() {
+        RetentionScope::Group => Rule { jobs: rule.jobs.saturating_mul(holders.iter().count() as u64), ..rule },
+        _ => rule,
+    };
+    let finished: Query = "state:finished".parse()?;
+    let others = without_own_rules(finished.clone(), &settings.jobs)?;
+    let mut sum = excess(&client, others, in_groups(Rule::general(&settings.jobs), GroupSet::all(groups))).await?;
+    for queue in settings.jobs.queues.keys().map(String::as_str) {
+        let rule = in_groups(Rule::of_queue(&settings.jobs, queue), GroupSet::of_queue(queue, groups));
+        sum += excess(&client, finished.clone().in_queues([queue]), rule).await?;
+    }
+    Ok(sum)
+}
+
+/// Leaves out the queues that have their own retention.
+pub(super) fn without_own_rules(query: Query, settings: &JobSettings) -> Result<Query, Failure> {
+    if settings.queues.is_empty() {
+        return Ok(query);
+    }
+    let own = Query::default().in_queues(settings.queues.keys().map(String::as_str));
+    Ok(query.and(format!("!{own}").parse()?))
+}
+
+async fn excess(client: &Client, query: Query, rule: Rule) -> Result<u64, Failure> {
+    let too_many = summarize(client, &query).await?.jobs.saturating_sub(rule.jobs);
+    let too_old = summarize(client, &query.older_than(DAY * rule.days)).await?.jobs;
+    Ok(too_many.max(too_old))
+}
+
+pub(super) async fn summarize(client: &Client, query: &Query) -> Result<JobSummary, Failure> {
+    let request = ListRequest { query: query.to_string(), summary: true, ..ListRequest::default() };
+    Ok(client.search(request, CALL_TIMEOUT, |_| ControlFlow::Continue(())).await?.summary.unwrap_or_default())
+}

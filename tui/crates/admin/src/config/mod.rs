@@ -1,0 +1,272 @@
+//! `config`: shows, compares and changes the settings of the cluster and the addresses of its members.
+
+mod losses;
+mod size_bound;
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use clap::{ArgGroup, Args};
+use raftdeck_shared::{
+    cluster::{ClusterFile, ClusterSettings, SettingDifference},
+    plain::plain,
+    wire::{ApplyConfigRequest, GetConfigReply, MemberAddress, SetAddressesRequest},
+};
+use raftdeck_text::count;
+use raftdeck_types::ordered::Collect as _;
+use serde_json::{Value, json};
+
+use self::size_bound::SizeBound;
+use crate::{
+    command::{
+        ActionKind, Change, Cluster, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles,
+        Statuses, roles,
+    },
+    connect::{CALL_TIMEOUT, View, node_names::find_node},
+    failure::Failure,
+};
+
+#[derive(Debug, Args)]
+pub struct Show {}
+
+impl Execute for Show {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let (config, settings) = read(context).await?;
+        let values = settings.values();
+        let bound = SizeBound::of(&config, &settings.jobs);
+        let addresses = Vec::from_iter(config.members.into_iter().filter_map(|member| member.address));
+        let mut lines = vec![match config.version {
+            0 => {
+                "settings from the files of a majority; `raftdeck config apply FILE` sets them for all nodes".to_owned()
+            }
+            version => format!("settings from the log, version {version}"),
+        }];
+        lines.extend(values.iter().map(|(setting, value)| format!("{setting} = {value}")));
+        lines.push(bound.to_string());
+        lines.extend(addresses.iter().map(member_line));
+        let values =
+            Value::from_iter(values.iter().map(|(setting, value)| json!({ "setting": setting, "value": value })));
+        let addresses = Value::from_iter(addresses.iter().map(member_json));
+        let json = json!({
+            "version": config.version, "settings": values, "members": addresses,
+            "finished_bytes_per_node": bound.node_bytes, "finished_bytes_per_group": bound.group_bytes(),
+        });
+        Ok(outcome(&json, &lines))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Diff {
+    /// Cluster file to compare [default: the files with which the nodes run]
+    file: Option<PathBuf>,
+}
+
+impl Execute for Diff {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let Some(path) = &self.file else { return compare_nodes(context).await };
+        let changes = Comparison::read(context, path).await?.changes();
+        let mut lines = Vec::from_iter(changes.iter().map(|change| difference(change).to_string()));
+        lines.push(format!("{} would change", count(changes.len(), "setting")));
+        Ok(outcome(&json!({ "differences": changes }), &lines))
+    }
+}
+
+async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
+    let (config, settings) = read(context).await?;
+    let files = config.members.iter().filter_map(|member| member.file.as_ref());
+    let handlers: BTreeSet<&String> = files.flat_map(|file| &file.handlers).collect_set();
+    let mut lines = Vec::new();
+    let mut differences = Vec::new();
+    for member in &config.members {
+        let node = member.address.as_ref().map_or("", |address| address.name.as_str());
+        let Some(file) = &member.file else {
+            context.out.warn(&plain(&format!("{node} is left out: it is down, or runs an older release")));
+            continue;
+        };
+        let mut add = |setting: &str, cluster: &str, file: &str| {
+            lines.push(format!("{node}: {setting} is {file} in its file, and {cluster} in the cluster"));
+            differences.push(json!({ "node": node, "setting": setting, "cluster": cluster, "file": file }));
+        };
+        for difference in settings.differences(&ClusterSettings::parse(&file.settings)?) {
+            add(&difference.setting, &difference.cluster, &difference.file);
+        }
+        for handler in handlers.iter().copied().filter(|handler| !file.handlers.contains(handler)) {
+            add(&format!("handlers.{handler}"), "set", "unset");
+        }
+    }
+    if lines.is_empty() {
+        lines.push("no differences".to_owned());
+    }
+    Ok(outcome(&json!({ "differences": differences }), &lines))
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Apply {
+    /// Cluster file with the new settings; one that it leaves out gets its default, except `keep_finished_per`
+    file: PathBuf,
+}
+
+#[derive(Debug)]
+pub struct ApplyFacts {
+    comparison: Comparison,
+    losses: Vec<String>,
+    /// The id of the cluster that answers, if a preview is shown.
+    cluster_id: Option<String>,
+}
+
+impl Change for Apply {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = ApplyFacts;
+    type Plan = Comparison;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let comparison = Comparison::read(context, &self.file).await?;
+        let target = context.target()?;
+        let losses = losses::warnings(&target, &comparison.current, &comparison.wanted, comparison.groups).await;
+        let view = context.for_preview(async { View::gather(&target).await.reached() }).await?;
+        Ok(ApplyFacts { comparison, losses, cluster_id: view.and_then(|view| view.cluster_id()) })
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let file = self.file.display();
+        let meant = &facts.comparison.cluster_id;
+        if let Some(found) = &facts.cluster_id
+            && found != meant
+        {
+            return Err(format!("{file} is the file of cluster {meant}, and this is cluster {found}").into());
+        }
+        let changes = Vec::from_iter(facts.comparison.changes().iter().map(difference));
+        let now = format!("the cluster differs from the file in {}", count(changes.len(), "setting"));
+        let after = "all nodes have the values of this file, whatever their own files say";
+        let preview = Preview {
+            changes,
+            warnings: facts.losses.clone(),
+            ..Preview::new(format!("Apply the settings of {file}?"), now, after)
+        };
+        Ok((facts.comparison.clone(), preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let condition = Condition::if_confirmed(Some(plan.clone()), context);
+        condition.check("the settings or the file", Comparison::read(context, &self.file)).await?;
+        let changes = plan.changes();
+        let request = ApplyConfigRequest { cluster_id: plan.cluster_id, settings: plan.wanted.to_toml() };
+        context.target()?.client_of_caller()?.apply_config(request, CALL_TIMEOUT).await?;
+        let text = format!("{} changed; all nodes follow the settings in the log", count(changes.len(), "setting"));
+        Ok(Outcome::new(&json!({ "differences": changes }), text))
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(group(ArgGroup::new("addresses").required(true).multiple(true)))]
+pub struct Address {
+    /// Name or id of the member
+    node: String,
+    /// Set the address for clients
+    #[arg(long, value_name = "HOST:PORT", group = "addresses")]
+    api: Option<String>,
+    /// Set the address for other nodes
+    #[arg(long, value_name = "HOST:PORT", group = "addresses")]
+    peer: Option<String>,
+    /// Set the address for etcd clients; '' removes it
+    #[arg(long, value_name = "HOST:PORT", group = "addresses")]
+    etcd: Option<String>,
+    /// Set the address for jobs over HTTP; '' removes it
+    #[arg(long, value_name = "HOST:PORT", group = "addresses")]
+    http: Option<String>,
+}
+
+impl Change for Address {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Vec<MemberAddress>;
+    type Plan = SetAddressesRequest;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let config = context.target()?.client_of_caller()?.config(CALL_TIMEOUT).await?;
+        Ok(config.members.into_iter().filter_map(|member| member.address).collect())
+    }
+
+    fn plan(&self, _: &Cluster, members: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let old = find_node(members, &self.node, |member| member.name.clone(), |member| Some(member.node))?;
+        let named_or = |named: &Option<String>, kept: &String| named.as_ref().unwrap_or(kept).clone();
+        let new = MemberAddress {
+            api: named_or(&self.api, &old.api),
+            peer: named_or(&self.peer, &old.peer),
+            etcd: named_or(&self.etcd, &old.etcd),
+            http: named_or(&self.http, &old.http),
+            ..old.clone()
+        };
+        let request = SetAddressesRequest {
+            node: old.node,
+            peer: self.peer.clone(),
+            api: self.api.clone(),
+            etcd: self.etcd.clone(),
+            http: self.http.clone(),
+        };
+        let question = format!("Change the addresses of {}?", old.name);
+        Ok((request, Preview::new(question, old.describe_ports(), new.describe_ports())))
+    }
+
+    async fn apply(&self, request: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let member = context.target()?.client_of_caller()?.set_addresses(request, CALL_TIMEOUT).await?;
+        Ok(outcome(&json!({ "members": [member_json(&member)] }), &[member_line(&member)]))
+    }
+}
+
+async fn read(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Failure> {
+    let config = context.target()?.client_of_caller()?.config(CALL_TIMEOUT).await?;
+    let settings = ClusterSettings::parse(&config.settings)?;
+    Ok((config, settings))
+}
+
+/// The settings of the cluster, and those of a file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Comparison {
+    cluster_id: String,
+    groups: usize,
+    current: ClusterSettings,
+    wanted: ClusterSettings,
+}
+
+impl Comparison {
+    async fn read(context: &Context, path: &Path) -> Result<Comparison, Failure> {
+        let file = ClusterFile::load(path)?;
+        let (_, current) = read(context).await?;
+        let wanted = ClusterSettings::of(&file, current.retention_scope());
+        Ok(Comparison { cluster_id: file.cluster_id, groups: file.groups.count, current, wanted })
+    }
+
+    fn changes(&self) -> Vec<SettingDifference> {
+        self.current.differences(&self.wanted)
+    }
+}
+
+fn difference(change: &SettingDifference) -> Difference {
+    Difference { name: change.setting.clone(), old: Some(change.cluster.clone()), new: Some(change.file.clone()) }
+}
+
+fn member_line(member: &MemberAddress) -> String {
+    format!("{}: {}", member.name, member.describe_ports())
+}
+
+fn member_json(member: &MemberAddress) -> Value {
+    json!({ "name": member.name, "peer": member.peer, "api": member.api, "etcd": member.etcd, "http": member.http })
+}
+
+fn outcome(json: &Value, lines: &[String]) -> Outcome {
+    Outcome::new(json, Vec::from_iter(lines.iter().map(|line| plain(line))).join("\n"))
+}

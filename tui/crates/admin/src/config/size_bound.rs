@@ -1,0 +1,145 @@
+//! The bound on the disk space of finished jobs: its size, and what a new one would delete.
+
+use std::fmt;
+
+use raftdeck_shared::{
+    cluster::JobSettings,
+    ids::GroupId,
+    wire::{GetConfigReply, JobSummary, MB},
+};
+use raftdeck_types::size;
+
+use super::losses::{COUNT_TIMEOUT, summarize, without_own_rules};
+use crate::{
+    connect::{CALL_TIMEOUT, Target},
+    failure::Failure,
+    jobs::text::count_jobs,
+};
+
+pub(super) struct SizeBound {
+    /// `None` if there is no bound, or the leader does not say.
+    pub(super) node_bytes: Option<u64>,
+    /// How many groups on a node share it. `None` if the leader does not say.
+    parts: Option<u64>,
+    is_set: bool,
+}
+
+impl SizeBound {
+    pub(super) fn of(config: &GetConfigReply, settings: &JobSettings) -> SizeBound {
+        let default_bytes = Some(config.default_finished_bytes).filter(|bytes| *bytes > 0);
+        SizeBound {
+            node_bytes: settings.keep_finished_mb.map(|mb| mb.saturating_mul(MB)).or(default_bytes),
+            parts: Some(config.finished_parts).filter(|parts| *parts > 0),
+            is_set: settings.keep_finished_mb.is_some(),
+        }
+    }
+
+    pub(super) fn group_bytes(&self) -> Option<u64> {
+        Some(self.node_bytes? / self.parts?)
+    }
+}
+
+impl fmt::Display for SizeBound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.is_set {
+            f.write_str("jobs.keep_finished_mb is not set: ")?;
+        }
+        let Some(node_bytes) = self.node_bytes else {
+            let is_known = self.parts.is_some();
+            return f.write_str(if is_known {
+                "finished jobs have no size limit"
+            } else {
+                "the leader does not report its default"
+            });
+        };
+        let jobs = if self.is_set { "finished jobs" } else { "completed jobs of queues without their own retention" };
+        write!(f, "{jobs} may take {} on each node", size::format(node_bytes))?;
+        match self.group_bytes() {
+            Some(group_bytes) if group_bytes < node_bytes => write!(f, ", {} in each group", size::format(group_bytes)),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+/// Says what a change of the bound deletes, unless it only rises.
+pub(super) async fn warning(target: &Target, old: &JobSettings, new: &JobSettings, groups: usize) -> Option<String> {
+    let change = match (old.keep_finished_mb, new.keep_finished_mb) {
+        (before, Some(mb)) if before.is_none_or(|before| mb < before) => {
+            format!("finished jobs beyond {mb} MB on a node are deleted")
+        }
+        (Some(_), None) => "jobs.keep_finished_mb returns to its default, which deletes only completed jobs".to_owned(),
+        (None, None) if old.queues.keys().any(|queue| !new.queues.contains_key(queue)) => {
+            "without their own retention, completed jobs come under the default size bound".to_owned()
+        }
+        _ => return None,
+    };
+    let effect = match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
+        Ok(Ok(Excess { completed: 0, failed: 0 })) => "no job is beyond that yet".to_owned(),
+        Ok(Ok(Excess { completed, failed })) => {
+            format!("up to about {} now, {failed} of them discarded or cancelled", count_jobs(completed + failed))
+        }
+        Ok(Err(_)) | Err(_) => "they could not be counted".to_owned(),
+    };
+    Some(format!("{change}; {effect}"))
+}
+
+/// The jobs beyond a bound.
+#[derive(Debug, Default, PartialEq)]
+struct Excess {
+    completed: u64,
+    failed: u64,
+}
+
+impl Excess {
+    /// Adds the jobs of one group. Completed ones go first. It assumes that all jobs of a kind have the same size.
+    fn add_group(&mut self, completed: &JobSummary, failed: &JobSummary, bytes_max: u64) {
+        let excess_bytes = (completed.bytes + failed.bytes).saturating_sub(bytes_max);
+        self.completed += jobs_in(completed, excess_bytes);
+        self.failed += jobs_in(failed, excess_bytes.saturating_sub(completed.bytes));
+    }
+}
+
+/// How many of these jobs take this many bytes.
+fn jobs_in(summary: &JobSummary, bytes: u64) -> u64 {
+    let job_bytes = summary.bytes / summary.jobs.max(1);
+    bytes.div_ceil(job_bytes.max(1)).min(summary.jobs)
+}
+
+async fn count_excess(target: &Target, settings: &JobSettings, groups: usize) -> Result<Excess, Failure> {
+    let client = target.client()?;
+    let bound = SizeBound::of(&client.config(CALL_TIMEOUT).await?, settings);
+    if bound.parts.is_none() {
+        return Err("the leader does not report the sizes of jobs".into());
+    }
+    let mut excess = Excess::default();
+    let Some(bytes_max) = bound.group_bytes() else { return Ok(excess) };
+    // Of several groups, the first has no jobs.
+    for group in GroupId::all(groups).skip(usize::from(groups > 1)) {
+        let client = client.in_group(group);
+        let completed = "state:completed".parse()?;
+        if bound.is_set {
+            let failed = summarize(&client, &"state:discarded,cancelled".parse()?).await?;
+            excess.add_group(&summarize(&client, &completed).await?, &failed, bytes_max);
+        } else {
+            let covered = summarize(&client, &without_own_rules(completed, settings)?).await?;
+            excess.add_group(&covered, &JobSummary::default(), bytes_max);
+        }
+    }
+    Ok(excess)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn completed_jobs_are_counted_before_failed_ones() {
+        let completed = JobSummary { jobs: 10, bytes: 1_000, ..JobSummary::default() };
+        let failed = JobSummary { jobs: 4, bytes: 2_000, ..JobSummary::default() };
+        for (bytes_max, expected) in [(3_000, [0, 0]), (2_700, [3, 0]), (1_000, [10, 2])] {
+            let mut excess = Excess::default();
+            excess.add_group(&completed, &failed, bytes_max);
+            assert_eq!([excess.completed, excess.failed], expected, "{bytes_max}");
+        }
+    }
+}

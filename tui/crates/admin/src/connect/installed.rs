@@ -1,0 +1,47 @@
+//! Commands on the machine of a node, which has the cluster file and that node's certificate, but none of a client.
+
+use std::{
+    fs::File,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
+
+use raftdeck_shared::{certificate::Files, client::Credentials, cluster::ClusterFile};
+
+use crate::launch::{certificates::OWN_CLIENT, directory};
+
+/// The systemd unit and the image have the cluster file here.
+const CLUSTER_FILE: &str = "/etc/raftdeck/cluster.toml";
+
+/// Returns the installed cluster file, if there is one.
+pub(crate) fn cluster_file() -> Result<Option<PathBuf>, String> {
+    match File::open(CLUSTER_FILE) {
+        Ok(_) => Ok(Some(CLUSTER_FILE.into())),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(format!(
+            "this user may not read {CLUSTER_FILE}; use sudo, name a cluster with --connect and --cert, or start one with `raftdeck up`"
+        )),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Returns the credentials of the admin, or else those of the only node in the folder. A node has the role of a worker, which is
+/// enough for `status`.
+pub(crate) fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
+    let of_admin = directory::credentials(file, path);
+    let (Some(tls), Credentials::Unusable(why)) = (&file.tls, &of_admin) else { return of_admin };
+    let certificates = tls.folder(path);
+    let how = "name a client certificate with --cert, or set RAFTDECK_TOKEN";
+    match Files::of_client(&certificates, OWN_CLIENT).certificate.try_exists() {
+        Ok(true) => return of_admin,
+        Ok(false) => {}
+        Err(error) => return Credentials::Unusable(format!("{}: {error}; use sudo, {how}", certificates.display())),
+    }
+    let mut of_nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(&certificates, &node.name)));
+    of_nodes.retain(|files| files.key.exists());
+    of_nodes.dedup();
+    let [own] = of_nodes.as_slice() else { return Credentials::Unusable(format!("{why}; {how}")) };
+    match Credentials::load(own) {
+        Credentials::Unusable(why) => Credentials::Unusable(format!("{why}; {how}")),
+        credentials => credentials,
+    }
+}

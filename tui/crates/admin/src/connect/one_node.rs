@@ -1,0 +1,194 @@
+//! Requests to one node, each with a time limit.
+//!
+//! The client of `raftdeck_shared` follows the leader. A command about one node must ask that very node, and must not wait for
+//! long. Each request has its own connection, so a node that hangs delays no other request.
+
+use std::time::Duration;
+
+use raftdeck_shared::{
+    calls,
+    client::{self, Channel, ClusterCredentials, Dial, NotConnected},
+    groups::GROUP_HEADER,
+    ids::GroupId,
+    wire::{self, admin_client::AdminClient},
+};
+use raftdeck_text::ms;
+use tonic::{Code, Request, Response, Status};
+
+pub use raftdeck_shared::client::describe as why;
+
+/// Timeout of a probe. It is short, because the command continues without the nodes that miss it.
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Timeout of a read that the command cannot do without. A node that is only busy must not miss it.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+const FAULT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time limit for compacting a log: a little more than the node itself takes before it gives up.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// The admin service of the node at `api` (`HOST:PORT`). Connects when first used.
+pub fn admin(credentials: &ClusterCredentials, api: &str) -> Result<AdminClient<Channel>, Status> {
+    credentials.channel(api).map(client::admin).map_err(|error| Status::unauthenticated(error.to_string()))
+}
+
+pub async fn status(
+    credentials: &ClusterCredentials,
+    api: &str,
+    timeout: Duration,
+) -> Result<wire::NodeStatus, Status> {
+    group_status(credentials, api, None, timeout).await
+}
+
+pub async fn group_status(
+    credentials: &ClusterCredentials,
+    api: &str,
+    group: Option<GroupId>,
+    timeout: Duration,
+) -> Result<wire::NodeStatus, Status> {
+    let request = for_group(Request::new(wire::StatusRequest::default()), group);
+    let status =
+        answer(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await })
+            .await?;
+    // A node of an earlier release answers whichever cluster the call names.
+    if let Some(expected) = credentials.cluster_id()
+        && expected != status.cluster_id
+    {
+        return Err(calls::other_cluster(&status.cluster_id, expected));
+    }
+    Ok(status)
+}
+
+pub async fn record_backup(credentials: &ClusterCredentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
+    let request = Request::new(wire::RecordBackupRequest {});
+    answer(
+        credentials,
+        api,
+        READ_TIMEOUT,
+        request,
+        |mut admin, request| async move { admin.record_backup(request).await },
+    )
+    .await
+}
+
+pub async fn inject(
+    credentials: &ClusterCredentials,
+    api: &str,
+    fault: wire::fault_spec::Fault,
+    ttl: Duration,
+    label: &str,
+) -> Result<wire::Fault, Status> {
+    let spec = Some(wire::FaultSpec { fault: Some(fault) });
+    let request = wire::InjectFaultRequest { spec, ttl_ms: ms(ttl), label: label.to_owned() };
+    let request = Request::new(request);
+    answer(
+        credentials,
+        api,
+        FAULT_TIMEOUT,
+        request,
+        |mut admin, request| async move { admin.inject_fault(request).await },
+    )
+    .await
+}
+
+pub async fn set_clock(
+    credentials: &ClusterCredentials,
+    api: &str,
+    setting: wire::ClusterClock,
+) -> Result<wire::SetClockReply, Status> {
+    let request = Request::new(setting);
+    answer(credentials, api, FAULT_TIMEOUT, request, |mut admin, request| async move { admin.set_clock(request).await })
+        .await
+}
+
+/// Heals these faults of a node, or all if none is named.
+pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
+    let request = Request::new(wire::HealFaultsRequest { ids, peers: Vec::new() });
+    answer(
+        credentials,
+        api,
+        FAULT_TIMEOUT,
+        request,
+        |mut admin, request| async move { admin.heal_faults(request).await },
+    )
+    .await
+}
+
+/// A node of an earlier release sends its last requests instead, which the caller filters when it merges the pages.
+pub async fn search_audit(
+    mut admin: AdminClient<Channel>,
+    search: Request<wire::SearchAuditRequest>,
+) -> Result<Response<wire::AuditReply>, Status> {
+    const REQUESTS_MAX: u32 = 1000;
+    match admin.search_audit(search).await {
+        Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            admin.audit(wire::AuditRequest { limit: REQUESTS_MAX }).await
+        }
+        reply => reply,
+    }
+}
+
+/// Makes a node read its cluster file and its certificates again.
+pub async fn reload(credentials: &ClusterCredentials, api: &str) -> Result<wire::ReloadReply, Status> {
+    let request = Request::new(wire::ReloadRequest {});
+    answer(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.reload(request).await })
+        .await
+}
+
+/// Compacts the log of a node as far as possible.
+pub async fn snapshot(
+    credentials: &ClusterCredentials,
+    api: &str,
+    group: Option<GroupId>,
+) -> Result<wire::SnapshotReply, Status> {
+    let request = for_group(Request::new(wire::SnapshotRequest {}), group);
+    answer(
+        credentials,
+        api,
+        SNAPSHOT_TIMEOUT,
+        request,
+        |mut admin, request| async move { admin.snapshot(request).await },
+    )
+    .await
+}
+
+/// Whether the node saw the request and decided against it, so that its message is the answer.
+pub fn refused(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::PermissionDenied
+            | Code::InvalidArgument
+            | Code::FailedPrecondition
+            | Code::Unimplemented
+            | Code::NotFound
+            | Code::Aborted
+            | Code::Unauthenticated
+    )
+}
+
+/// Selects the group of a request.
+pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<T> {
+    if let Some(group) = group {
+        request.metadata_mut().insert(GROUP_HEADER, group.0.into());
+    }
+    request
+}
+
+/// Connects and makes one call. `timeout` counts for each of the two, and grows with the distance of the node.
+async fn answer<M, T, F: Future<Output = Result<Response<T>, Status>>>(
+    credentials: &ClusterCredentials,
+    api: &str,
+    timeout: Duration,
+    mut request: Request<M>,
+    call: impl FnOnce(AdminClient<Channel>, Request<M>) -> F,
+) -> Result<T, Status> {
+    let dial = Dial::within(timeout);
+    let (channel, round_trip) = credentials.connect(api, dial).await?;
+    let limit = dial.limit(round_trip.unwrap_or_default());
+    request.set_timeout(limit);
+    match tokio::time::timeout(limit, call(client::admin(channel), request)).await {
+        Ok(reply) => reply.map(Response::into_inner),
+        Err(_) => Err(Status::deadline_exceeded(NotConnected::silent(limit).detail)),
+    }
+}

@@ -1,0 +1,118 @@
+//! The time of a cluster in slow motion, as its clients follow it. For any other cluster, it is the real time.
+
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use raftdeck_shared::wire::ClusterClock;
+use raftdeck_text::values::now_ms;
+use tokio::time::sleep;
+
+use super::{Target, one_node};
+
+/// The interval at which a client asks for the setting of the clock, or repeats its own.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Most requests end within this real time, and so never ask for the clock.
+const UNWATCHED_TIME: Duration = Duration::from_secs(1);
+
+/// Measures the cluster's time from its first reading on.
+#[derive(Debug)]
+pub struct Stopwatch {
+    target: Target,
+    setting: ClusterClock,
+    /// It is `None` once a node has shown that it has no clock to set.
+    next_poll: Option<Instant>,
+    /// The last reading, by the real clock and in the cluster's Unix milliseconds.
+    last: Option<(Instant, u64)>,
+    elapsed: Duration,
+}
+
+impl Stopwatch {
+    pub fn new(target: Target) -> Stopwatch {
+        let next_poll = Some(Instant::now());
+        Stopwatch { target, setting: ClusterClock::default(), next_poll, last: None, elapsed: Duration::ZERO }
+    }
+
+    /// Whether the cluster's time is known to be the real time.
+    pub fn is_real_time(&self) -> bool {
+        self.next_poll.is_none()
+    }
+
+    pub async fn elapsed(&mut self) -> Duration {
+        if self.next_poll.is_some_and(|due| due <= Instant::now()) {
+            self.poll().await;
+        }
+        let real = Instant::now();
+        let time_ms = self.setting.time_at(now_ms());
+        let (real_before, before_ms) = self.last.unwrap_or((real, time_ms));
+        if self.is_real_time() {
+            self.elapsed += real - real_before;
+        } else {
+            self.elapsed += Duration::from_millis(time_ms.saturating_sub(before_ms));
+        }
+        // A stop becomes known a little late, so the reading before may have been too high.
+        self.last = Some((real, time_ms.max(before_ms)));
+        self.elapsed
+    }
+
+    pub async fn sleep_until(&mut self, deadline: Duration) {
+        loop {
+            let left = deadline.saturating_sub(self.elapsed().await);
+            if left.is_zero() {
+                return;
+            }
+            sleep(left.min(POLL_INTERVAL)).await;
+        }
+    }
+
+    async fn poll(&mut self) {
+        for member in &self.target.members {
+            let answer = one_node::status(&self.target.credentials, &member.api, one_node::STATUS_TIMEOUT).await;
+            let Ok(status) = answer else { continue };
+            let Some(setting) = status.clock else {
+                self.next_poll = None;
+                return;
+            };
+            if setting.supersedes(&self.setting) {
+                self.setting = setting;
+            }
+            break;
+        }
+        self.next_poll = Some(Instant::now() + POLL_INTERVAL);
+    }
+}
+
+/// Returns `None` if a request has not ended within so much of the cluster's time.
+pub async fn timeout<T>(target: &Target, limit: Duration, request: impl Future<Output = T>) -> Option<T> {
+    let expired = async {
+        sleep(UNWATCHED_TIME).await;
+        Stopwatch::new(target.clone()).sleep_until(limit.saturating_sub(UNWATCHED_TIME)).await;
+    };
+    tokio::select! {
+        done = request => Some(done),
+        () = expired => None,
+    }
+}
+
+/// Keeps the time of a new cluster stopped while its nodes start, so that all their timers begin together.
+pub(crate) async fn stopped_during<T>(target: &Target, start: impl Future<Output = T>) -> T {
+    let mut setting = ClusterClock::default();
+    let mut set = async |speed_percent| {
+        setting = setting.continued(now_ms(), speed_percent);
+        // A node that does not answer yet gets the setting from its peers, or with the next call.
+        join_all(target.members.iter().map(|member| one_node::set_clock(&target.credentials, &member.api, setting)))
+            .await;
+    };
+    let hold = async {
+        loop {
+            set(0).await;
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let started = tokio::select! {
+        started = start => started,
+        never = hold => never,
+    };
+    set(ClusterClock::NORMAL_SPEED).await;
+    started
+}

@@ -1,0 +1,35 @@
+//! `clock`: a node's clock is wrong for a time.
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_shared::wire::{ClockFault, fault_spec::Fault};
+use raftdeck_text::{format_duration, offset_ms};
+
+use super::timed::{Faults, SetFaults};
+use crate::{command::cluster::Cluster, failure::Failure};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Clock {
+    /// Name of the node
+    node: String,
+    /// How far ahead, or behind if negative (max 10m)
+    #[arg(long, value_name = "[-]DURATION", allow_hyphen_values = true, value_parser = offset_ms)]
+    offset: i64,
+}
+
+impl SetFaults for Clock {
+    fn question(&self, _: &Cluster) -> Result<String, Failure> {
+        let way = if self.offset < 0 { "back" } else { "ahead" };
+        let amount = format_duration(Duration::from_millis(self.offset.unsigned_abs()));
+        Ok(format!("Set the clock of {} {way} by {amount}?", self.node))
+    }
+
+    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+        Ok(vec![(cluster.id(&self.node)?, Fault::Clock(ClockFault { offset_ms: self.offset }))])
+    }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        vec![&mut self.node]
+    }
+}

@@ -1,0 +1,256 @@
+//! `cut`: no message passes between the sides of a cut.
+//!
+//! `n1,n2 / n3,n4,n5` cuts each link between the two sides and none within them; one side alone is cut from all others; a
+//! node in no side keeps its links to every node. Each link is cut at both ends, as far as they are reachable; a one-way cut
+//! is set where the messages are sent.
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_cluster::health::Disruption;
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{CutFault, OneWayCutFault, fault_spec::Fault},
+};
+use raftdeck_text::{count, format_duration, ms};
+use raftdeck_types::ordered::Collect as _;
+use serde_json::json;
+
+use super::timed::{Faults, Set, SetFaults, Timed};
+use crate::{
+    command::{Chosen, ForRows, cluster::Cluster, execute::Outcome, words},
+    failure::Failure,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Cut {
+    /// The sides, separated by `/`; the nodes of a side, by commas
+    #[arg(required = true, value_name = "NODE,..[ / NODE,..]")]
+    sides: Vec<String>,
+    /// Block only first -> second; the other direction still works
+    #[arg(long)]
+    one_way: bool,
+}
+
+impl Cut {
+    fn sides(&self, cluster: &Cluster) -> Result<Sides, Failure> {
+        let sides = Sides::parse(&self.sides, cluster)?;
+        match sides.0.len() {
+            sides @ 3.. if self.one_way => {
+                Err(Failure::Usage(format!("a one-way cut is from one side to another, not between {sides} sides")))
+            }
+            _ => Ok(sides),
+        }
+    }
+}
+
+impl SetFaults for Cut {
+    fn question(&self, cluster: &Cluster) -> Result<String, Failure> {
+        let sides = self.sides(cluster)?.0;
+        let names: Vec<String> = sides.iter().map(|side| cluster.names(side, " ")).collect();
+        Ok(match (&names[..], self.one_way) {
+            ([a, b], true) => format!("Block messages from {a} to {b}? The other direction still works."),
+            ([a, b], false) => format!("Cut {a} from {b}?"),
+            (sides, _) => format!("Cut these sides from each other: {}?", sides.join(" / ")),
+        })
+    }
+
+    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+        let sides = self.sides(cluster)?;
+        // A cut has two ends: where one of them refuses faults, none is set.
+        for node in sides.0.iter().flatten().filter_map(|id| cluster.by_id(*id)) {
+            if node.takes_faults == Some(false) {
+                node.check_faults()?;
+            }
+        }
+        let answers = |node: NodeId| cluster.by_id(node).is_some_and(|node| node.takes_faults.is_some());
+        let mut faults = Vec::new();
+        for (a, b) in sides.links() {
+            let cut = |peer: NodeId| Fault::Cut(CutFault { peer: peer.0 });
+            let ends = match self.one_way {
+                true => vec![(a, Fault::OneWayCut(OneWayCutFault { peer: b.0 }))],
+                false => vec![(a, cut(b)), (b, cut(a))],
+            };
+            let before = faults.len();
+            faults.extend(ends.into_iter().filter(|(node, _)| answers(*node)));
+            if faults.len() == before {
+                let (a, b) = (cluster.name(a), cluster.name(b));
+                let ends = if self.one_way { format!("{a} is not") } else { format!("neither {a} nor {b} is") };
+                return Err(format!("{ends} reachable: nothing was cut").into());
+            }
+        }
+        Ok(faults)
+    }
+
+    /// Says what each side can still do instead of naming each fault.
+    fn outcome(&self, cluster: &Cluster, _: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
+        let sides = self.sides(cluster)?;
+        let cut: Vec<_> = sides.links().iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]).collect();
+        let effect = sides.effect(cluster);
+        let links = count(cut.len(), "link");
+        let text = format!("{links} cut for {} (`heal` ends it sooner)\n{}", format_duration(lasts), effect.join("\n"));
+        let json = json!({ "cut": cut, "one_way": self.one_way, "for_ms": ms(lasts), "effect": effect });
+        Ok(Outcome::new(&json, text))
+    }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        self.sides.iter_mut().collect()
+    }
+}
+
+impl ForRows for Timed<Cut> {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Timed::with_default_duration(Cut { sides: vec![chosen.nodes()?.join(",")], one_way: false })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&self.fault.sides, &[])
+    }
+}
+
+/// Two or more sides, none empty, no node twice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Sides(Vec<Vec<NodeId>>);
+
+impl Sides {
+    /// Reads the words after `cut`.
+    fn parse(words: &[String], cluster: &Cluster) -> Result<Sides, String> {
+        let text = words.join(" ");
+        let mut sides: Vec<Vec<NodeId>> = Vec::new();
+        for side in text.split('/') {
+            let names = side.split([',', ' ']).filter(|name| !name.is_empty());
+            let nodes = names.map(|name| cluster.id(name)).collect::<Result<Vec<_>, _>>()?;
+            if nodes.is_empty() {
+                return Err(format!("a side of {text:?} is empty: expected NODE,.. / NODE,.. or one NODE"));
+            }
+            sides.push(nodes);
+        }
+        if let [only] = sides.as_slice() {
+            let rest: Vec<NodeId> =
+                cluster.nodes.iter().filter_map(|node| node.id).filter(|node| !only.contains(node)).collect();
+            if rest.is_empty() {
+                return Err(format!("{text:?} names every node: there is none left to cut it from"));
+            }
+            sides.push(rest);
+        }
+        let mut seen = Vec::new();
+        for node in sides.iter().flatten() {
+            if seen.contains(node) {
+                return Err(format!("a node is named twice in {text:?}"));
+            }
+            seen.push(*node);
+        }
+        Ok(Sides(sides))
+    }
+
+    /// Each link that crosses, once.
+    fn links(&self) -> Vec<(NodeId, NodeId)> {
+        let mut links = Vec::new();
+        for (place, side) in self.0.iter().enumerate() {
+            for other in &self.0[place + 1..] {
+                links.extend(side.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))));
+            }
+        }
+        links
+    }
+
+    /// Describes what each side can do afterwards. Cuts that are in force already count too.
+    fn effect(&self, cluster: &Cluster) -> Vec<String> {
+        let cuts = self.links().into_iter().map(|(a, b)| Disruption::Fault(a, Fault::Cut(CutFault { peer: b.0 })));
+        let health = cluster.health.after(&Vec::from_iter(cuts));
+        let after = &health.first().network;
+        let of_side = |side: &Vec<NodeId>| {
+            if health.has_several_groups() {
+                let groups = cluster.group_names(|group| {
+                    let after = &health.groups()[group.id.position()].network;
+                    side.iter().any(|node| after.voters.contains(*node) && after.can_lead(*node))
+                });
+                return format!("{}: quorum in {}", cluster.names(side, ","), groups.as_deref().unwrap_or("no group"));
+            }
+            let best = after.best_of(&side.iter().copied().collect_set());
+            let share = best.map(|node| after.share_of(node)).unwrap_or_default();
+            let verdict = if share.is_majority() { "quorum" } else { "no quorum" };
+            format!("{}: {} of {} voters, {verdict}", cluster.names(side, ","), share.have, share.of)
+        };
+        let cut = self.0.concat();
+        let free: Vec<NodeId> = after.voters.all().into_iter().filter(|id| !cut.contains(id)).collect();
+        let rest = (!free.is_empty()).then(|| format!("{} still reaches every side", cluster.names(&free, ",")));
+        self.0.iter().map(of_side).chain(rest).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftdeck_test_support::statuses::healthy;
+
+    /// Nodes n1, n2, .. that all run and are connected.
+    fn cluster(nodes: u64) -> Cluster {
+        Cluster::of_statuses(nodes, &healthy(nodes))
+    }
+
+    fn parse(words: &[&str]) -> Result<Vec<Vec<u64>>, String> {
+        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
+        let sides = Sides::parse(&words, &cluster(5))?.0;
+        Ok(sides.into_iter().map(|side| side.into_iter().map(|id| id.0).collect()).collect())
+    }
+
+    #[test]
+    fn sides_are_parsed_with_and_without_spaces() {
+        let two = Ok(vec![vec![1, 2], vec![3, 4, 5]]);
+        for words in [&["n1,n2", "/", "n3,n4,n5"][..], &["n1,n2/n3,n4,n5"], &["n1,", "n2", "/n3", "n4,n5"]] {
+            assert_eq!(parse(words), two, "{words:?}");
+        }
+        assert_eq!(parse(&["n4"]), Ok(vec![vec![4], vec![1, 2, 3, 5]]));
+        assert_eq!(parse(&["n1/n2/n3"]), Ok(vec![vec![1], vec![2], vec![3]]));
+    }
+
+    #[test]
+    fn an_invalid_cut_is_refused_with_the_reason() {
+        for (words, error) in [
+            (&["n1", "/"][..], "a side of \"n1 /\" is empty: expected NODE,.. / NODE,.. or one NODE"),
+            (&["/"], "a side of \"/\" is empty: expected NODE,.. / NODE,.. or one NODE"),
+            (&["n9"], "no node \"n9\": the cluster has n1, n2, n3, n4, n5"),
+            (&["n1", "/", "n1"], "a node is named twice in \"n1 / n1\""),
+            (&["n1,n2,n3,n4,n5"], "\"n1,n2,n3,n4,n5\" names every node: there is none left to cut it from"),
+        ] {
+            assert_eq!(parse(words).unwrap_err(), error);
+        }
+    }
+
+    #[test]
+    fn each_crossing_link_is_cut_once() {
+        let sides = Sides([vec![1, 2], vec![3], vec![4]].map(|side| side.into_iter().map(NodeId).collect()).into());
+        let links: Vec<(u64, u64)> = sides.links().into_iter().map(|(a, b)| (a.0, b.0)).collect();
+        assert_eq!(links, [(1, 3), (2, 3), (1, 4), (2, 4), (3, 4)]);
+    }
+
+    fn effect(words: &str, cluster: &Cluster) -> Vec<String> {
+        Sides::parse(&[words.to_owned()], cluster).unwrap().effect(cluster)
+    }
+
+    #[test]
+    fn the_effect_counts_running_voters_that_can_be_reached() {
+        let mut five = cluster(5);
+        assert_eq!(
+            effect("n1,n2 / n3,n4,n5", &five),
+            ["n1,n2: 2 of 5 voters, no quorum", "n3,n4,n5: 3 of 5 voters, quorum"]
+        );
+        assert_eq!(
+            effect("n1,n2 / n3,n4", &five),
+            ["n1,n2: 3 of 5 voters, quorum", "n3,n4: 3 of 5 voters, quorum", "n5 still reaches every side"]
+        );
+        five.health = five.health.after(&[Disruption::Stop(NodeId(5))]);
+        assert_eq!(effect("n1,n2 / n3,n4,n5", &five)[1], "n3,n4,n5: 2 of 5 voters, no quorum");
+    }
+
+    /// After `cut n1`, the nodes of `cut n1 n2` cannot reach each other.
+    #[test]
+    fn the_effect_includes_earlier_cuts() {
+        let mut three = cluster(3);
+        assert_eq!(effect("n1 n2", &three)[0], "n1,n2: 2 of 3 voters, quorum");
+        let cuts = [2, 3].map(|peer| Disruption::Fault(NodeId(1), Fault::Cut(CutFault { peer })));
+        three.health = three.health.after(&cuts);
+        assert_eq!(effect("n1 n2", &three), ["n1,n2: 1 of 3 voters, no quorum", "n3: 1 of 3 voters, no quorum"]);
+    }
+}

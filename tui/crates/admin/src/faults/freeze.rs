@@ -1,0 +1,27 @@
+//! `freeze`: a node processes no message and no request for a time.
+
+use clap::Args;
+use raftdeck_shared::wire::{PauseFault, fault_spec::Fault};
+
+use super::timed::{Faults, SetFaults};
+use crate::{command::cluster::Cluster, failure::Failure};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Freeze {
+    /// Name of the node
+    node: String,
+}
+
+impl SetFaults for Freeze {
+    fn question(&self, _: &Cluster) -> Result<String, Failure> {
+        Ok(format!("Freeze {}? It will process no messages and no requests.", self.node))
+    }
+
+    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+        Ok(vec![(cluster.id(&self.node)?, Fault::Pause(PauseFault {}))])
+    }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        vec![&mut self.node]
+    }
+}

@@ -1,0 +1,137 @@
+//! `heal`: ends faults before their time.
+//!
+//! A node numbers its own faults, so the id of a fault is `NODE:NUMBER`.
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_text::count;
+use serde_json::json;
+
+use crate::{
+    command::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Risk, Statuses},
+        cluster::{Cluster, Node},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
+    },
+    connect::one_node,
+    failure::Failure,
+    list::object::ObjectId,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Heal {
+    /// Names of nodes, or fault ids as `faults` lists them
+    #[arg(value_name = "NODE|ID")]
+    what: Vec<String>,
+}
+
+impl Heal {
+    /// The nodes that are meant, each with the ids of the faults that are to end; without ids, all of them.
+    fn orders<'a>(&self, cluster: &'a Cluster) -> Result<Vec<(&'a Node, Vec<u64>)>, String> {
+        if self.what.is_empty() {
+            return Ok(cluster.nodes.iter().map(|node| (node, Vec::new())).collect());
+        }
+        let mut named = Vec::new();
+        for word in &self.what {
+            // A node without a name is called by its address, which has a colon too.
+            let id = word.rsplit_once(':').and_then(|(node, id)| Some((cluster.node(node).ok()?, id.parse().ok()?)));
+            named.push(match (cluster.node(word), id) {
+                (Ok(node), _) => (node, None),
+                (Err(_), Some((node, id))) => (node, Some(id)),
+                (Err(why), None) => return Err(why),
+            });
+        }
+        let order = |node: &'a Node| {
+            let ids = named.iter().filter(|(one, _)| one.api == node.api).map(|(_, id)| *id);
+            let ids: Vec<Option<u64>> = ids.collect();
+            // A node that is named without an id stands for all its faults.
+            (!ids.is_empty()).then(|| (node, ids.into_iter().collect::<Option<_>>().unwrap_or_default()))
+        };
+        Ok(cluster.nodes.iter().filter_map(order).collect())
+    }
+}
+
+impl Change for Heal {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Repair);
+    const STATUSES: Statuses = Statuses::Required;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    /// Each node with the ids of its faults; no ids mean all of them.
+    type Plan = Vec<(Node, Vec<u64>)>;
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let orders = self.orders(cluster)?;
+        let unreachable = Vec::from_iter(orders.iter().filter_map(|(node, _)| node.check_reachable().err()));
+        if let Some(first) = unreachable.first()
+            && unreachable.len() == orders.len()
+        {
+            return Err(first.clone().into());
+        }
+        let what = if self.what.is_empty() { "all nodes".to_owned() } else { self.what.join(", ") };
+        let after = "these injected faults have ended; killed nodes stay down";
+        let mut preview = Preview::new(format!("Heal {what}?"), cluster.quorum(), after);
+        // Without names, one node that answers is enough.
+        if !self.what.is_empty() {
+            preview.partial_failure = unreachable.into_iter().next();
+        }
+        Ok((orders.into_iter().map(|(node, ids)| (node.clone(), ids)).collect(), preview))
+    }
+
+    async fn apply(&self, orders: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let answers =
+            join_all(orders.iter().map(|(node, ids)| one_node::heal(&target.credentials, &node.api, ids.clone())))
+                .await;
+        let (mut healed, mut unreachable, mut lines) = (Vec::new(), Vec::new(), Vec::new());
+        for ((node, _), answer) in orders.iter().zip(answers) {
+            let name = &node.name;
+            match answer {
+                Ok(reply) => {
+                    let faults = reply.healed.len();
+                    healed.push(json!({ "node": name, "faults": faults }));
+                    lines.push(format!("{name}: {} healed", count(faults, "fault")));
+                }
+                Err(status) if one_node::refused(&status) => {
+                    return Err(format!("{name}: {}", one_node::why(&status)).into());
+                }
+                Err(status) if !self.what.is_empty() => {
+                    return Err(format!("{name} is not reachable: {}", one_node::why(&status)).into());
+                }
+                Err(_) => unreachable.push(name),
+            }
+        }
+        lines.extend(unreachable.iter().map(|name| format!("{name}: not reachable")));
+        Ok(Outcome::new(&json!({ "healed": healed, "unreachable": unreachable }), lines.join("\n")))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: self.what.iter_mut().collect(), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Heal {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let id = |object: &ObjectId| match object {
+            ObjectId::Fault { node, number } => Ok(format!("{}:{number}", chosen.name_of(*node)?)),
+            _ => Err(chosen.expected("faults")),
+        };
+        Ok(Heal { what: chosen.objects.iter().map(id).collect::<Result<_, _>>()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&self.what, &[])
+    }
+}

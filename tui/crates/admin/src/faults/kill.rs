@@ -1,0 +1,203 @@
+//! `kill`: a process ends in the middle of whatever it does.
+//!
+//! Invariant: it reports success only when the process is gone: the node no longer answers, or answers from a new process.
+
+use std::time::Duration;
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_shared::wire::{KillFault, NodeStatus, fault_spec::Fault};
+use raftdeck_types::ordered::Order as _;
+use serde_json::json;
+use tonic::Code;
+
+use super::timed;
+use crate::{
+    command::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Statuses},
+        cluster::{Cluster, Node},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
+    },
+    connect::{
+        CALL_TIMEOUT, Row, Target, one_node,
+        poll::{self, Seen},
+    },
+    failure::Failure,
+    launch::audit,
+};
+
+/// A killed process is gone within this time, or it was not killed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Kill {
+    /// Names of the nodes, or `leader`
+    #[arg(value_name = "NODE", required = true, value_delimiter = ',')]
+    nodes: Vec<String>,
+    /// Send SIGKILL; works on local nodes even if they hang or have faults disabled
+    #[arg(long)]
+    hard: bool,
+}
+
+impl Change for Kill {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Kill);
+    const STATUSES: Statuses = Statuses::Optional;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    /// For each name the node, or why it is left out.
+    type Plan = Vec<Result<Node, String>>;
+
+    async fn read(&self, context: &Context) -> Result<(), Failure> {
+        if self.hard {
+            let target = context.target()?;
+            let directory = target.local("kill --hard")?;
+            for name in &self.nodes {
+                directory.node(name)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let mut named = self.nodes.iter().map(|name| cluster.node(name)).collect::<Result<Vec<_>, _>>()?;
+        named.order_by_key(|node| node.id);
+        named.dedup_by(|a, b| a.name == b.name);
+        let plan = Vec::from_iter(named.into_iter().map(|node| self.check(cluster, node).map(|()| node.clone())));
+        let failures = Vec::from_iter(plan.iter().filter_map(|node| node.as_ref().err().cloned()));
+        let ids = Vec::from_iter(plan.iter().flatten().filter_map(|node| node.id));
+        if ids.is_empty() {
+            return Err(failures.join("; ").into());
+        }
+
+        let dies = if ids.len() == 1 { "process dies" } else { "processes die" };
+        let question = format!("Kill {}? The {dies} immediately, as with kill -9.", cluster.names(&ids, ", "));
+        let faults = ids.iter().map(|id| (*id, Fault::Kill(KillFault {}))).collect();
+        let mut preview = timed::preview(cluster, question, &faults);
+        if !failures.is_empty() {
+            preview.partial_failure = Some(failures.join("; "));
+        }
+        if !cluster.is_local {
+            preview.note += " You can restart a node only on its host.";
+        } else if let [only] = ids[..] {
+            preview = preview.with_undo(&["restart", &cluster.name(only)]);
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, nodes: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let kills = nodes.into_iter().map(|node| async move {
+            let node = node?;
+            let pid = if self.hard { by_signal(target, &node)? } else { by_fault(target, &node).await? };
+            Ok(killed(&node.name, pid))
+        });
+        Ok(Outcome::of_each(join_all(kills).await))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: self.nodes.iter_mut().collect(), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Kill {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Kill { nodes: chosen.nodes()?, hard: false })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&self.nodes, &[])
+    }
+}
+
+impl Kill {
+    fn check(&self, cluster: &Cluster, node: &Node) -> Result<(), String> {
+        if !self.hard {
+            node.check_faults()
+        } else if !cluster.is_local {
+            Err("this cluster was not started by `up`: kill its nodes on their hosts".to_owned())
+        } else if node.id.is_some_and(|id| cluster.stopped.contains(&id)) {
+            Err(format!("{} is not running", node.name))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+fn by_signal(target: &Target, node: &Node) -> Result<u32, String> {
+    let directory = target.local("kill --hard").map_err(|failure| failure.message().to_owned())?;
+    let pid = directory.kill(&node.name)?;
+    audit::record(directory, directory.node(&node.name)?, "kill --hard", &target.caller);
+    Ok(pid)
+}
+
+async fn by_fault(target: &Target, node: &Node) -> Result<u32, String> {
+    let before = one_node::status(&target.credentials, &node.api, CALL_TIMEOUT).await.ok();
+    end_process(target, &node.name, &node.api, before.as_ref()).await
+}
+
+fn killed(node: &str, pid: u32) -> Outcome {
+    Outcome::new(&json!({ "node": node, "killed": true, "pid": pid }), format!("{node} killed (pid {pid})"))
+}
+
+/// Kills the process of a node, waits until it is gone, and returns its pid.
+pub async fn kill(target: &Target, row: &Row) -> Result<u32, String> {
+    end_process(target, &row.name(), &row.member.api, row.status.as_ref()).await
+}
+
+/// `before` tells the process from a successor that a supervisor starts at once.
+async fn end_process(target: &Target, name: &str, api: &str, before: Option<&NodeStatus>) -> Result<u32, String> {
+    let before = before.ok_or_else(|| format!("{name} is not reachable at {api}"))?;
+    let killed =
+        one_node::inject(&target.credentials, api, Fault::Kill(KillFault {}), Duration::ZERO, target.caller.label())
+            .await;
+    if let Err(status) = killed
+        && one_node::refused(&status)
+    {
+        return Err(format!("{name}: {}", one_node::why(&status)));
+    }
+    poll::until(EXIT_TIMEOUT, async || {
+        let is_gone = match one_node::status(&target.credentials, api, one_node::STATUS_TIMEOUT).await {
+            Ok(now) => now.boot_id != before.boot_id,
+            // A stopped process does not answer either: only a refused connection shows that it is gone.
+            Err(status) => status.code() != Code::DeadlineExceeded,
+        };
+        let (pid, waited) = (before.pid, EXIT_TIMEOUT.as_millis());
+        Ok(match is_gone {
+            true => Seen::Done(pid),
+            false => Seen::NotYet(format!("{name}: pid {pid} has not ended {waited} ms after the kill")),
+        })
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_cluster::health::reports::selected_replica;
+    use raftdeck_shared::wire::GroupStatus;
+    use raftdeck_test_support::statuses::{healthy, stop};
+
+    use super::*;
+
+    fn with_two_groups(mut statuses: Vec<NodeStatus>) -> Vec<NodeStatus> {
+        for status in &mut statuses {
+            status.groups = (1..=2).map(|id| GroupStatus { id, ..selected_replica(status) }).collect();
+        }
+        statuses
+    }
+
+    #[test]
+    fn the_plan_warns_of_a_lost_quorum_and_names_the_nodes_that_it_leaves_out() {
+        for (mut statuses, affected) in [(healthy(3), "the cluster"), (with_two_groups(healthy(3)), "all 2 groups")] {
+            stop(&mut statuses, 3);
+            let kill = Kill { nodes: vec!["n2".into(), "n3".into()], hard: false };
+            let (_, preview) = kill.plan(&Cluster::of_statuses(3, &statuses), &()).unwrap();
+            assert_eq!(preview.warnings, [format!("stopping n2 leaves {affected} without a quorum")]);
+            assert_eq!(preview.partial_failure.unwrap(), "n3 is not reachable at h:3");
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! `link`: messages between two nodes are late, lost, duplicated or reordered, or the link goes down and up.
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_shared::{
+    faults,
+    ids::NodeId,
+    wire::{LinkFault, fault_spec::Fault},
+};
+use raftdeck_text::{percent_ppm, short_ms};
+
+use super::timed::{Faults, SetFaults, lasts};
+use crate::{command::cluster::Cluster, failure::Failure};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+#[command(group = clap::ArgGroup::new("link fault").required(true).multiple(true))]
+pub struct Link {
+    /// Name of one node
+    a: String,
+    /// Name of the other
+    b: String,
+    /// Delay each message by this much (max 10s)
+    #[arg(long, value_name = "DURATION", group = "link fault", value_parser = short_ms)]
+    delay: Option<u32>,
+    /// Random extra delay, up to this much
+    #[arg(long, value_name = "DURATION", group = "link fault", value_parser = short_ms)]
+    jitter: Option<u32>,
+    /// Share of messages lost
+    #[arg(long, value_name = "PERCENT", group = "link fault", value_parser = percent_ppm)]
+    loss: Option<u32>,
+    /// Share of messages delivered twice
+    #[arg(long, value_name = "PERCENT", group = "link fault", value_parser = percent_ppm)]
+    duplicate: Option<u32>,
+    /// Share of messages delivered out of order
+    #[arg(long, value_name = "PERCENT", group = "link fault", value_parser = percent_ppm)]
+    reorder: Option<u32>,
+    /// Take the link down and up again once per period [default: 2s]
+    #[arg(long, value_name = "PERIOD", group = "link fault", num_args = 0..=1, default_missing_value = "2s", value_parser = lasts)]
+    flap: Option<Duration>,
+    /// Affect only messages from the first node to the second
+    #[arg(long)]
+    one_way: bool,
+}
+
+impl Link {
+    /// The fault at one end, on the way to the other.
+    fn towards(&self, peer: NodeId) -> Fault {
+        Fault::Link(LinkFault {
+            peer: peer.0,
+            delay_ms: self.delay.unwrap_or_default(),
+            jitter_ms: self.jitter.unwrap_or_default(),
+            loss_ppm: self.loss.unwrap_or_default(),
+            duplicate_ppm: self.duplicate.unwrap_or_default(),
+            reorder_ppm: self.reorder.unwrap_or_default(),
+            flap_ms: self.flap.map_or(0, |period| u32::try_from(period.as_millis()).unwrap_or(u32::MAX)),
+        })
+    }
+}
+
+impl SetFaults for Link {
+    fn question(&self, _: &Cluster) -> Result<String, Failure> {
+        let what = faults::words(&self.towards(NodeId(0)));
+        Ok(match self.one_way {
+            true => format!("Disturb messages from {} to {}: {what}?", self.a, self.b),
+            false => format!("Disturb messages between {} and {}: {what}?", self.a, self.b),
+        })
+    }
+
+    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+        let (a, b) = (cluster.id(&self.a)?, cluster.id(&self.b)?);
+        if a == b {
+            return Err(Failure::Usage(format!("{} has no link to itself", self.a)));
+        }
+        let back = (!self.one_way).then(|| (b, self.towards(a)));
+        Ok(std::iter::once((a, self.towards(b))).chain(back).collect())
+    }
+
+    fn nodes_mut(&mut self) -> Vec<&mut String> {
+        vec![&mut self.a, &mut self.b]
+    }
+}

@@ -1,0 +1,243 @@
+//! What all faults have in common: they are set at nodes, last for a time, and may cost the cluster its quorum.
+//!
+//! Invariants:
+//! - if one node would refuse, or cannot be reached, no fault is set at all;
+//! - a preview assumes the worst of each fault, new or active: a link that loses all messages, flaps, or is too slow for an election
+//!   is cut, and a disk that stalls for an election timeout is a node that is down.
+
+use std::{fmt::Debug, time::Duration};
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_cluster::{
+    faults::place,
+    health::{Disruption, Health},
+};
+use raftdeck_scenario::action::ActionKind;
+use raftdeck_shared::{
+    faults::{self, TTL_MAX},
+    ids::NodeId,
+    wire::fault_spec::Fault,
+};
+use raftdeck_text::{format_duration, ms, values};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    command::{
+        Adjustable,
+        change::{Change, Statuses},
+        cluster::Cluster,
+        execute::{Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+    },
+    connect::{Target, one_node},
+    failure::Failure,
+};
+
+const DURATION_DEFAULT: &str = "60s";
+
+/// A command that sets faults for a time.
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Timed<F: Args> {
+    #[command(flatten)]
+    pub(super) fault: F,
+    /// How long it lasts (max 10m); it then heals by itself
+    #[arg(long = "for", value_name = "DURATION", default_value = DURATION_DEFAULT, value_parser = lasts)]
+    lasts: Duration,
+}
+
+impl<F: Args> Timed<F> {
+    pub(super) fn with_default_duration(fault: F) -> Result<Timed<F>, Failure> {
+        Ok(Timed { fault, lasts: lasts(DURATION_DEFAULT)? })
+    }
+}
+
+pub(super) fn lasts(text: &str) -> Result<Duration, String> {
+    let lasts = values::duration(text)?;
+    if lasts.is_zero() || lasts > TTL_MAX {
+        return Err(format!("expected 1ms to 10m, got {text}"));
+    }
+    Ok(lasts)
+}
+
+/// Faults, each with the node that gets it.
+pub(super) type Faults = Vec<(NodeId, Fault)>;
+
+/// The arguments of a command that sets faults.
+pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
+    /// Returns the arguments that name nodes.
+    fn nodes_mut(&mut self) -> Vec<&mut String>;
+
+    fn question(&self, cluster: &Cluster) -> Result<String, Failure>;
+
+    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure>;
+
+    fn outcome(&self, _: &Cluster, faults: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
+        let line = |Set { id, kind: _, what, place }: &Set| {
+            format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(lasts))
+        };
+        let text = faults.iter().map(line).collect::<Vec<_>>().join("\n");
+        Ok(Outcome::new(&json!({ "faults": faults, "for_ms": ms(lasts) }), text))
+    }
+}
+
+impl<F: SetFaults> Change for Timed<F> {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Fault);
+    const STATUSES: Statuses = Statuses::Required;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    type Plan = Injection;
+
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let question = self.fault.question(cluster)?;
+        let injection = Injection::new(cluster, self.fault.faults(cluster)?)?;
+        let mut preview = preview(cluster, question, &injection.faults);
+        if !injection.faults.iter().any(|(_, fault)| ends_process(fault)) {
+            preview.note += &format!(" The fault ends after {}.", format_duration(self.lasts));
+            // Faults have no ids before they are set, and `heal` without ids would end the earlier ones too.
+            if !cluster.health.has_faults() {
+                preview = preview.with_undo(&["heal"]);
+            }
+        }
+        Ok((injection, preview))
+    }
+
+    async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let set = injection.set(&context.target()?, self.lasts).await?;
+        self.fault.outcome(&injection.cluster, set, self.lasts)
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: self.fault.nodes_mut(), duration: Some(&mut self.lasts), ..Adjustable::default() }
+    }
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Set {
+    id: String,
+    kind: &'static str,
+    what: String,
+    #[serde(rename = "where")]
+    place: String,
+}
+
+/// Faults that their nodes will accept.
+#[derive(Debug)]
+pub struct Injection {
+    /// The cluster before the faults, for its addresses and for the reply.
+    cluster: Cluster,
+    faults: Faults,
+}
+
+impl Injection {
+    pub(super) fn new(cluster: &Cluster, faults: Faults) -> Result<Injection, Failure> {
+        for (node, fault) in &faults {
+            faults::check(fault)?;
+            cluster.by_id(*node).ok_or_else(|| format!("{node} is not known"))?.check_faults()?;
+        }
+        Ok(Injection { cluster: cluster.clone(), faults })
+    }
+
+    /// Sets all faults at the same time.
+    pub(super) async fn set(&self, target: &Target, lasts: Duration) -> Result<Vec<Set>, Failure> {
+        let cluster = &self.cluster;
+        let set = self.faults.iter().filter_map(|(node, fault)| Some((cluster.by_id(*node)?, *fault)));
+        let set = set.map(|(node, fault)| async move {
+            let name = &node.name;
+            let what = faults::words(&fault);
+            let place = place(name, &fault, |id| cluster.name(id));
+            match one_node::inject(&target.credentials, &node.api, fault, lasts, target.caller.label()).await {
+                Ok(set) => Ok(Set { id: format!("{name}:{}", set.id), kind: faults::kind(&fault), what, place }),
+                Err(status) => Err(format!("{place}: cannot set {what}: {}", one_node::why(&status))),
+            }
+        });
+        Ok(join_all(set).await.into_iter().collect::<Result<Vec<_>, String>>()?)
+    }
+}
+
+/// Describes what faults would do to the leaders and the quorums.
+pub(super) fn preview(cluster: &Cluster, question: String, faults: &Faults) -> Preview {
+    let disruptions = Vec::from_iter(faults.iter().map(|(node, fault)| Disruption::Fault(*node, *fault)));
+    let after = cluster.health.after(&disruptions);
+    let ending = Vec::from_iter(faults.iter().filter(|(_, fault)| ends_process(fault)).map(|(node, _)| node));
+    let cause =
+        if ending.is_empty() { "this fault".to_owned() } else { format!("stopping {}", cluster.names(ending, ", ")) };
+    Preview {
+        note: note(cluster, faults, &after),
+        warnings: Vec::from_iter(cluster.quorum_warning(&cause, &after)),
+        loses_quorum: !after.has_quorum(),
+        hits_leader: cluster.health.groups().iter().any(|group| group.loses_leader(&after)),
+        ..Preview::new(question, cluster.quorum(), cluster.describe_quorum(&after))
+    }
+}
+
+/// Says what faults mean for clients.
+fn note(cluster: &Cluster, faults: &Faults, after: &Health) -> String {
+    let usually = if cluster.health.election_timeout_ms() < 1_000 { "usually < 1 s" } else { "some seconds" };
+    let electing = cluster.group_names(|group| group.loses_leader(after));
+    if after.has_several_groups() {
+        return match electing {
+            _ if !after.has_quorum() => {
+                "A group without a quorum accepts no writes until a majority of its replicas is back.".into()
+            }
+            Some(groups) => format!("Writes to {groups} wait for an election ({usually})."),
+            None => "Every leader keeps its quorum.".into(),
+        };
+    }
+    match cluster.health.first().leader {
+        _ if !after.has_quorum() => format!("No job is accepted until {}.", remedy(cluster, faults, after)),
+        Some(leader) if electing.is_some() => {
+            format!("{} is the leader: submits wait until a new leader is elected ({usually}).", cluster.name(leader))
+        }
+        _ => cost(cluster, faults),
+    }
+}
+
+/// Describes how the cluster regains its quorum.
+fn remedy(cluster: &Cluster, faults: &Faults, after: &Health) -> String {
+    let down = after.first().network.down();
+    let needs_restart = faults.iter().any(|(_, fault)| ends_process(fault)) || !cluster.health.has_quorum();
+    match (needs_restart, down.len()) {
+        (false, _) | (_, 0) => "you heal the fault or it ends".into(),
+        (true, 1) => format!("you restart {}", cluster.names(&down, " ")),
+        (true, _) => format!("you restart enough of {}", cluster.names(&down, " ")),
+    }
+}
+
+fn ends_process(fault: &Fault) -> bool {
+    matches!(fault, Fault::Kill(_) | Fault::DiskFull(_) | Fault::FailedFsync(_))
+}
+
+/// Describes the cost of faults that leave the quorum intact. A slow link or disk delays commits only if every majority
+/// depends on it.
+fn cost(cluster: &Cluster, faults: &Faults) -> String {
+    let group = cluster.health.first();
+    let mut spared = group.network.clone();
+    for (node, fault) in faults {
+        match fault {
+            Fault::Link(link) => spared.cut(*node, NodeId(link.peer)),
+            Fault::DiskStall(_) => spared = spared.without(*node),
+            Fault::LowDisk(_) => {
+                return "If a majority of the nodes is low on disk space, submits are refused. Other requests continue.".into();
+            }
+            Fault::Clock(_) => return "Job times stay right. A leader whose clock is off by 2 s hands over.".into(),
+            _ => return "The leader keeps its quorum: jobs continue.".into(),
+        }
+    }
+    // The leader's own disk is one of those that a majority needs.
+    let is_spared = group.leader.is_some_and(|leader| match spared.up.contains(&leader) {
+        true => spared.can_lead(leader),
+        false => spared.has_quorum(),
+    });
+    match is_spared {
+        true => "The other nodes still form a majority, so commits stay fast.".into(),
+        false => "Every commit has to wait for this: jobs become slower.".into(),
+    }
+}

@@ -1,0 +1,110 @@
+//! `timeout`: election timeouts expire now, so that a chosen node asks for votes.
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{ElectionTimeoutFault, fault_spec::Fault},
+};
+use serde_json::json;
+
+use super::timed::{Faults, Injection};
+use crate::{
+    command::{
+        Chosen, ForRows,
+        change::{Change, Statuses},
+        cluster::Cluster,
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
+    },
+    failure::Failure,
+};
+
+/// A node that is frozen for longer does not learn of it.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Timeout {
+    /// Names of the nodes
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<String>,
+}
+
+impl Timeout {
+    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+        let fault = |name: &String| match cluster.id(name)? {
+            id if cluster.health.first().leader == Some(id) => {
+                Err(format!("{name} is the leader, which has no election timeout"))
+            }
+            id => Ok((id, Fault::ElectionTimeout(ElectionTimeoutFault {}))),
+        };
+        Ok(self.nodes.iter().map(fault).collect::<Result<Faults, String>>()?)
+    }
+}
+
+impl Change for Timeout {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Required;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    type Plan = Injection;
+
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        match cluster.shown_group {
+            Some(shown) if shown != GroupId::FIRST => {
+                Err(format!("`timeout` acts only on g1, but {shown} is shown").into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let injection = Injection::new(cluster, self.faults(cluster)?)?;
+        let group = if cluster.health.has_several_groups() { " in g1" } else { "" };
+        let question = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
+        let note = match cluster.health.first().leader {
+            Some(_) => "The other nodes refuse their votes while they hear the leader.",
+            None => "The first node to get the votes of a majority becomes the leader.",
+        };
+        Ok((injection, Preview { note: note.into(), ..Preview::new(question, cluster.quorum(), cluster.quorum()) }))
+    }
+
+    async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        injection.set(&context.target()?, TIMEOUT).await?;
+        let text = format!("election timeout expires now: {}", self.nodes.join(", "));
+        Ok(Outcome::new(&json!({ "nodes": self.nodes }), text))
+    }
+}
+
+impl ForRows for Timeout {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Timeout { nodes: chosen.nodes()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&self.nodes, &[])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_console_does_not_act_on_a_group_that_it_does_not_show() {
+        let check = |group| {
+            let cluster = Cluster { shown_group: Some(GroupId(group)), ..Cluster::default() };
+            Timeout { nodes: vec!["n1".into()] }.check_in_console(&cluster)
+        };
+        assert!(check(1).is_ok());
+        assert_eq!(check(2).unwrap_err().message(), "`timeout` acts only on g1, but g2 is shown");
+    }
+}

@@ -1,0 +1,7 @@
+//! Raft groups: their list, and how their replicas are placed on the nodes.
+
+pub mod list;
+pub mod placement;
+pub mod placement_text;
+pub mod placing;
+pub mod rows;

@@ -1,0 +1,70 @@
+//! `raftdeck placement`: compares three ways to place many groups on nodes. It needs no cluster.
+
+use raftdeck_placement::{Change, Comparison, compare};
+use serde_json::json;
+
+use super::placement_text;
+use crate::{
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
+    failure::Failure,
+    out::Out,
+};
+
+const COLUMN: usize = 22;
+
+const NOTE: &str = "This is a calculation. Clusters use the table: see `raftdeck groups`.";
+
+#[derive(Debug, clap::Args)]
+pub struct Placement {
+    /// Number of nodes, 1 to 50
+    #[arg(long, value_name = "N", default_value_t = 8, allow_negative_numbers = true)]
+    nodes: usize,
+    /// Number of Raft groups, 1 to 64
+    #[arg(long, value_name = "G", default_value_t = 16, allow_negative_numbers = true)]
+    groups: usize,
+    /// Replicas of each group, 1 to 9
+    #[arg(long, value_name = "R", default_value_t = 3, allow_negative_numbers = true)]
+    replicas: usize,
+    /// Number of zones; nodes are assigned to them in turn, and each group spreads over them
+    #[arg(long, value_name = "Z", default_value_t = 1, allow_negative_numbers = true)]
+    zones: usize,
+}
+
+impl Execute for Placement {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(self, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+fn run(args: &Placement, out: &Out) -> Result<(), Failure> {
+    let Placement { nodes, groups, replicas, zones } = *args;
+    let schemes = compare(nodes, groups, replicas, zones).map_err(|refusal| Failure::Usage(refusal.to_string()))?;
+    let change = |c: &Change| json!({"moves": c.moves, "minimum": c.minimum, "imbalance": c.load.imbalance()});
+    let values = schemes.each_ref().map(|Comparison { scheme, load, join, leave }| {
+        json!({
+            "name": scheme, "replicas": load.0, "imbalance": load.imbalance(),
+            "join": change(join), "leave": leave.as_ref().map(change),
+        })
+    });
+    let value = json!({"nodes": nodes, "groups": groups, "replicas": replicas, "zones": zones, "schemes": values});
+    out.print(&value, || text(args, &schemes))
+}
+
+fn text(args: &Placement, schemes: &[Comparison; 3]) -> String {
+    let Placement { nodes, groups, replicas, zones } = *args;
+    let label = |node: usize| {
+        let zone = if zones > 1 { format!("zone {}", node % zones + 1) } else { String::new() };
+        format!("n{:<3}{zone}", node + 1)
+    };
+    let table = placement_text::text(
+        schemes,
+        (0..nodes).map(label),
+        [&format!("n{}", nodes + 1), &format!("n{nodes}")],
+        COLUMN,
+    );
+    format!("nodes {nodes}, groups {groups}, replicas {replicas}, zones {zones}\n\n{table}\n{NOTE}")
+}

@@ -1,0 +1,69 @@
+//! Changes of the placement table, and the wait until the groups have followed it.
+
+use std::time::{Duration, Instant};
+
+use raftdeck_shared::{ids::NodeId, wire::place_request::Change};
+use raftdeck_text::format_duration;
+
+use crate::{
+    connect::{
+        CALL_TIMEOUT, Target, View,
+        poll::{self, Seen},
+    },
+    failure::Failure,
+    progress::ProgressLine,
+};
+
+/// Shortest pause between two lines of progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+
+/// Asks all nodes, and fails unless the cluster has several groups.
+pub async fn gather(target: &Target) -> Result<View, Failure> {
+    let view = View::gather(target).await.reached()?;
+    if !view.health().has_several_groups() {
+        return Err("this cluster has one group, and every node has a replica of it".into());
+    }
+    Ok(view)
+}
+
+/// Returns the id and the name of the node that an operator names.
+pub fn node(view: &View, wanted: &str) -> Result<(NodeId, String), String> {
+    let row = view.row(wanted)?;
+    let id = row.id().ok_or_else(|| format!("{wanted} is not reachable, and no cluster file gives its id"))?;
+    Ok((NodeId(id), row.name()))
+}
+
+/// Changes the table, and returns the index of the change.
+pub async fn change(target: &Target, change: Change) -> Result<u64, Failure> {
+    Ok(target.client_of_caller()?.place(change, CALL_TIMEOUT).await?.index)
+}
+
+/// Looks at the cluster as of `index` or later, until `look` has seen what it waits for. The command line prints the progress.
+pub async fn until<T>(
+    target: &Target,
+    index: u64,
+    timeout: Duration,
+    mut look: impl FnMut(&View) -> Result<Seen<T>, Failure>,
+) -> Result<T, Failure> {
+    let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), ProgressLine::new(&target.caller));
+    poll::until(timeout, async || {
+        let view = View::gather(target).await;
+        let is_current = view.statuses().any(|status| status.applied >= index);
+        let why = match is_current.then(|| look(&view)).transpose()? {
+            Some(Seen::NotYet(why)) => why,
+            Some(done) => return Ok(done),
+            None => "no node with the new placement answers".into(),
+        };
+        if progress.is_shown() {
+            progress.show(|| format!("waiting, {why}"));
+        } else if why != printed && printed_at.elapsed() >= PROGRESS_EVERY {
+            target.caller.tell(&format!("waiting, {why}"));
+            (printed, printed_at) = (why.clone(), Instant::now());
+        }
+        Ok(Seen::NotYet(format!(
+            "after {}, {why}; the cluster continues without this command",
+            format_duration(timeout)
+        )))
+    })
+    .await
+}

@@ -1,0 +1,77 @@
+//! The plan of a bulk action: one request, which a node works off.
+
+use std::time::Instant;
+
+use raftdeck_shared::{
+    client::{BulkAction, Client, ClientError},
+    query::Query,
+    wire::{BulkReply, BulkRequest},
+};
+use raftdeck_text::{ms, span_ms};
+use serde_json::json;
+
+use super::text::count_jobs;
+use crate::{
+    command::{Context, Outcome},
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+    progress::ProgressLine,
+};
+
+#[derive(Debug)]
+pub(crate) struct Bulk {
+    pub(crate) action: BulkAction,
+    pub(crate) query: Query,
+    /// The value of `--as-of`.
+    pub(crate) as_of: Option<String>,
+    pub(crate) count: Option<Count>,
+}
+
+/// The count that the preview shows.
+#[derive(Debug)]
+pub(crate) struct Count {
+    pub(crate) jobs: u64,
+    pub(crate) as_of: String,
+}
+
+impl Bulk {
+    pub(crate) fn request(&self, context: &Context) -> BulkRequest {
+        let as_of = match (&self.as_of, &self.count) {
+            (Some(given), _) => given.clone(),
+            // A person has said yes to the counted jobs. A script means all that match.
+            (None, Some(count)) if context.is_confirmed() => count.as_of.clone(),
+            (None, _) => String::new(),
+        };
+        BulkRequest { as_of, ..self.action.on(&self.query) }
+    }
+
+    /// Sends the request, and shows how far the node is. Returns the reply, and a sentence with its counts.
+    pub(crate) async fn send(
+        &self,
+        request: BulkRequest,
+        client: &Client,
+        context: &Context,
+    ) -> Result<(BulkReply, String), ClientError> {
+        let started = Instant::now();
+        let participle = self.action.participle();
+        let is_bound = !request.as_of.is_empty();
+        let total = self.count.as_ref().map(|count| count.jobs);
+        let progress = ProgressLine::new(&context.out.caller);
+        let show = |so_far: &BulkReply| progress.count(&format!("jobs {participle}"), so_far.done, total);
+        let reply = client.bulk(request, CALL_TIMEOUT, show).await?;
+
+        let mut text = format!("{participle} {} in {}", count_jobs(reply.done), span_ms(ms(started.elapsed())));
+        match reply.skipped.saturating_sub(reply.refused) {
+            0 => {}
+            changed if is_bound => text += &format!("; left {changed} that came or changed after the count"),
+            changed => text += &format!("; {changed} had changed meanwhile"),
+        }
+        Ok((reply, text))
+    }
+
+    /// Runs an action that has no options of its own.
+    pub(crate) async fn run(&self, client: &Client, context: &Context) -> Result<Outcome, Failure> {
+        let (reply, text) = self.send(self.request(context), client, context).await?;
+        Ok(Outcome::new(&json!({ self.action.participle(): reply.done, "skipped": reply.skipped }), text))
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads, describes and changes jobs that are named by their ids.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    ids::JobId,
+    wire::Job,
+};
+use raftdeck_text::count;
+use tonic::Code;
+
+use super::text::job_state;
+use crate::{command::Outcome, connect::CALL_TIMEOUT};
+
+/// The maximum number of jobs that are read at a time.
+const PARALLEL_MAX: usize = 16;
+
+#[derive(Debug)]
+pub(crate) enum Found {
+    /// The job is without its payload and its result.
+    Job(Box<Job>),
+    /// The message of the node says whether it ever existed.
+    Absent(String),
+    /// Its record is corrupt, for example. An action on it may still work.
+    Unreadable,
+}
+
+impl Found {
+    pub(crate) fn job(&self) -> Option<&Job> {
+        match self {
+            Found::Job(job) => Some(job),
+            Found::Absent(_) | Found::Unreadable => None,
+        }
+    }
+
+    /// Returns why an action that needs the job would be refused. `of_job` judges a job that exists.
+    pub(crate) fn refusal(&self, of_job: impl Fn(&Job) -> Option<String>) -> Option<String> {
+        match self {
+            Found::Job(job) => of_job(job),
+            Found::Absent(message) => Some(message.clone()),
+            Found::Unreadable => None,
+        }
+    }
+}
+
+pub(crate) async fn look_up(client: &Client, ids: &[u64]) -> Result<Vec<Found>, ClientError> {
+    let get = async |id: &u64| match client.get(JobId(*id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {
+        Ok(Some(job)) => {
+            Ok(Found::Job(Box::new(Job { payload: Default::default(), result: Default::default(), ..job })))
+        }
+        Ok(None) => Ok(Found::Absent(format!("there is no job {id}"))),
+        Err(ClientError::Refused { code: Code::NotFound, message }) => Ok(Found::Absent(message)),
+        Err(error @ ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, .. }) => Err(error),
+        Err(ClientError::Refused { .. }) => Ok(Found::Unreadable),
+        Err(error) => Err(error),
+    };
+    stream::iter(ids).map(get).buffered(PARALLEL_MAX).try_collect().await
+}
+
+/// Counts jobs by their state and queue.
+pub(crate) fn describe(jobs: &[Found]) -> String {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for found in jobs {
+        let kind = match found {
+            Found::Job(job) => format!("{} in {}", job_state(job.state), job.queue),
+            Found::Absent(_) => "not found".to_owned(),
+            Found::Unreadable => "not readable".to_owned(),
+        };
+        *counts.entry(kind).or_default() += 1;
+    }
+    Vec::from_iter(counts.iter().map(|(kind, jobs)| format!("{jobs} {kind}"))).join(", ")
+}
+
+/// Names one job by its id, and counts several.
+pub(crate) fn name(ids: &[u64]) -> String {
+    match ids {
+        [one] => format!("job {one}"),
+        many => count(many.len(), "job"),
+    }
+}
+
+/// Does something to each of these jobs, one after the other.
+pub(crate) async fn each(ids: &[u64], act: impl AsyncFn(u64) -> Result<Outcome, String>) -> Outcome {
+    let mut outcomes = Vec::new();
+    for id in ids {
+        outcomes.push(act(*id).await);
+    }
+    Outcome::of_each(outcomes)
+}

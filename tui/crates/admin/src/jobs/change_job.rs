@@ -1,0 +1,191 @@
+//! `suspend`, `unsuspend` and `terminate`.
+
+use clap::Args;
+use raftdeck_shared::{
+    client::BulkAction,
+    states,
+    wire::{ChangeJobRequest, Job, JobState},
+};
+use serde_json::json;
+
+use super::{
+    by_id::{self, Found},
+    cancel::NO_WAY_BACK,
+    selected::{Jobs, JobsPlan, Scope, Selected},
+    selection::Selection,
+    text::{job_error, job_state},
+};
+use crate::{
+    command::{
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
+    },
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Suspend {
+    #[command(flatten)]
+    jobs: Selection,
+}
+
+impl Change for Suspend {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Suspend, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let (plan, mut preview) =
+            selected.plan(&self.jobs, "suspended: they do not start", |found| refusal(BulkAction::Suspend, found))?;
+        preview.note = "Later jobs with the same key may overtake them.".into();
+        if all_wait_for_their_time(selected, JobState::Scheduled) {
+            preview = preview.with_undo(&[vec!["unsuspend".to_owned()], self.jobs.words()].concat());
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        apply(BulkAction::Suspend, plan, context).await
+    }
+}
+
+impl ForRows for Suspend {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Suspend, &chosen.objects)?;
+        Ok(Suspend { jobs })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Unsuspend {
+    #[command(flatten)]
+    jobs: Selection,
+}
+
+impl Change for Unsuspend {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Unsuspend, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let (plan, mut preview) = selected.plan(&self.jobs, "available, or scheduled until their time", |found| {
+            refusal(BulkAction::Unsuspend, found)
+        })?;
+        preview.note = "They start after the jobs that are available already.".into();
+        if all_wait_for_their_time(selected, JobState::Suspended) {
+            preview = preview.with_undo(&[vec!["suspend".to_owned()], self.jobs.words()].concat());
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        apply(BulkAction::Unsuspend, plan, context).await
+    }
+}
+
+impl ForRows for Unsuspend {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Unsuspend, &chosen.objects)?;
+        Ok(Unsuspend { jobs })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Terminate {
+    #[command(flatten)]
+    jobs: Selection,
+}
+
+impl Change for Terminate {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Terminate, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let (plan, mut preview) =
+            selected.plan(&self.jobs, "cancelled at once", |found| refusal(BulkAction::Terminate, found))?;
+        preview.note = format!(
+            "{} A worker continues until its next heartbeat, and its result is refused. {NO_WAY_BACK}",
+            plan.dependents.if_cancelled()
+        );
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        apply(BulkAction::Terminate, plan, context).await
+    }
+}
+
+impl ForRows for Terminate {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Terminate, &chosen.objects)?;
+        Ok(Terminate { jobs })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
+    }
+}
+
+/// Only then does the opposite command restore them: a due job starts or loses its place, and a filter matches other jobs too.
+fn all_wait_for_their_time(selected: &Selected, state: JobState) -> bool {
+    let Jobs::ById { found, read_at_ms } = &selected.jobs else { return false };
+    let waits = |job: &Job| job.state() == state && job.run_at_ms > *read_at_ms;
+    found.iter().all(|found| found.job().is_some_and(waits))
+}
+
+fn refusal(change: BulkAction, found: &Found) -> Option<String> {
+    found.refusal(|job| {
+        let state = states::from_number(job.state)?;
+        if change.states().contains(&state) {
+            None
+        } else {
+            Some(format!("cannot {change} job {}: it is {state}", job.id))
+        }
+    })
+}
+
+async fn apply(change: BulkAction, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+    let client = context.target()?.client_of_caller()?;
+    let change_one = async |id| {
+        let request = ChangeJobRequest { id, change: change.to_string(), session: None };
+        let reply = client.call(request, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
+        let state = job_state(reply.state);
+        Ok(Outcome::new(&json!({ "id": id, "state": state, "index": reply.index }), format!("job {id} {state}")))
+    };
+    let outcome = match &plan.scope {
+        Scope::Ids(ids) => by_id::each(ids, change_one).await,
+        Scope::Matching(bulk) => bulk.run(&client, context).await?,
+    };
+    Ok(plan.dependents.add_to(outcome))
+}

@@ -1,0 +1,24 @@
+//! Jobs: their lists, `submit`, and the commands that change jobs by id or by filter.
+
+mod bulk;
+mod by_id;
+pub mod cancel;
+pub mod change_job;
+mod dependents;
+pub mod errors;
+pub mod event;
+pub mod filter;
+pub mod list;
+pub(crate) mod moment;
+pub(crate) mod named;
+pub mod names;
+pub(crate) mod options;
+pub mod purge;
+pub mod retry;
+mod retry_effects;
+pub mod rows;
+pub mod selected;
+pub mod selection;
+pub mod submission;
+pub mod submit;
+pub mod text;

@@ -1,0 +1,61 @@
+//! A point in time as the value of an option.
+
+use std::{ops::Range, str::FromStr};
+
+use raftdeck_shared::moment;
+
+/// As unix seconds, these numbers are the years 2001 to 5138. As milliseconds, they are 1970 to 1973.
+const UNIX_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
+
+/// RFC 3339 or unix milliseconds. Scripts pass small numbers such as 1 for "long ago", so only unix seconds are refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Moment {
+    pub(crate) unix_ms: u64,
+    /// The number may have been meant as a date or a time of day.
+    is_doubtful: bool,
+}
+
+impl FromStr for Moment {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Moment, String> {
+        let refusal = match moment::parse(text) {
+            Ok(unix_ms) => return Ok(Moment { unix_ms, is_doubtful: false }),
+            Err(refusal) => refusal,
+        };
+        match text.trim().parse() {
+            // `+60` is no unix time, although Rust parses it as a number.
+            Ok(unix_ms) if !UNIX_SECONDS.contains(&unix_ms) && !text.contains('+') => {
+                Ok(Moment { unix_ms, is_doubtful: true })
+            }
+            _ => Err(refusal),
+        }
+    }
+}
+
+impl Moment {
+    /// Returns a warning if the value of this option is doubtful.
+    pub(crate) fn warning(self, option: &str) -> Option<String> {
+        if !self.is_doubtful {
+            return None;
+        }
+        Some(format!("{option} {} is read as unix milliseconds: {}", self.unix_ms, moment::rfc3339(self.unix_ms)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_all_numbers_only_unix_seconds_are_refused() {
+        for number in (0..20).flat_map(|digits| [10_u64.pow(digits) - 1, 10_u64.pow(digits)]) {
+            let text = number.to_string();
+            let expected = if matches!(text.len(), 10 | 11) { None } else { Some(number) };
+            assert_eq!(text.parse::<Moment>().ok().map(|moment| moment.unix_ms), expected);
+        }
+        for text in ["+60", "-1", "", "tomorrow"] {
+            assert!(text.parse::<Moment>().is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! The arguments that a command names, so that `--merge` can tell a default that was typed from one that was left out.
+
+use std::collections::BTreeSet;
+
+use clap::{ArgMatches, Args, FromArgMatches, Id, parser::ValueSource};
+
+/// Holds the ids of the arguments, which are the names of their fields.
+#[derive(Clone, Debug)]
+pub(crate) struct Named(BTreeSet<String>);
+
+impl Named {
+    pub(crate) fn has(&self, id: &str) -> bool {
+        self.0.contains(id)
+    }
+
+    /// Returns the new value if its argument was named, and otherwise the old one.
+    pub(crate) fn pick<T>(&self, id: &str, new: T, old: T) -> T {
+        if self.has(id) { new } else { old }
+    }
+}
+
+impl FromArgMatches for Named {
+    fn from_arg_matches(given: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_named = |id: &&str| given.value_source(id) == Some(ValueSource::CommandLine);
+        // The global options of a parent command are among the ids, but cannot always be looked up.
+        let own = given.ids().map(Id::as_str).filter(|id| given.try_contains_id(id).is_ok());
+        Ok(Named(own.filter(is_named).map(str::to_owned).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, given: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.extend(Named::from_arg_matches(given)?.0);
+        Ok(())
+    }
+}
+
+impl Args for Named {
+    fn augment_args(parser: clap::Command) -> clap::Command {
+        parser
+    }
+
+    fn augment_args_for_update(parser: clap::Command) -> clap::Command {
+        parser
+    }
+}

@@ -1,0 +1,184 @@
+//! The options of a job, which `submit` and `schedule add` share.
+
+use std::time::Duration;
+
+use clap::{Args, builder::NonEmptyStringValueParser};
+use raftdeck_jobs::{IfExists, IfFailed, limits};
+use raftdeck_shared::wire::{After, NewJob, Unique};
+use raftdeck_text::{ms, values};
+
+use super::named::Named;
+use crate::failure::Failure;
+
+#[derive(Clone, Debug, Args)]
+#[command(group = clap::ArgGroup::new("parents").multiple(true))]
+pub(crate) struct JobArgs {
+    /// Queue of the job
+    #[arg(long, default_value = "default")]
+    queue: String,
+    /// Priority: 0 runs first, 9 last
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=i64::from(limits::PRIORITY_MAX)))]
+    priority: u8,
+    /// Discard the job after this many failed attempts
+    #[arg(long, value_name = "N", default_value_t = 25)]
+    max_attempts: u32,
+    /// Fixed delay between attempts [default: longer after each]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    retry_delay: Option<Duration>,
+    /// Timeout for each attempt
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    timeout: Option<Duration>,
+    /// Delay the job by this long, counted from now or from its scheduled time
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    delay: Option<Duration>,
+    /// Unique key: create no new job while another job of the queue holds it
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) unique: Option<String>,
+    /// Hold the unique key until the job has finished, or started
+    #[arg(long, value_name = "STATE", default_value = "finished", value_parser = ["finished", "started"], requires = "unique")]
+    unique_until: String,
+    /// Hold the unique key for this long instead, at most 1d
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
+    unique_for: Option<Duration>,
+    /// If a job holds the unique key: return it, reject the new job, or, before it starts, replace or debounce (replace and reschedule) it
+    #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
+    if_exists: IfExists,
+    /// Start after these jobs have finished
+    #[arg(long, value_name = "ID", value_delimiter = ',', group = "parents")]
+    after: Vec<u64>,
+    /// Start after all jobs of these batches of the queue have finished
+    #[arg(long, value_name = "NAME", value_delimiter = ',', group = "parents", value_parser = NonEmptyStringValueParser::new())]
+    after_batch: Vec<String>,
+    /// If a dependency does not complete: cancel (this job), run (anyway), or only (run only in that case)
+    #[arg(long, value_name = "POLICY", default_value = "cancel", requires = "parents")]
+    if_failed: IfFailed,
+    /// Start after these events, see `event`
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    after_event: Vec<String>,
+    /// Ordering key: by default, jobs with the same queue and key run one at a time, in order
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
+    /// Weight of this key for fair scheduling among the queue's keys (1 to 1000)
+    #[arg(long, value_name = "N", requires = "key")]
+    weight: Option<u32>,
+    /// Add the job to this batch of the queue, see --after-batch
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    batch: Option<String>,
+    /// Run only on a worker with these labels
+    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
+    needs: Vec<String>,
+    /// Discard the job unless it starts within this time
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    expires: Option<Duration>,
+    /// Do not start before `unsuspend`
+    #[arg(long, conflicts_with_all = ["parents", "after_event"])]
+    suspended: bool,
+    /// Accept the job even if no worker has registered its handler yet
+    #[arg(long)]
+    allow_unknown_handler: bool,
+}
+
+impl JobArgs {
+    /// Returns the job without its payload. `at_ms` is its own time, if it has one.
+    pub(crate) fn job(&self, handler: &str, at_ms: Option<u64>) -> Result<NewJob, Failure> {
+        let job = NewJob {
+            handler: handler.to_owned(),
+            queue: self.queue.clone(),
+            priority: Some(self.priority.into()),
+            max_attempts: Some(self.max_attempts),
+            timeout_ms: self.timeout.map(ms),
+            retry_delay_ms: self.retry_delay.map(ms),
+            run_at_ms: at_ms,
+            delay_ms: self.delay.map_or(0, ms),
+            unique: self.unique(),
+            after: self.after(),
+            events: self.after_event.clone(),
+            key: self.key.clone().unwrap_or_default(),
+            weight: self.weight,
+            batch: self.batch.clone().unwrap_or_default(),
+            needs: self.needs.clone(),
+            expires_ms: self.expires.map(ms),
+            suspended: self.suspended,
+            allow_unknown_handler: self.allow_unknown_handler,
+            retry_of: 0,
+            // The commands that have these set them.
+            payload: Default::default(),
+            idempotency_key: String::new(),
+            fence: None,
+        };
+        runnable(job)
+    }
+
+    fn after(&self) -> Vec<After> {
+        let after = After { if_failed: self.if_failed.as_str().into(), ..After::default() };
+        let batches = self.after_batch.iter().map(|batch| After { batch: batch.clone(), ..after.clone() });
+        self.after.iter().map(|job| After { job: *job, ..after.clone() }).chain(batches).collect()
+    }
+
+    fn unique(&self) -> Option<Unique> {
+        let key = self.unique.clone()?;
+        let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
+        Some(Unique { key, until, period_ms: self.unique_for.map_or(0, ms), if_exists: self.if_exists.as_str().into() })
+    }
+}
+
+/// Refuses a job that expires before it is due.
+fn runnable(job: NewJob) -> Result<NewJob, Failure> {
+    if job.expires_before_due(values::now_ms()) {
+        let expires = values::format_duration(Duration::from_millis(job.expires_ms.unwrap_or_default()));
+        return Err(Failure::Usage(format!(
+            "the job could never run: --expires {expires} counts from now, and it is due later"
+        )));
+    }
+    Ok(job)
+}
+
+/// Returns the old job of a schedule with the named options of the new one.
+pub(crate) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<NewJob, Failure> {
+    if let Some(kept) = old.after.first().filter(|_| !named.has("if_failed")) {
+        for after in &mut new.after {
+            after.if_failed.clone_from(&kept.if_failed);
+        }
+    }
+    runnable(NewJob {
+        handler: named.pick("handler", new.handler, old.handler),
+        payload: named.pick("payload", new.payload, old.payload),
+        queue: named.pick("queue", new.queue, old.queue),
+        priority: named.pick("priority", new.priority, old.priority),
+        max_attempts: named.pick("max_attempts", new.max_attempts, old.max_attempts),
+        timeout_ms: named.pick("timeout", new.timeout_ms, old.timeout_ms),
+        retry_delay_ms: named.pick("retry_delay", new.retry_delay_ms, old.retry_delay_ms),
+        delay_ms: named.pick("delay", new.delay_ms, old.delay_ms),
+        events: named.pick("after_event", new.events, old.events),
+        key: named.pick("key", new.key, old.key),
+        weight: named.pick("weight", new.weight, old.weight),
+        batch: named.pick("batch", new.batch, old.batch),
+        needs: named.pick("needs", new.needs, old.needs),
+        expires_ms: named.pick("expires", new.expires_ms, old.expires_ms),
+        suspended: named.pick("suspended", new.suspended, old.suspended),
+        allow_unknown_handler: named.pick(
+            "allow_unknown_handler",
+            new.allow_unknown_handler,
+            old.allow_unknown_handler,
+        ),
+        after: if new.after.is_empty() { old.after } else { new.after },
+        unique: match (new.unique, old.unique) {
+            (Some(new), Some(old)) => Some(merge_unique(named, new, old)),
+            (new, old) => new.or(old),
+        },
+        // A schedule cannot have these.
+        run_at_ms: None,
+        idempotency_key: String::new(),
+        fence: None,
+        retry_of: 0,
+    })
+}
+
+fn merge_unique(named: &Named, new: Unique, old: Unique) -> Unique {
+    let if_exists = named.pick("if_exists", new.if_exists, old.if_exists);
+    if named.has("unique_until") || named.has("unique_for") {
+        Unique { if_exists, ..new }
+    } else {
+        Unique { key: new.key, if_exists, ..old }
+    }
+}

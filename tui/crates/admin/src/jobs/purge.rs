@@ -1,0 +1,150 @@
+//! `purge`: deletes finished jobs.
+
+use clap::Args;
+use raftdeck_shared::{
+    client::{BulkAction, Client, ClientError},
+    wire::{DeleteRequest, ListRequest, PurgeRequest},
+};
+use raftdeck_text::count;
+use raftdeck_types::ordered::Collect as _;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::{
+    bulk::Bulk,
+    by_id::{self, Found},
+    selected::{JobsPlan, Scope, Selected},
+    selection::Selection,
+    text::job_state,
+};
+use crate::{
+    command::{
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
+    },
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Purge {
+    #[command(flatten)]
+    jobs: Selection,
+}
+
+impl Change for Purge {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Purge, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let refusal = |found: &Found| match found.job() {
+            Some(job) if job.finished_at_ms.is_none() => Some(not_finished(&[job.id])),
+            _ => None,
+        };
+        let after = "they are gone on every node; the counts of their queues stay";
+        let (plan, mut preview) = selected.plan(&self.jobs, after, refusal)?;
+        preview.note = "Waiting and running jobs are not affected. This cannot be undone.".into();
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        match &plan.scope {
+            Scope::Ids(ids) => delete(&client, ids).await,
+            Scope::Matching(bulk) => self.all(bulk, &client, context).await,
+        }
+    }
+}
+
+impl ForRows for Purge {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Purge, &chosen.objects)?;
+        Ok(Purge { jobs })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
+    }
+}
+
+impl Purge {
+    async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
+        let request = bulk.request(context);
+        // A plain purge cannot be limited to the counted jobs.
+        let plain = if request.as_of.is_empty() { self.plain_purge() } else { None };
+        match (bulk.send(request, client, context).await, plain) {
+            (Ok((reply, text)), plain) => {
+                let mut json = match plain {
+                    Some(plain) => {
+                        to_json(&plain, reply.started_at_ms.saturating_sub(plain.older_than_ms), reply.index)
+                    }
+                    None => json!({}),
+                };
+                json["purged"] = reply.done.into();
+                Ok(Outcome::new(&json, text))
+            }
+            (
+                Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. } | ClientError::Unknown(_)),
+                Some(plain),
+            ) => {
+                let reply = client.call(plain.clone(), CALL_TIMEOUT).await?;
+                Ok(Outcome::new(&to_json(&plain, reply.before_ms, reply.index), "purged all jobs that match".into()))
+            }
+            (Err(error), _) => Err(error.into()),
+        }
+    }
+
+    /// The same purge as one operation, if the filter is simple enough. That gives no count, but it reads no record, which may be
+    /// corrupt, and nodes of earlier releases have it.
+    fn plain_purge(&self) -> Option<PurgeRequest> {
+        let request = self.jobs.filter.request();
+        let ListRequest { states, queue, older_than_ms, .. } = request.clone();
+        let purge = PurgeRequest {
+            queue: queue.clone(),
+            state: states.first().copied().unwrap_or(0),
+            older_than_ms,
+            session: None,
+        };
+        let is_simple =
+            states.len() <= 1 && request == ListRequest { states, queue, older_than_ms, ..Default::default() };
+        is_simple.then_some(purge)
+    }
+}
+
+fn to_json(purge: &PurgeRequest, before_ms: u64, index: u64) -> Value {
+    json!({
+        "queue": (!purge.queue.is_empty()).then_some(&purge.queue),
+        "state": (purge.state != 0).then(|| job_state(purge.state)),
+        "finished_before_ms": before_ms,
+        "index": index,
+    })
+}
+
+fn not_finished(ids: &[u64]) -> String {
+    format!("{} not finished: nothing to purge", by_id::name(ids))
+}
+
+async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
+    // The node takes a job that it does not have for a deleted one, so that a request can be repeated.
+    let ids = Vec::from_iter(ids.iter().copied().collect_set());
+    let found = by_id::look_up(client, &ids).await?;
+    let absent =
+        Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent(_))).map(|(id, _)| *id));
+    let unfinished = client.call(DeleteRequest { ids: ids.clone(), session: None }, CALL_TIMEOUT).await?.unfinished;
+    let failed = (!unfinished.is_empty()).then(|| not_finished(&unfinished));
+    let purged = ids.len().saturating_sub(unfinished.len() + absent.len());
+    let mut text = format!("purged {}", count(purged, "job"));
+    if !absent.is_empty() {
+        text += &format!("; {} did not exist", by_id::name(&absent));
+    }
+    let json = json!({ "purged": purged, "unfinished": unfinished });
+    Ok(Outcome { failed, ..Outcome::new(&json, text) })
+}

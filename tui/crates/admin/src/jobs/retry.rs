@@ -1,0 +1,181 @@
+//! `retry`: runs jobs again that wait, or that ended without success. They keep their ids and their history.
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_jobs::{JobId, JobState, LeaseToken, RetryRefusal};
+use raftdeck_shared::{
+    client::{BulkAction, Client, ClientError, Revived},
+    wire::{BulkRequest, Job, JobState as WireState, RetryReply, RetryRequest},
+};
+use raftdeck_text::{count, format_duration};
+use serde_json::json;
+
+use super::{
+    bulk::Bulk,
+    by_id, retry_effects,
+    selected::{JobsPlan, Scope, Selected},
+    selection::Selection,
+    text::{job_error, job_state},
+};
+use crate::{
+    command::{
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
+    },
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+};
+
+const DEFAULT_RATE: u32 = 100;
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Retry {
+    #[command(flatten)]
+    jobs: Selection,
+    /// With a filter, retry at most this many jobs per second
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_RATE, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    rate: u32,
+    /// Also retry dependent jobs that were cancelled by the failure; each waits for its parents again
+    #[arg(long)]
+    dependents: bool,
+    /// Run a discarded or cancelled job now, ignoring its dependencies and its unique key
+    #[arg(long)]
+    force: bool,
+}
+
+impl Change for Retry {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Selected;
+    type Plan = JobsPlan;
+
+    async fn read(&self, context: &Context) -> Result<Selected, Failure> {
+        Selected::read(&self.jobs, BulkAction::Retry, context).await
+    }
+
+    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+        let rate = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
+        let after = format!("available now, with their ids and history{rate}");
+        let (plan, mut preview) = selected.plan(&self.jobs, &after, |found| found.refusal(|job| self.refusal(job)))?;
+        preview.note = self.note().to_owned();
+        retry_effects::add_timing(&selected.jobs, &mut preview);
+        if self.dependents {
+            retry_effects::add_retried_dependents(selected.dependents, &mut preview);
+        } else {
+            retry_effects::add_abandoned_dependents(selected.dependents, &mut preview);
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: JobsPlan, context: &Context) -> Result<Outcome, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        match &plan.scope {
+            Scope::Ids(ids) => Ok(by_id::each(ids, async |id| self.one(&client, id).await).await),
+            Scope::Matching(bulk) => self.all(bulk, &client, context).await,
+        }
+    }
+}
+
+impl ForRows for Retry {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let jobs = Selection::of_objects(BulkAction::Retry, &chosen.objects)?;
+        Ok(Retry { jobs, rate: DEFAULT_RATE, dependents: false, force: false })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        self.jobs.words()
+    }
+}
+
+impl Retry {
+    fn note(&self) -> &'static str {
+        if self.force {
+            "They run whatever they depend on, and even if another job has their unique key."
+        } else if self.jobs.is_by_id() {
+            "A finished job waits again for its parents, and is refused if one has failed; a blocked one no longer waits."
+        } else {
+            "A finished job waits again for its parents, and is refused if one has failed."
+        }
+    }
+
+    fn refusal(&self, job: &Job) -> Option<String> {
+        // The job may have been retried before, without its dependents.
+        if self.dependents {
+            return None;
+        }
+        if job.state() == WireState::Completed {
+            let refusal = RetryRefusal::Finished { job: JobId(job.id), state: Some(JobState::Completed) };
+            return Some(format!("{refusal}: there is nothing to retry"));
+        }
+        job.token.map(|token| RetryRefusal::Running { job: JobId(job.id), token: LeaseToken(token) }.to_string())
+    }
+
+    async fn call(&self, client: &Client, id: u64) -> Result<(RetryReply, Revived), ClientError> {
+        let request = RetryRequest { id, force: self.force, ..Default::default() };
+        if self.dependents {
+            return client.retry_with_dependents(request, CALL_TIMEOUT).await;
+        }
+        Ok((client.call(request, CALL_TIMEOUT).await?, Revived::default()))
+    }
+
+    async fn one(&self, client: &Client, id: u64) -> Result<Outcome, String> {
+        let failed = |error| job_error(id, &error);
+        let (reply, revived) = self.call(client, id).await.map_err(failed)?;
+        let RetryReply { state, index, changed, ref refused, overrode } = reply;
+        let mut text = match reply.state() {
+            WireState::Blocked => format!("job {id} is blocked: it waits again for what it depends on"),
+            WireState::Available if overrode => {
+                format!("job {id} is available now, and no longer waits for what it depended on")
+            }
+            WireState::Available if changed => format!("job {id} is available now"),
+            WireState::Available => format!("job {id} was available already"),
+            // It was retried before, without its dependents.
+            WireState::Running | WireState::Completed if self.dependents => refused.clone(),
+            WireState::Completed => return Err(format!("{refused}: there is nothing to retry")),
+            _ => return Err(refused.clone()),
+        };
+        if self.dependents {
+            text += &format!("; {} retried", count(revived.retried.len(), "dependent job"));
+            text.extend(revived.refused.values().map(|why| format!("\nnot retried: {why}")));
+        }
+        let dependents = Vec::from_iter(revived.retried.iter().map(|id| id.0));
+        let json = json!({
+            "id": id, "state": job_state(state), "index": index, "retry_of": null, "overrode": overrode, "dependents": dependents,
+            "refusals": Vec::from_iter(revived.refused.values()),
+        });
+        Ok(Outcome::new(&json, text))
+    }
+
+    async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
+        let Retry { rate, force, dependents, .. } = *self;
+        let request = BulkRequest { rate, force, dependents, ..bulk.request(context) };
+        if let Some(count) = &bulk.count {
+            self.tell_duration(count.jobs, context);
+        }
+        let (reply, mut text) = bulk.send(request, client, context).await?;
+        if dependents {
+            text += &format!("; {} retried", count(reply.dependents.len(), "dependent job"));
+        }
+        if let Some(why) = reply.refusals.values().next() {
+            text += &format!("; {} refused, such as: {why}", reply.refused);
+        }
+        let failed = (reply.done == 0 && reply.refused > 0).then(|| "no job was retried".to_owned());
+        let refusals = Vec::from_iter(reply.refusals.values());
+        let json = json!({ "retried": reply.done, "skipped": reply.skipped, "dependents": reply.dependents, "refusals": refusals });
+        Ok(Outcome { failed, ..Outcome::new(&json, text) })
+    }
+
+    /// Says how long the rate makes the retry take, if that is a second or more.
+    fn tell_duration(&self, jobs: u64, context: &Context) {
+        if let seconds @ 1.. = jobs / u64::from(self.rate) {
+            let duration = format_duration(Duration::from_secs(seconds));
+            context
+                .out
+                .caller
+                .tell(&format!("waiting, about {duration}: {jobs} jobs, {} a second (--rate)", self.rate));
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! What a retry does that its operator may not expect: it runs jobs outside their time, and leaves their dependents cancelled.
+
+use raftdeck_shared::{
+    states,
+    wire::{JobState, JobTiming},
+};
+use raftdeck_text::{count, span_ms};
+
+use super::{by_id::Found, dependents::Dependents, selected::Jobs, text::count_jobs};
+use crate::command::Preview;
+
+/// Names the jobs that have expired, and those that are not yet due.
+pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
+    let (timing, total) = match jobs {
+        Jobs::Unread => return,
+        Jobs::ById { found, read_at_ms } => {
+            let timing = timing_of(found, *read_at_ms);
+            (timing, timing.examined)
+        }
+        Jobs::Counted { summary, .. } => (summary.timing.unwrap_or_default(), summary.jobs),
+    };
+    if timing.expired > 0 {
+        preview.warnings.push(format!("{} had expired, and will run all the same", count_jobs(timing.expired)));
+    }
+    if timing.not_due > 0 {
+        let jobs_early = count_jobs(timing.not_due);
+        let line = format!("{jobs_early} not yet due will run early, by up to {}", span_ms(timing.last_due_in_ms));
+        // Running a scheduled job now is what its retry is for. That a cancelled job is not yet due, no list shows.
+        if are_all_scheduled(jobs) {
+            preview.hints.push(line);
+        } else {
+            preview.warnings.push(line);
+        }
+    }
+    if timing.examined < total {
+        let unexamined = count_jobs(total - timing.examined);
+        preview.hints.push(format!("{unexamined} may have expired or not be due yet: an older node cannot tell"));
+    }
+}
+
+fn timing_of(found: &[Found], now_ms: u64) -> JobTiming {
+    let mut timing = JobTiming::default();
+    for job in found.iter().filter_map(Found::job) {
+        let Some(state) = states::from_number(job.state) else { continue };
+        // The clock of this machine may be behind that of the cluster, which has stamped these times.
+        let now_ms = now_ms.max(job.finished_at_ms.unwrap_or(job.submitted_at_ms));
+        timing.append(JobTiming::of_job(state, job.run_at_ms, job.expires_at_ms, now_ms));
+    }
+    timing
+}
+
+fn are_all_scheduled(jobs: &Jobs) -> bool {
+    match jobs {
+        Jobs::Unread => false,
+        Jobs::ById { found, .. } => found.iter().filter_map(Found::job).all(|job| job.state() == JobState::Scheduled),
+        Jobs::Counted { summary, .. } => summary.groups.iter().all(|group| group.state() == JobState::Scheduled),
+    }
+}
+
+/// Describes the dependents of a retry with `--dependents`.
+pub(crate) fn add_retried_dependents(dependents: Dependents, preview: &mut Preview) {
+    let Dependents::Counted { jobs, expired } = dependents else {
+        preview.note += " Dependent jobs could not be counted: they are retried too.";
+        return;
+    };
+    preview.note += &format!(" Up to {}: retried too.", count(jobs, "dependent job"));
+    if expired > 0 {
+        preview.warnings.push(format!("{} had expired, and will run all the same", count(expired, "dependent job")));
+    }
+}
+
+/// Describes the dependents of a retry without `--dependents`.
+pub(crate) fn add_abandoned_dependents(dependents: Dependents, preview: &mut Preview) {
+    match dependents {
+        Dependents::Counted { jobs: 0, .. } => {}
+        Dependents::Counted { jobs, .. } => {
+            let jobs = count(jobs, "dependent job");
+            preview.hints.push(format!("{jobs} will stay cancelled; `retry ID --dependents` retries those of a job"));
+        }
+        Dependents::Unknown => preview.note += " Dependent jobs could not be counted: cancelled ones stay cancelled.",
+    }
+}

@@ -1,0 +1,450 @@
+//! `raftdeck submit`: submits one job, or one for each of many files.
+//!
+//! Invariants:
+//! - all files are checked before anything is sent: if one is too large, the error names it and no job is submitted;
+//! - a job's id is printed only when a majority holds the job;
+//! - many files are sent in bulks, and a bulk is atomic; if a later bulk fails, the error says how many jobs were submitted.
+
+use std::{
+    ffi::{OsStr, OsString},
+    fs,
+    io::{self, Read},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use clap::{
+    Args,
+    builder::{FalseyValueParser, NonEmptyStringValueParser},
+};
+use raftdeck_cluster::health::groups::State;
+use raftdeck_jobs::{JobState, limits};
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    groups::GroupSet,
+    ids::JobId,
+    plain::plain,
+    query::error_line,
+    wire::{Fence, Job, NewJob, Submitted},
+};
+use raftdeck_text::{add_bytes, excerpt, values};
+use serde_json::{Value, json};
+
+use super::{
+    moment::Moment,
+    options::JobArgs,
+    submission,
+    text::{job_output, job_state},
+};
+use crate::{
+    caller::Caller,
+    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
+    connect::{CALL_TIMEOUT, Target, View},
+    failure::Failure,
+    list::{Reader, Routes},
+    out::Out,
+    progress::ProgressLine,
+    queues,
+};
+
+/// If a payload is too large, this much more is read to say how large it is.
+const COUNTED_BYTES_MAX: u64 = 1 << 30;
+
+#[derive(Clone, Debug, Args)]
+pub struct Submit {
+    /// Handler that runs the job: echo, sleep, fail, or one from the cluster file or a worker
+    handler: String,
+    /// Input of the job; `-` reads stdin
+    #[arg(conflicts_with_all = ["file", "bulk"], allow_negative_numbers = true)]
+    payload: Option<OsString>,
+    /// Read the payload from a file; repeat for several jobs
+    #[arg(long, value_name = "PATH")]
+    file: Vec<PathBuf>,
+    /// Submit one job per file; a folder means all files in it, except hidden ones
+    #[arg(long, value_name = "PATH", num_args = 1..)]
+    bulk: Vec<PathBuf>,
+    /// With --bulk, also submit the hidden files of a folder
+    #[arg(long, env = "RAFTDECK_BULK_HIDDEN", value_parser = FalseyValueParser::new())]
+    hidden: bool,
+    #[command(flatten)]
+    job: JobArgs,
+    /// Start no sooner than this time: RFC 3339 or unix milliseconds
+    #[arg(long, value_name = "TIME", conflicts_with = "delay")]
+    at: Option<Moment>,
+    /// Submit at most once per key (remembered for 24h)
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    idempotency_key: Option<String>,
+    /// Submit only while this token holds the lock, e.g. `--fence nightly:$FENCE_TOKEN` under `lock nightly`
+    #[arg(long, value_name = "LOCK:TOKEN", value_parser = fence)]
+    fence: Option<Fence>,
+    /// Send the job to this node, once: without a retry, and without following a redirect to the leader
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["file", "bulk"], value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
+    /// Wait for the job; fails unless it completes
+    #[arg(long)]
+    wait: bool,
+    /// Give up waiting after this long
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = values::duration, requires = "wait")]
+    within: Duration,
+}
+
+/// The jobs to submit.
+#[derive(Clone, Debug)]
+pub struct Submission {
+    /// Without files, this is the one job.
+    template: NewJob,
+    /// The files of each bulk request.
+    bulks: Vec<Vec<PathBuf>>,
+    /// The jobs that wait in the queue, if a preview is shown.
+    waiting: Option<u64>,
+}
+
+impl Submission {
+    fn file_count(&self) -> usize {
+        self.bulks.iter().map(Vec::len).sum()
+    }
+}
+
+impl Change for Submit {
+    const ROLES: Roles = roles::SUBMITTERS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Submission;
+    type Plan = Submission;
+
+    fn subject(&self) -> Option<&str> {
+        Some(&self.handler)
+    }
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if let Some(node) = &self.node {
+            cluster.node(node)?;
+        }
+        refuse_stdin(self.payload.as_deref())
+    }
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        // Warnings about the input come at once, because --wait may take long.
+        if let Some(warning) = self.at.and_then(|at| at.warning("--at")) {
+            context.out.warn(&warning);
+        }
+        let mut template = NewJob {
+            idempotency_key: self.idempotency_key.clone().unwrap_or_default(),
+            fence: self.fence.clone().map(Box::new),
+            ..self.job.job(&self.handler, self.at.map(|at| at.unix_ms))?
+        };
+        let files = files(self, &context.out)?;
+        for (option, key) in [("--idempotency-key", &self.idempotency_key), ("--unique", &self.job.unique)] {
+            if let (count @ 2.., Some(_)) = (files.len(), key) {
+                return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
+            }
+        }
+        // A missing cluster is reported before anybody types a payload.
+        let target = context.target()?;
+        template.payload = payload(self.payload.as_deref(), &context.out.caller)?;
+        let bulks = bulks(&files)?;
+        let waiting = context.for_preview(count_waiting(&target, &template, self.node.as_deref())).await?;
+        Ok(Submission { template, bulks, waiting })
+    }
+
+    fn plan(&self, _: &Cluster, submission: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(waiting) = submission.waiting else { return Ok((submission.clone(), Preview::default())) };
+        let job = &submission.template;
+        let to_node = self.node.as_ref().map(|node| format!(" to {node}, once")).unwrap_or_default();
+        let jobs = values::count(submission.file_count().max(1), "job");
+        let mut preview = Preview::new(
+            format!("Submit {jobs} for handler {}{to_node}?", job.handler),
+            format!("queue {} has {waiting} waiting", job.queue),
+            format!("{jobs} more"),
+        );
+        if let Some(unique) = &job.unique {
+            preview.note = format!("If a job holds the unique key {}: {}.", unique.key, unique.if_exists);
+        }
+        Ok((submission.clone(), preview))
+    }
+
+    async fn apply(&self, submission: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        send(&context.target()?, self, submission, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+fn fence(text: &str) -> Result<Fence, &'static str> {
+    let fence =
+        text.rsplit_once(':').and_then(|(lock, token)| Some(Fence { lock: lock.into(), token: token.parse().ok()? }));
+    fence.ok_or("expected a lock and a token such as nightly:17")
+}
+
+/// Counts the waiting jobs of a queue, and fails if no node could take another one. Only a preview pays for asking every node.
+async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Result<u64, Failure> {
+    let view = View::gather(target).await.reached()?;
+    if let Some(node) = node
+        && view.row(node)?.status.is_none()
+    {
+        return Err(format!("{node} is not reachable").into());
+    }
+    let health = view.health();
+    let holders = GroupSet::of_new_job(job, health.groups().len())?;
+    if !holders.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
+        return Err(format!("queue {} takes no job: there is no quorum", job.queue).into());
+    }
+    let queues = queues::rows::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await?.found;
+    Ok(queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting()))
+}
+
+async fn send(target: &Target, args: &Submit, submission: Submission, out: &Out) -> Result<(), Failure> {
+    let file_count = submission.file_count();
+    let Submission { template, bulks, .. } = submission;
+    let client = target.client_of_caller()?;
+    let wait = args.wait.then_some(args.within);
+    if file_count == 0 {
+        let submitted = match &args.node {
+            Some(node) => submission::once(target, node, template).await?,
+            None => submission::with_retries(target, template).await?,
+        };
+        return finish(&client, &[(submitted, None)], wait, out).await;
+    }
+    let is_single = args.bulk.is_empty() && file_count == 1;
+    let mut waiting = Vec::new();
+    let (mut done, progress) = (0, ProgressLine::new(&target.caller));
+    for bulk in bulks {
+        progress.count("submitting jobs", done as u64, Some(file_count as u64));
+        let jobs = bulk.iter().map(|path| Ok(NewJob { payload: read(path)?, ..template.clone() }));
+        let submitted = client.submit_bulk(jobs.collect::<Result<_, Failure>>()?, CALL_TIMEOUT).await;
+        let submitted = submitted.map_err(|error| match done {
+            0 => error.to_string(),
+            _ => format!("{error}; {done} of {file_count} jobs were submitted"),
+        })?;
+        done += submitted.len();
+        progress.clear();
+        let files = bulk.into_iter().map(|path| (!is_single).then_some(path));
+        waiting.extend(submitted.into_iter().zip(files));
+        if wait.is_none() {
+            finish(&client, &std::mem::take(&mut waiting), None, out).await?;
+        }
+    }
+    finish(&client, &waiting, wait, out).await
+}
+
+pub(crate) fn refuse_stdin(payload: Option<&OsStr>) -> Result<(), Failure> {
+    if payload.is_some_and(|payload| payload == "-") {
+        return Err("the payload - means stdin, which the console does not have: use --file".into());
+    }
+    Ok(())
+}
+
+pub(crate) fn payload(given: Option<&OsStr>, caller: &Caller) -> Result<Bytes, Failure> {
+    if !caller.is_command_line() {
+        refuse_stdin(given)?;
+    }
+    let text = given.unwrap_or_default();
+    if text != "-" {
+        return Ok(Bytes::copy_from_slice(text.as_encoded_bytes()));
+    }
+    read_limited(io::stdin().lock()).context("cannot read the payload from stdin")?.map_err(Into::into)
+}
+
+/// Reads a payload. If it is too large, reads on to say how large it is, up to [`COUNTED_BYTES_MAX`]: a device never ends.
+fn read_limited(mut input: impl Read) -> io::Result<Result<Bytes, String>> {
+    let mut bytes = Vec::new();
+    let limit = limits::PAYLOAD_BYTES_MAX as u64;
+    input.by_ref().take(limit + 1).read_to_end(&mut bytes)?;
+    if bytes.len() <= limits::PAYLOAD_BYTES_MAX {
+        return Ok(Ok(bytes.into()));
+    }
+    let rest = io::copy(&mut input.take(COUNTED_BYTES_MAX), &mut io::sink())?;
+    Ok(Err(too_large(limit + 1 + rest)))
+}
+
+fn too_large(bytes: u64) -> String {
+    format!("payload is {bytes} bytes, the limit is {}", limits::PAYLOAD_BYTES_MAX)
+}
+
+fn read(path: &Path) -> Result<Bytes, Failure> {
+    let read = fs::File::open(path).and_then(read_limited);
+    let read = read.with_context(|| format!("cannot read {}", path.display()))?;
+    read.map_err(|why| format!("{}: {why}", path.display()).into())
+}
+
+/// Returns all files to submit. A folder stands for the files in it, sorted by name, without its subfolders.
+fn files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
+    let mut files = args.file.clone();
+    for path in &args.bulk {
+        if !path.is_dir() {
+            files.push(path.clone());
+            continue;
+        }
+        let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+        let entries = entries.with_context(|| format!("cannot read {}", path.display()))?;
+        let all = entries.iter().map(fs::DirEntry::path).filter(|path| path.is_file());
+        let (mut inside, skipped): (Vec<_>, Vec<_>) = all.partition(|file| args.hidden || !is_hidden(file));
+        if let Some(first) = skipped.iter().min() {
+            let count = values::count(skipped.len(), "hidden file");
+            out.warn(&format!("skipped {count}, such as {}; --hidden submits them", plain(&first.to_string_lossy())));
+        }
+        if inside.is_empty() {
+            return Err(format!("no file in {}", path.display()).into());
+        }
+        inside.sort();
+        files.extend(inside);
+    }
+    // A device may be the terminal of the console, and the read of a pipe could not be stopped.
+    let is_special = |file: &&PathBuf| fs::metadata(file).is_ok_and(|found| !found.is_file() && !found.is_dir());
+    if !out.caller.is_command_line()
+        && let Some(file) = files.iter().find(is_special)
+    {
+        return Err(format!("{} is no regular file, so the console does not read it", file.display()).into());
+    }
+    Ok(files)
+}
+
+fn is_hidden(file: &Path) -> bool {
+    file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+}
+
+/// Splits the files into bulks, in order, each as large as the limits allow.
+fn bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
+    let mut bulks: Vec<Vec<PathBuf>> = Vec::new();
+    let mut room_bytes = 0;
+    for path in files {
+        let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
+        if metadata.is_dir() {
+            return Err(format!("{} is a folder: --bulk takes folders", path.display()).into());
+        }
+        let bytes = metadata.len();
+        if bytes > limits::PAYLOAD_BYTES_MAX as u64 {
+            return Err(format!("{}: {}", path.display(), too_large(bytes)).into());
+        }
+        match bulks.last_mut() {
+            Some(bulk) if bulk.len() < limits::BULK_JOBS_MAX && bytes <= room_bytes => bulk.push(path.clone()),
+            _ => {
+                room_bytes = limits::BULK_BYTES_MAX as u64;
+                bulks.push(vec![path.clone()]);
+            }
+        }
+        room_bytes -= bytes;
+    }
+    Ok(bulks)
+}
+
+/// Prints the submitted jobs. With `wait`, waits for each and prints how it ended.
+async fn finish(
+    client: &Client,
+    submitted: &[(Submitted, Option<PathBuf>)],
+    wait: Option<Duration>,
+    out: &Out,
+) -> Result<(), Failure> {
+    let deadline = wait.map(|timeout| Instant::now() + timeout);
+    let mut incomplete = None;
+    for (job, file) in submitted {
+        let file = file.as_ref().map(|path| path.display().to_string());
+        let label = file.as_ref().map_or_else(|| job.id.to_string(), |file| format!("{} {}", job.id, plain(file)));
+        let Some(deadline) = deadline else {
+            // The job of an earlier submit with the same key may have run since.
+            let known = match job.duplicate {
+                true => client.get(JobId(job.id), job.index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job),
+                false => None,
+            };
+            // Scripts read the bare id.
+            let text = if out.caller.is_command_line() { label } else { format!("job {label} submitted") };
+            out.print(&to_json(job, known.as_ref(), file), || text)?;
+            continue;
+        };
+        let ended = wait_final(client, job, deadline).await?;
+        let (id, state) = (job.id, job_state(ended.state));
+        out.print(&to_json(job, Some(&ended), file), || match job_output(&ended) {
+            Some(bytes) => {
+                let shown = excerpt(bytes, 0, &format!("raftdeck job {id} --output"));
+                format!("{label} completed in attempt {}: {shown}", ended.attempt)
+            }
+            None => format!("{label} {state}"),
+        })?;
+        if job_output(&ended).is_none() {
+            let cause = if ended.error.is_empty() { String::new() } else { format!(": {}", error_line(&ended.error)) };
+            incomplete.get_or_insert(format!("job {id} ended {state}{cause}"));
+        }
+    }
+    incomplete.map_or(Ok(()), |message| Err(message.into()))
+}
+
+fn to_json(job: &Submitted, ended: Option<&Job>, file: Option<String>) -> Value {
+    let now = ended.map_or(job.state, |ended| ended.state);
+    let mut json = json!({ "id": job.id, "state": job_state(now), "index": job.index });
+    if let Some(ended) = ended {
+        add_bytes(&mut json, "result", job_output(ended));
+        json["error"] = (!ended.error.is_empty()).then_some(ended.error.as_str()).into();
+        json["attempt"] = ended.attempt.into();
+    }
+    if job.duplicate {
+        json["duplicate"] = true.into();
+    }
+    if let Some(file) = file {
+        json["file"] = file.into();
+    }
+    json
+}
+
+pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> Result<Job, Failure> {
+    let Submitted { id, index, .. } = *job;
+    let last_seen = match client.wait(JobId(id), deadline.saturating_duration_since(Instant::now())).await {
+        Ok(Some(finished)) => return Ok(finished),
+        Ok(None) => client.get(JobId(id), index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job),
+        Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
+        Err(ClientError::NotDone(_) | ClientError::Unknown(_)) => None,
+    };
+    let state = job_state(last_seen.as_ref().map_or(job.state, |seen| seen.state));
+    match last_seen {
+        Some(finished) if state.parse().is_ok_and(JobState::is_final) => Ok(finished),
+        unfinished => {
+            let reason = unfinished.map(|job| plain(&job.wait_reason)).unwrap_or_default();
+            let reason = if reason.is_empty() { reason } else { format!(", and waits: {reason}") };
+            let text = format!("job {id} is still {state} at the end of the wait (--within)");
+            Err(format!("{text}; it was submitted at index {index}{reason}").into())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn submitted_jobs_have_exact_json() {
+        let submitted =
+            Submitted { id: 17, state: JobState::Available.number().into(), index: 42, ..Default::default() };
+        let json = |ended, file| to_json(&submitted, ended, file).to_string();
+        assert_eq!(json(None, None), r#"{"id":17,"state":"available","index":42}"#);
+        let state = JobState::Completed.number().into();
+        let ended = Job { state, result: "hi".into(), attempt: 1, ..Job::default() };
+        assert_eq!(
+            json(Some(&ended), Some("a.txt".into())),
+            r#"{"id":17,"state":"completed","index":42,"result":"hi","error":null,"attempt":1,"file":"a.txt"}"#
+        );
+    }
+
+    #[test]
+    fn files_are_split_into_bulk_requests_within_the_limits_unless_one_is_too_large() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = |name: &str, bytes: usize| {
+            let path = dir.path().join(name);
+            fs::File::create(&path).unwrap().set_len(bytes as u64).unwrap();
+            path
+        };
+        let full: Vec<PathBuf> = (0..5).map(|i| file(&format!("full{i}"), limits::PAYLOAD_BYTES_MAX)).collect();
+        let small = file("small", 1);
+        let sizes = |files: &[PathBuf]| bulks(files).unwrap().iter().map(Vec::len).collect::<Vec<_>>();
+        assert_eq!(sizes(&full), [4, 1]);
+        assert_eq!(sizes(&vec![small.clone(); 1001]), [1000, 1]);
+        assert_eq!(sizes(&[&full[..4], std::slice::from_ref(&small)].concat()), [4, 1]);
+        let large = file("large", limits::PAYLOAD_BYTES_MAX + 1);
+        let expected = format!("{}: payload is 1048577 bytes, the limit is 1048576", large.display());
+        assert_eq!(bulks(&[small, large]).unwrap_err(), Failure::Refused(expected));
+    }
+}

@@ -1,0 +1,84 @@
+//! Jobs in words: how many, their states, progress, outputs and errors.
+
+use bytes::Bytes;
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{client::ClientError, plain::plain, states, wire};
+use raftdeck_text::values::{count, date_time};
+
+/// `1 job`, `2 jobs`.
+pub fn count_jobs(number: u64) -> String {
+    count(usize::try_from(number).unwrap_or(usize::MAX), "job")
+}
+
+/// Returns the name of a job state, by its number on the wire.
+pub fn job_state(number: i32) -> &'static str {
+    states::from_number(number).map_or("unknown", JobState::as_str)
+}
+
+/// Returns the output of a job; none until the job is completed.
+pub fn job_output(job: &wire::Job) -> Option<&Bytes> {
+    (states::from_number(job.state) == Some(JobState::Completed)).then_some(&job.result)
+}
+
+/// When a job may start, if it waits for that time.
+pub fn job_due_ms(job: &wire::Job) -> Option<u64> {
+    matches!(states::from_number(job.state), Some(JobState::Scheduled | JobState::Retryable)).then_some(job.run_at_ms)
+}
+
+/// Describes an error of a call about one job. The text names the job, even if the node's message does not.
+pub fn job_error(id: u64, error: &ClientError) -> String {
+    match error {
+        ClientError::Refused { code, .. } if *code != tonic::Code::NotFound => format!("job {id}: {error}"),
+        _ => error.to_string(),
+    }
+}
+
+/// `[###-------] 3/10`; empty if the total is not known.
+pub fn progress_bar(done: u64, total: u64) -> String {
+    const CELLS: usize = 10;
+    let filled = (u128::from(done.min(total)) * CELLS as u128).checked_div(total.into());
+    filled.map_or_else(String::new, |filled| format!("[{:-<CELLS$}] {done}/{total}", "#".repeat(filled as usize)))
+}
+
+/// What only some jobs have, as lines with labels: options, dependencies, progress and the log. Safe to print.
+pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
+    let progress = job.progress.clone().unwrap_or_default();
+    let weight = job.weight.map(|weight| format!(", weight {weight}")).unwrap_or_default();
+    let dependents = job.dependents.iter().map(|id| format!("job {id}"));
+    let dropped = (job.history_dropped > 0).then(|| format!("older events not kept: {}", job.history_dropped));
+    // The log of a program that has failed is also the end of its error.
+    let output = job.error.split_once('\n').filter(|_| job.token.is_none() && job_output(job).is_none());
+    let is_log_in_error =
+        output.is_some_and(|(_, output)| progress.log.iter().all(|line| output.contains(plain(line).trim())));
+    let parts = [
+        ("unique", vec![job.unique_key.clone()]),
+        ("key", vec![job.key.clone() + &weight]),
+        ("batch", vec![job.batch.clone()]),
+        (
+            "schedule",
+            Vec::from_iter(job.scheduled_at_ms.map(|at_ms| format!("{}, for {} UTC", job.schedule, date_time(at_ms)))),
+        ),
+        ("needs", vec![job.needs.join(", ")]),
+        ("expires", Vec::from_iter(job.expires_at_ms.map(|at_ms| date_time(at_ms) + " UTC"))),
+        ("after", job.dependencies.iter().map(dependency).collect()),
+        ("before", vec![Vec::from_iter(dependents).join(", ")]),
+        ("progress", vec![progress_bar(progress.done, progress.total)]),
+        ("steps", vec![Vec::from_iter(progress.steps.iter().map(|step| &*step.name)).join(", ")]),
+        ("log", if is_log_in_error { Vec::new() } else { progress.log }),
+        ("history", Vec::from_iter(dropped)),
+    ];
+    let mut lines = Vec::new();
+    for (mut label, texts) in parts {
+        lines
+            .extend(texts.iter().filter(|text| !text.is_empty()).map(|text| (std::mem::take(&mut label), plain(text))));
+    }
+    lines
+}
+
+/// A line in the tree of dependencies.
+fn dependency(wire::Dependency { depth, name, handler, state, finished, total }: &wire::Dependency) -> String {
+    let branch = depth.checked_sub(1).map(|depth| "   ".repeat(depth.min(50) as usize) + "`- ").unwrap_or_default();
+    let status =
+        if handler.is_empty() { progress_bar(*finished, *total) } else { format!("({handler}) {}", job_state(*state)) };
+    format!("{branch}{name} {status}").trim_end().to_owned()
+}

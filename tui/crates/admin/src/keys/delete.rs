@@ -1,0 +1,141 @@
+//! `keys delete`: deletes one key, or all keys with a prefix.
+
+use clap::Args;
+use raftdeck_shared::{
+    client::{KeyRange, Keys},
+    etcd::etcdserverpb::{
+        self as pb,
+        compare::{CompareResult, CompareTarget, TargetUnion},
+    },
+    plain::escaped,
+};
+use raftdeck_text::{count, excerpt::one_line};
+use serde_json::json;
+
+use super::range::Range;
+use crate::{
+    command::{
+        ActionKind, Adjustable, Change, Chosen, Cluster, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,
+        condition::changed_meanwhile, roles, words,
+    },
+    connect::InGroup,
+    failure::Failure,
+    list::object::ObjectId,
+};
+
+#[derive(Clone, Debug, Args)]
+pub struct Delete {
+    #[command(flatten)]
+    range: Range,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Change for Delete {
+    const ROLES: Roles = roles::USERS_OF_JOBS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<pb::RangeResponse>;
+    /// The revision at which the keys were counted.
+    type Plan = Option<i64>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let found = self.count(context);
+        if self.deletes_all() { context.for_warning(found).await } else { context.for_preview(found).await }
+    }
+
+    fn plan(&self, _: &Cluster, found: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let deletes_all = self.deletes_all();
+        let warnings = Vec::from_iter(deletes_all.then(|| "the prefix is empty, so all keys are deleted".to_owned()));
+        let Some(found) = found else { return Ok((None, Preview { warnings, ..Preview::default() })) };
+        let Range { key, prefix } = &self.range;
+        let (question, now) = if *prefix {
+            let question =
+                if deletes_all { "Delete ALL keys?".into() } else { format!("Delete the keys that begin with {key}?") };
+            let first = found.kvs.first().map(|first| format!("; the first is {}", one_line(&first.key)));
+            (question, count(usize::try_from(found.count)?, "key") + &first.unwrap_or_default())
+        } else {
+            (
+                format!("Delete key {key}?"),
+                found.kvs.first().map_or_else(|| "there is no such key".into(), |only| one_line(&only.value)),
+            )
+        };
+        let preview = Preview {
+            note: "A client that holds a lock with a deleted key loses it.".into(),
+            warnings,
+            deletes_all,
+            ..Preview::new(question, now, "gone")
+        };
+        Ok((Some(found.header.unwrap_or_default().revision), preview))
+    }
+
+    async fn apply(&self, counted_at: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        let deleted = match counted_at {
+            Some(revision) if context.is_confirmed() => self.delete_counted(&keys, revision).await?,
+            _ => keys.delete(self.range.keys()).await?,
+        };
+        Ok(Outcome::new(&json!({ "deleted": deleted }), format!("{deleted} deleted")))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Delete {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Key(key)] = &chosen.objects[..] else { return Err(chosen.expected("one key")) };
+        let key = match str::from_utf8(key) {
+            Ok(text) if !text.contains('\0') => text.to_owned(),
+            _ => return Err(format!("key {} is binary, so no command can name it", escaped(key)).into()),
+        };
+        Ok(Delete { range: Range { key, prefix: false }, group: InGroup::default() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.range.key], &[])
+    }
+}
+
+impl Delete {
+    fn deletes_all(&self) -> bool {
+        self.range.prefix && self.range.key.is_empty()
+    }
+
+    /// Counts the keys, and reads the first.
+    async fn count(&self, context: &Context) -> Result<pb::RangeResponse, Failure> {
+        let keys = self.group.select(context.target()?).await?.keys()?;
+        Ok(keys.range(pb::RangeRequest { limit: 1, ..self.range.keys().read() }).await?)
+    }
+
+    /// Deletes the keys in one transaction, unless the question at `revision` has not shown one of them.
+    async fn delete_counted(&self, keys: &Keys, revision: i64) -> Result<i64, Failure> {
+        let KeyRange { key, end } = self.range.keys();
+        // The question shows the value of a single key, but only the count of a prefix. So a new value below a prefix is no obstacle.
+        let (target, limit) = if self.range.prefix {
+            (CompareTarget::Create, TargetUnion::CreateRevision(revision + 1))
+        } else {
+            (CompareTarget::Mod, TargetUnion::ModRevision(revision + 1))
+        };
+        let is_older = pb::Compare {
+            key: key.clone(),
+            range_end: end.clone(),
+            result: CompareResult::Less.into(),
+            target: target.into(),
+            target_union: Some(limit),
+        };
+        let delete = pb::DeleteRangeRequest { key, range_end: end, prev_kv: false };
+        let delete = pb::RequestOp { request: Some(pb::request_op::Request::RequestDeleteRange(delete)) };
+        let mut reply =
+            keys.txn(pb::TxnRequest { compare: vec![is_older], success: vec![delete], failure: Vec::new() }).await?;
+        if !reply.succeeded {
+            return Err(changed_meanwhile(if self.range.prefix { "the keys" } else { "the key" }));
+        }
+        match reply.responses.pop().and_then(|op| op.response) {
+            Some(pb::response_op::Response::ResponseDeleteRange(done)) => Ok(done.deleted),
+            _ => Err("the keys are deleted, but the node did not count them".into()),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Runs a command while it holds something: a lock, an election, or a key that says that a service is there.
+//!
+//! What it holds ends with a lease, which is renewed as long as the command runs. If that fails for the whole time of the lease,
+//! others may hold it by now, and the command is killed with all its child processes. The same happens if its key is deleted.
+
+use std::{ffi::OsString, time::Duration};
+
+use raftdeck_shared::{
+    client::{Lock, LockError},
+    etcd::etcdserverpb::KeyValue,
+};
+use tokio::{
+    process::{Child, Command},
+    time::{sleep, timeout},
+};
+
+use crate::{
+    connect::Target,
+    failure::{Failure, print_to_stderr},
+    launch::process::Process,
+    signals::Signals,
+};
+
+/// The time between SIGTERM and SIGKILL.
+const GRACE: Duration = Duration::from_secs(5);
+
+const POLL_EVERY: Duration = Duration::from_millis(20);
+
+/// What a command holds while it runs.
+pub struct Hold<'a> {
+    /// The key to hold. With a limit, the prefix of the keys of all holders and waiters.
+    pub key: &'a str,
+    /// How many commands may hold it at the same time; the others wait. Without a limit, none waits: a key that exists is an error.
+    pub limit: Option<u32>,
+    pub value: String,
+    pub ttl: Duration,
+    /// Its name in messages to the user.
+    pub what: String,
+}
+
+/// Waits until the command may run, runs it, and gives back what it held.
+pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Result<(), Failure> {
+    let mut signals = Signals::listen()?;
+    let mut lock = Lock::new(&target.keys()?, hold.ttl).await?;
+    let done = async {
+        let token = signals.or(&hold.what, take(&mut lock, hold)).await?;
+        let mut running = Running::start(command, token)?;
+        let status = tokio::select! {
+            ended = running.child.wait() => ended?,
+            why = lock.lost() => return Err(format!("{} was lost: {why}", hold.what).into()),
+            why = signals.next() => {
+                // It is killed at once if the lock is lost meanwhile.
+                tokio::select! { () = running.stop() => {}, _ = lock.lost() => {} }
+                return Err(format!("{}: {why}", hold.what).into());
+            }
+        };
+        if status.success() { Ok(()) } else { Err(format!("{} ended with {status}", command[0].display()).into()) }
+    };
+    let done = done.await;
+    let _ = lock.release().await; // If this fails, the lease expires.
+    done
+}
+
+/// Returns the fencing token.
+async fn take(lock: &mut Lock, Hold { key, limit, value, what, .. }: &Hold<'_>) -> Result<i64, Failure> {
+    let on_wait = |keys: &[KeyValue]| print_to_stderr(&format!("waiting, {what} is held by {}", holders(keys)));
+    let taken = match limit {
+        Some(limit) => lock.acquire(key, value, *limit as usize, on_wait).await,
+        None => lock.hold_key(key, value).await,
+    };
+    taken.map_err(|error| match error {
+        LockError::OrdinaryKey(plain) => {
+            format!("{what} needs all keys below {key}/, but {plain} is an ordinary key").into()
+        }
+        LockError::OtherLimit(other) => {
+            format!("{what} is held with the limit {other}, not {}", limit.unwrap_or(1)).into()
+        }
+        LockError::Lost(why) => format!("{what} was lost: {why}").into(),
+        other => other.to_string().into(),
+    })
+}
+
+fn holders(keys: &[KeyValue]) -> String {
+    let names = keys.iter().map(|key| match key.value.is_empty() {
+        true => String::from_utf8_lossy(&key.key).into_owned(),
+        false => String::from_utf8_lossy(&key.value).into_owned(),
+    });
+    names.collect::<Vec<_>>().join(", ")
+}
+
+/// A command that is killed, with all its descendants, when this is dropped. It has no process group of its own, because it
+/// could not read from the terminal then.
+struct Running {
+    child: Child,
+    /// The processes that got SIGTERM. Once the command has ended, its descendants cannot be found again.
+    terminated: Vec<Process>,
+}
+
+impl Running {
+    fn start(command: &[OsString], token: i64) -> Result<Running, Failure> {
+        let child = Command::new(&command[0]).args(&command[1..]).env("FENCE_TOKEN", token.to_string()).spawn();
+        let child = child.map_err(|error| format!("{}: {error}", command[0].display()))?;
+        Ok(Running { child, terminated: Vec::new() })
+    }
+
+    /// Asks the command to end, and gives it some time.
+    async fn stop(&mut self) {
+        self.terminated = with_descendants(self.child.id());
+        self.terminated.iter().for_each(Process::terminate);
+        let all_ended = async {
+            let _ = self.child.wait().await;
+            // A shell ends at once, while the program that it has started cleans up.
+            while self.terminated.iter().any(Process::is_alive) {
+                sleep(POLL_EVERY).await;
+            }
+        };
+        let _ = timeout(GRACE, all_ended).await;
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let left = self.terminated.iter().filter(|process| process.is_alive()).map(|process| process.pid);
+        with_descendants(left.chain(self.child.id())).iter().for_each(Process::kill);
+    }
+}
+
+fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<Process> {
+    raftdeck_shared::system::with_descendants(pids).into_iter().filter_map(Process::of).collect()
+}

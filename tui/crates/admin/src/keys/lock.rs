@@ -1,0 +1,133 @@
+//! `raftdeck lock` and `elect`: a command that runs while it holds a lock, or leads.
+
+use std::{ffi::OsString, time::Duration};
+
+use clap::Args;
+use raftdeck_shared::client::KeyRange;
+use raftdeck_text::duration;
+
+use super::held::{self, Hold};
+use crate::{
+    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Statuses, roles},
+    connect::{InGroup, Target},
+    failure::Failure,
+};
+
+#[derive(Clone, Debug, Args)]
+pub struct Lock {
+    /// Name of the lock
+    name: String,
+    /// How many commands may hold it at the same time
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    limit: u32,
+    /// If this machine fails, the lock is free after this time
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    ttl: Duration,
+    #[command(flatten)]
+    group: InGroup,
+    /// Command to run; its variable FENCE_TOKEN is a number that grows with each holder
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+impl Change for Lock {
+    const ROLES: Roles = roles::USERS_OF_JOBS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<usize>;
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(count_contenders(context, self.group, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        Ok(((), preview("lock", &self.name, *contenders)))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        lock(&context.target()?, self).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Elect {
+    /// Name of the election
+    name: String,
+    /// Value to publish while elected [default: host name and process]
+    #[arg(long, value_name = "TEXT")]
+    value: Option<String>,
+    /// If this machine fails, another command is elected after this time
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    ttl: Duration,
+    #[command(flatten)]
+    group: InGroup,
+    /// Command to run; its variable FENCE_TOKEN is a number that grows with each leader
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+impl Change for Elect {
+    const ROLES: Roles = roles::USERS_OF_JOBS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it runs a program, which needs the terminal");
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<usize>;
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(count_contenders(context, self.group, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        Ok(((), preview("election", &self.name, *contenders)))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        elect(&context.target()?, self).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// This process, as others see it: `HOST:PID`.
+fn own_name() -> String {
+    format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
+}
+
+async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
+    let Lock { name, limit, ttl, group, command } = args;
+    let target = &group.select(target.clone()).await?;
+    let (value, what) = (own_name(), format!("lock {name}"));
+    held::run(target, &Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what }, command).await
+}
+
+async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
+    let Elect { name, value, ttl, group, command } = args;
+    let target = &group.select(target.clone()).await?;
+    let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
+    held::run(target, &Hold { key: name, limit: Some(1), value, ttl: *ttl, what }, command).await
+}
+
+async fn count_contenders(context: &Context, group: InGroup, name: &str) -> Result<usize, Failure> {
+    let target = group.select(context.target()?).await?;
+    let (keys, _) = target.keys()?.read_all(KeyRange::prefix(format!("{name}/"))).await?;
+    Ok(keys.len())
+}
+
+fn preview(kind: &str, name: &str, contenders: Option<usize>) -> Preview {
+    let Some(contenders) = contenders else { return Preview::default() };
+    let now = format!("holders and waiters: {contenders}");
+    Preview::new(format!("Wait for {kind} {name}?"), now, "the command runs when it is its turn")
+}

@@ -1,0 +1,100 @@
+//! `keys revoke`: ends a lease, which deletes its keys.
+
+use clap::Args;
+use raftdeck_shared::wire::FindKeysRequest;
+use raftdeck_text::count;
+use serde_json::json;
+
+use super::rows;
+use crate::{
+    command::{
+        ActionKind, Adjustable, Change, Chosen, Cluster, Condition, Context, ForRows, Impact, Outcome, Preview, Roles,
+        Statuses, roles,
+    },
+    connect::{InGroup, Target},
+    failure::Failure,
+    list::{Reader, object::ObjectId},
+};
+
+#[derive(Clone, Debug, Args)]
+pub struct Revoke {
+    /// Id of the lease, in hexadecimal
+    #[arg(value_parser = lease_id)]
+    lease: i64,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+fn lease_id(text: &str) -> Result<i64, &'static str> {
+    u64::from_str_radix(text, 16).map(u64::cast_signed).map_err(|_| "expected up to 16 hexadecimal digits")
+}
+
+/// The keys of a lease.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Attached {
+    Counted {
+        keys: usize,
+        first: String,
+    },
+    /// The leader searches only its first leases, and this one is not among them.
+    Unknown,
+}
+
+impl Change for Revoke {
+    const ROLES: Roles = roles::USERS_OF_JOBS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<Attached>;
+    type Plan = Option<Attached>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(async { attached(&self.group.select(context.target()?).await?, self.lease).await }).await
+    }
+
+    fn plan(&self, _: &Cluster, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(old) = old else { return Ok((None, Preview::default())) };
+        let now = match old {
+            Attached::Counted { keys: 0, .. } => "no keys".into(),
+            Attached::Counted { keys, first } => format!("{}; the first is {first}", count(*keys, "key")),
+            Attached::Unknown => "its keys are not counted: there are too many leases to search".into(),
+        };
+        let after = "the lease and its keys are gone; a lock that it held is free";
+        Ok((Some(old.clone()), Preview::new(format!("Revoke lease {:x}?", self.lease), now, after)))
+    }
+
+    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let target = self.group.select(context.target()?).await?;
+        let lease = format!("{:x}", self.lease);
+        let condition = Condition::if_confirmed(shown, context);
+        condition.check(&format!("the keys of lease {lease}"), attached(&target, self.lease)).await?;
+        target.keys()?.revoke(self.lease).await?;
+        Ok(Outcome::new(&json!({ "lease": lease }), format!("lease {lease} revoked")))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Revoke {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Lease(lease)] = chosen.objects[..] else { return Err(chosen.expected("one lease")) };
+        Ok(Revoke { lease, group: InGroup::default() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        vec![format!("{:x}", self.lease)]
+    }
+}
+
+async fn attached(target: &Target, lease: i64) -> Result<Attached, Failure> {
+    let message =
+        FindKeysRequest { words: vec![format!("{lease:x}")], without_keys: true, ..FindKeysRequest::default() };
+    let found = rows::find(&Reader::of(target)?, target.group, message).await?;
+    match found.leases.into_iter().find(|row| row.lease == lease) {
+        Some(row) => Ok(Attached::Counted { keys: usize::try_from(row.key_count)?, first: row.first_key }),
+        None if found.more_leases > 0 => Ok(Attached::Unknown),
+        None => Err(format!("there is no lease {lease:x}").into()),
+    }
+}

@@ -1,0 +1,163 @@
+//! A cluster that ends with the call that started it.
+
+use std::{
+    env, fs,
+    io::Write as _,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use raftdeck_shared::{cluster::ClusterFile, system};
+use raftdeck_text::shell_path;
+use rustix::fs::{Access, access, statvfs};
+
+use crate::{
+    connect::{Target, View, ready, time},
+    launch::{
+        directory::ClusterDirectory,
+        owner::{self, Owner},
+    },
+};
+
+/// The file with one line for each fault that a command has injected.
+const FAULTS_FILE: &str = "faults";
+
+/// Where Linux usually mounts a file system that lives in memory.
+const MEMORY_DIRECTORY: &str = "/dev/shm";
+
+/// With less free space than this, the nodes of a demo could report a low disk. A container has only 64 MB there by default.
+const DEMO_BYTES_MIN: u64 = 1 << 30;
+
+/// A cluster whose nodes are stopped, and whose folder is removed, when this value is dropped. If this process is killed,
+/// the nodes end by themselves.
+#[derive(Debug)]
+pub struct Temporary {
+    pub directory: ClusterDirectory,
+    dir: tempfile::TempDir,
+    _owner: Owner,
+}
+
+impl Temporary {
+    /// Creates the folder of the cluster, in `parent` or the system's temporary directory. No node runs yet.
+    pub fn create(verb: &str, parent: Option<&Path>, file: &ClusterFile) -> Result<Temporary, String> {
+        let parent = parent.map_or_else(env::temp_dir, Path::to_owned);
+        let dir = tempfile::Builder::new().prefix(&prefix(verb)).tempdir_in(&parent);
+        let dir = dir.map_err(|e| format!("{verb}: cannot make a folder in {}: {}", parent.display(), cause(&e)))?;
+        let directory = ClusterDirectory::create(dir.path(), file)?;
+        let owner = Owner::take(dir.path())?;
+        Ok(Temporary { directory, dir, _owner: owner })
+    }
+
+    /// Creates the folder of a demo, in memory if possible. Its data is deleted at the end, so it need not wait for a disk.
+    pub fn create_demo(file: &ClusterFile) -> Result<Temporary, String> {
+        let parent = memory_directory().filter(|directory| has_room(directory, DEMO_BYTES_MIN));
+        Temporary::create("demo", parent, file)
+    }
+
+    /// Returns the faults that were injected so far, from any terminal.
+    pub fn faults(&self) -> Vec<String> {
+        let text = fs::read_to_string(self.directory.dir.join(FAULTS_FILE)).unwrap_or_default();
+        text.lines().map(str::to_owned).collect()
+    }
+
+    /// Starts all nodes and waits until a leader is elected.
+    pub async fn start(&self) -> Result<View, String> {
+        let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
+        ready::start_all(&self.directory, &nodes, None).await
+    }
+
+    /// Starts all nodes, and does not wait for their first election. In slow motion, their timers have only just begun then.
+    pub async fn start_without_leader(&self) -> Result<(), String> {
+        let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
+        if !self.directory.file.timing.is_slow_motion() {
+            return ready::start(&self.directory, &nodes).await;
+        }
+        let start = async {
+            ready::start(&self.directory, &nodes).await?;
+            ready::connected(&self.directory).await;
+            Ok(())
+        };
+        time::stopped_during(&Target::of_directory(&self.directory), start).await
+    }
+
+    /// Stops the nodes, and leaves their logs and data in the returned folder.
+    pub fn keep(mut self) -> PathBuf {
+        self.dir.disable_cleanup(true);
+        self.directory.dir.clone()
+    }
+}
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        // The cluster file on disk also has the nodes that were added since.
+        let directory = ClusterDirectory::open(&self.directory.dir).unwrap_or_else(|_| self.directory.clone());
+        let all: Vec<_> = directory.file.nodes.iter().collect();
+        let _ = directory.stop_now(&all);
+        all.iter().for_each(|node| directory.close_tab(node));
+    }
+}
+
+fn prefix(verb: &str) -> String {
+    format!("raftdeck-{verb}-")
+}
+
+/// Returns a directory in memory, unless the system has none or the user has chosen a place with `TMPDIR`.
+fn memory_directory() -> Option<&'static Path> {
+    let directory = Path::new(MEMORY_DIRECTORY);
+    (env::var_os("TMPDIR").is_none() && system::is_in_memory(directory)).then_some(directory)
+}
+
+fn has_room(directory: &Path, bytes: u64) -> bool {
+    let is_writable = access(directory, Access::WRITE_OK).is_ok();
+    is_writable && statvfs(directory).is_ok_and(|space| space.f_bavail * space.f_frsize >= bytes)
+}
+
+/// Returns the folder of the one demo that this user is running.
+pub fn running_demo() -> Result<PathBuf, String> {
+    let user = rustix::process::geteuid().as_raw();
+    let is_running_demo = |entry: &fs::DirEntry| {
+        entry.file_name().to_string_lossy().starts_with(&prefix("demo"))
+            && entry.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)
+            && owner::held_lock(&entry.path()).is_some()
+    };
+    let on_disk = env::temp_dir();
+    let parents = memory_directory().into_iter().chain([on_disk.as_path()]);
+    let entries = parents.flat_map(fs::read_dir).flatten().flatten();
+    let mut demos = Vec::from_iter(entries.filter(is_running_demo).map(|entry| entry.path()));
+    demos.sort();
+    match &demos[..] {
+        [] => Err("no demo is running; start one with `raftdeck demo`".into()),
+        [only] => Ok(only.clone()),
+        _ => {
+            let options = Vec::from_iter(demos.iter().map(|dir| format!("--dir {}", shell_path(dir))));
+            Err(format!("{} demos are running; name one with {}", demos.len(), options.join(" or ")))
+        }
+    }
+}
+
+/// Notes a fault for [`Temporary::faults`]. Does nothing for any other cluster.
+pub fn note_fault(target: &Target, fault: &str) {
+    let Some(directory) = &target.directory else { return };
+    if owner::held_lock(&directory.dir).is_some() {
+        let file = fs::OpenOptions::new().create(true).append(true).open(directory.dir.join(FAULTS_FILE));
+        let _ = file.and_then(|mut file| file.write_all(format!("{fault}\n").as_bytes())); // The fault itself has succeeded.
+    }
+}
+
+/// Returns the system's message, without the random name that `tempfile` adds.
+fn cause(error: &std::io::Error) -> String {
+    error.raw_os_error().map_or_else(|| error.to_string(), |code| std::io::Error::from_raw_os_error(code).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_that_is_too_small_or_missing_has_no_room() {
+        let directory = tempfile::tempdir().unwrap();
+        assert!(has_room(directory.path(), 1));
+        assert!(!has_room(directory.path(), u64::MAX));
+        assert!(!has_room(&directory.path().join("missing"), 1));
+    }
+}

@@ -1,0 +1,274 @@
+//! A row and its values. The tables of the command line and the lists of the console both draw these.
+
+use std::{cmp::Ordering, sync::Arc};
+
+use raftdeck_shared::{
+    plain::{escaped, plain, without_colours},
+    query::Query,
+};
+use raftdeck_text::{
+    cells::{CHARS_MAX, clean, natural},
+    tone::Tone,
+    values::{date_time, now_ms, span_ms},
+    zone::{Zone, age},
+};
+
+use super::object::ObjectId;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Row {
+    /// The cursor and the marks stay with it. A page may begin with it.
+    pub id: String,
+    /// What an action on it changes. A cut link is a fault at each of its ends.
+    pub objects: Vec<ObjectId>,
+    /// The jobs that a jump from it shows.
+    pub jobs: Option<Query>,
+    /// Its object is paused, suspended, quiet or draining, so an action that toggles this undoes it.
+    pub is_held: bool,
+    pub fields: Vec<(&'static str, Value, Tone)>,
+    /// Texts for forms and filters, unchanged. `y` copies `copy` or `command` in the list, and `content` on the page.
+    arguments: Vec<(&'static str, String)>,
+}
+
+impl Row {
+    pub fn new(id: &impl ToString) -> Row {
+        Row { id: id.to_string(), ..Row::default() }
+    }
+
+    pub fn of(mut self, object: impl Into<Option<ObjectId>>) -> Row {
+        self.objects.extend(object.into());
+        self
+    }
+
+    pub fn leading_to(self, jobs: Query) -> Row {
+        Row { jobs: Some(jobs), ..self }
+    }
+
+    pub fn held(self, is_held: bool) -> Row {
+        Row { is_held, ..self }
+    }
+
+    pub fn toned(mut self, name: &'static str, value: impl Into<Value>, tone: Tone) -> Row {
+        self.fields.extend(Some((name, value.into(), tone)).filter(|(_, value, _)| *value != Value::None));
+        self
+    }
+
+    pub fn field(self, name: &'static str, value: impl Into<Value>) -> Row {
+        self.toned(name, value, Tone::Plain)
+    }
+
+    /// A field that names the row, and an argument of the same name.
+    pub fn name(self, name: &'static str, text: &str) -> Row {
+        self.toned(name, text, Tone::Title).argument(name, Some(text))
+    }
+
+    pub fn argument(mut self, name: &'static str, text: Option<impl ToString>) -> Row {
+        self.arguments.extend(text.map(|text| (name, text.to_string())));
+        self
+    }
+
+    pub fn get(&self, name: &str) -> Option<(&Value, Tone)> {
+        self.fields.iter().find(|(known, ..)| *known == name).map(|(_, value, tone)| (value, *tone))
+    }
+
+    pub fn given(&self, name: &str) -> Option<&str> {
+        self.arguments.iter().find(|(known, _)| *known == name).map(|(_, text)| &**text)
+    }
+
+    /// Replaces a field, or adds it. Unlike [`Row::field`], it keeps an empty text.
+    pub fn set(&mut self, name: &'static str, text: String) {
+        self.fields.retain(|(known, ..)| *known != name);
+        self.fields.push((name, Value::Text(text), Tone::Plain));
+    }
+
+    /// Returns a field as the command line prints it.
+    pub fn cell(&self, name: &str) -> String {
+        match self.get(name) {
+            None => "-".to_owned(),
+            Some((Value::Text(text), _)) => plain(text),
+            Some((Value::Time(at_ms), _)) => date_time(*at_ms),
+            Some((value, _)) => value.brief(Zone::Utc, now_ms()),
+        }
+    }
+}
+
+/// The settings of an object, each with its name.
+pub type Values<const N: usize> = [(&'static str, Option<String>); N];
+
+/// Describes values in one line: `running 5, rate 100/1m`.
+pub fn describe_values<const N: usize>(values: Values<N>, if_none: &str) -> String {
+    let set = Vec::from_iter(values.into_iter().filter_map(|(name, value)| Some(format!("{name} {}", value?))));
+    if set.is_empty() { if_none.to_owned() } else { set.join(", ") }
+}
+
+/// Texts are as they came, and are made safe when they are drawn.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    None,
+    Text(String),
+    Number(u64),
+    /// Milliseconds.
+    Span(u64),
+    /// A unix time.
+    Time(u64),
+    /// The same, shown by its distance from now.
+    Age(u64),
+    /// Only for a page. They are safe to draw.
+    Lines(Arc<Vec<String>>),
+}
+
+impl Value {
+    /// Keeps all lines of a text, and indents JSON.
+    pub fn block(bytes: &[u8]) -> Value {
+        let lines = lines(indented(bytes).as_ref().map_or(bytes, String::as_bytes));
+        if lines.is_empty() { Value::None } else { Value::Lines(Arc::new(lines)) }
+    }
+
+    /// Its text in a column, safe to draw.
+    pub fn brief(&self, zone: Zone, now_ms: u64) -> String {
+        match self {
+            Value::None => String::new(),
+            Value::Text(text) => clean(text),
+            Value::Number(number) => number.to_string(),
+            Value::Span(ms) => span_ms(*ms),
+            Value::Time(at_ms) => zone.brief(*at_ms, now_ms),
+            Value::Age(at_ms) => age(*at_ms, now_ms),
+            Value::Lines(lines) => lines.first().cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Its lines on a page, safe to draw.
+    pub fn whole(&self, zone: Zone, now_ms: u64) -> Arc<Vec<String>> {
+        match self {
+            Value::Lines(lines) => Arc::clone(lines),
+            Value::Text(text) => Arc::new(lines(text.as_bytes())),
+            Value::Time(at_ms) => Arc::new(vec![zone.whole(*at_ms, now_ms)]),
+            other => Arc::new(vec![other.brief(zone, now_ms)]),
+        }
+    }
+
+    /// Returns the text in which a filter searches.
+    pub fn searched(&self) -> Option<String> {
+        match self {
+            Value::Text(text) => Some(text.clone()),
+            Value::Number(number) => Some(number.to_string()),
+            _ => None,
+        }
+    }
+
+    pub fn is_number(&self) -> bool {
+        matches!(self, Value::Number(_) | Value::Span(_) | Value::Age(_))
+    }
+
+    /// Names ascend, numbers descend, the oldest is first, and what is missing is last.
+    pub fn order(a: Option<&Value>, b: Option<&Value>) -> Ordering {
+        match (a, b) {
+            (Some(Value::Text(a)), Some(Value::Text(b))) => natural(a).cmp(&natural(b)),
+            (Some(Value::Number(a) | Value::Span(a)), Some(Value::Number(b) | Value::Span(b))) => b.cmp(a),
+            (Some(Value::Time(a) | Value::Age(a)), Some(Value::Time(b) | Value::Age(b))) => a.cmp(b),
+            _ => (a.is_none(), !a.is_some_and(Value::is_number)).cmp(&(b.is_none(), !b.is_some_and(Value::is_number))),
+        }
+    }
+}
+
+/// Splits bytes into lines that are safe to draw. A long line becomes several.
+pub fn lines(bytes: &[u8]) -> Vec<String> {
+    let mut all = Vec::new();
+    for line in without_colours(bytes).split_inclusive(|byte| *byte == b'\n') {
+        let line = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).unwrap_or(line);
+        let parts = Vec::from_iter(line.split(|byte| *byte == b'\t').map(escaped));
+        let characters = Vec::from_iter(parts.join("    ").chars());
+        all.extend(characters.chunks(CHARS_MAX).map(|part| clean(&String::from_iter(part))));
+        all.extend(characters.is_empty().then(String::new));
+    }
+    all
+}
+
+/// Indents an object or an array of JSON. Its numbers and the order of its fields stay as they are.
+fn indented(bytes: &[u8]) -> Option<String> {
+    let text = str::from_utf8(bytes).ok().filter(|text| text.trim_start().starts_with(['{', '[']))?;
+    serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
+    let (mut out, mut depth, mut is_quoted, mut is_escaped) = (String::new(), 0_usize, false, false);
+    let line = |depth: usize| format!("\n{}", "  ".repeat(depth.min(20)));
+    for c in text.chars() {
+        match c {
+            _ if is_quoted => (is_quoted, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\'),
+            '"' => is_quoted = true,
+            '{' | '[' => depth += 1,
+            '}' | ']' => {
+                depth -= 1;
+                out.truncate(out.trim_end().len());
+                out.extend((!out.ends_with(['{', '['])).then(|| line(depth)));
+            }
+            _ if c.is_whitespace() => continue,
+            _ => {}
+        }
+        out.push(c);
+        match c {
+            '{' | '[' | ',' if !is_quoted => out += &line(depth),
+            ':' if !is_quoted => out.push(' '),
+            _ => {}
+        }
+    }
+    Some(out)
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Value {
+        if text.is_empty() { Value::None } else { Value::Text(text) }
+    }
+}
+
+impl From<&str> for Value {
+    fn from(text: &str) -> Value {
+        text.to_owned().into()
+    }
+}
+
+impl From<u64> for Value {
+    fn from(number: u64) -> Value {
+        Value::Number(number)
+    }
+}
+
+impl From<u32> for Value {
+    fn from(number: u32) -> Value {
+        Value::Number(number.into())
+    }
+}
+
+impl<T: Into<Value>> From<Option<T>> for Value {
+    fn from(value: Option<T>) -> Value {
+        value.map_or(Value::None, Into::into)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn json_is_indented_and_nothing_else_changes() {
+        let text = r#" {"z":1.10,"a":[ ],"q":"a\\\", {b}: ","n":{"big":12345678901234567890123}}"#;
+        let expected = "{\n  \"z\": 1.10,\n  \"a\": [],\n  \"q\": \"a\\\\\\\", {b}: \",\n  \"n\": {\n    \"big\": 12345678901234567890123\n  }\n}";
+        assert_eq!(indented(text.as_bytes()).as_deref(), Some(expected));
+        assert_eq!(indented(b"{\"a\": "), None);
+    }
+
+    #[test]
+    fn lines_stay_lines_and_controls_become_text() {
+        assert_eq!(lines(b"a\tb\r\n\n\x1b[2J\xff"), ["a    b", "", "\\u{1b}[2J\\xff"]);
+        assert_eq!(lines(&[b'x'; 1000]).concat().len(), 1000);
+    }
+
+    proptest! {
+        #[test]
+        fn indented_json_has_the_same_value(texts in proptest::collection::vec(r#"[\\"{}\[\],: a\n]{0,6}"#, 3)) {
+            let value = serde_json::json!({ &texts[0]: [texts[1], {}, { "x": texts[2] }] });
+            let text = indented(value.to_string().as_bytes()).unwrap();
+            prop_assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), value);
+        }
+    }
+}

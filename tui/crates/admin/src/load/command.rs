@@ -1,0 +1,169 @@
+//! `load`: a light, mixed load on a running cluster. Each acknowledged job is followed to its end.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use anyhow::Context as _;
+use clap::Args;
+use raftdeck_text::{clock, count, now_ms, values};
+use serde::Serialize;
+use serde_json::json;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::{Load, News, Totals};
+use crate::{
+    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Shown, Statuses, roles},
+    connect::{CALL_TIMEOUT, Target},
+    failure::Failure,
+    jobs::text::count_jobs,
+    out::Out,
+    signals::Signals,
+};
+
+/// Rows between two heads of the table.
+const ROWS_PER_HEAD: u64 = 20;
+
+#[derive(Clone, Debug, Args)]
+pub struct LoadArgs {
+    /// Jobs per second
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    rate: u32,
+    /// Stop after this long [default: when interrupted]
+    #[arg(long = "for", value_name = "DURATION", value_parser = values::duration)]
+    length: Option<Duration>,
+}
+
+impl Change for LoadArgs {
+    const ROLES: Roles = roles::SUBMITTERS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<Cluster>;
+    type Plan = ();
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(async { Cluster::gather(&context.target()?).await }).await
+    }
+
+    fn plan(&self, _: &Cluster, cluster: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(cluster) = cluster else { return Ok(((), Preview::default())) };
+        let end = self
+            .length
+            .map_or("until it is stopped".to_owned(), |length| format!("for {}", values::format_duration(length)));
+        let after = format!("{} jobs a second arrive, {end}; some fail on purpose", self.rate);
+        Ok(((), Preview::new("Submit test jobs?", cluster.quorum(), after)))
+    }
+
+    async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// What happened in one second.
+#[derive(Debug, Default, Serialize)]
+struct Second {
+    at_ms: u64,
+    submitted: u64,
+    ended: u64,
+    unanswered: u64,
+    /// Acknowledged jobs that have not ended, at the end of the second.
+    open: usize,
+    submit_p50_ms: Option<f64>,
+    submit_max_ms: Option<f64>,
+    #[serde(skip)]
+    latencies: Vec<Duration>,
+}
+
+impl Second {
+    fn add(&mut self, news: &News) {
+        match news {
+            News::Acknowledged { after, .. } => {
+                self.submitted += 1;
+                self.latencies.push(*after);
+            }
+            News::Unanswered => self.unanswered += 1,
+            News::Ended { .. } | News::Gone { .. } => self.ended += 1,
+            News::Waited | News::Violation(_) => {}
+        }
+    }
+
+    fn finish(mut self, open: usize) -> Second {
+        (self.at_ms, self.open) = (now_ms(), open);
+        self.latencies.sort_unstable();
+        let ms = |latency: &Duration| (latency.as_secs_f64() * 10_000.0).round() / 10.0;
+        self.submit_p50_ms = self.latencies.get(self.latencies.len() / 2).map(ms);
+        self.submit_max_ms = self.latencies.last().map(ms);
+        self
+    }
+
+    fn print(&self, row: u64, out: &Out) -> Result<(), Failure> {
+        if row.is_multiple_of(ROWS_PER_HEAD) {
+            out.note("TIME (UTC)    SUBMITTED  ENDED   OPEN  UNANSWERED  SUBMIT MEDIAN   SLOWEST")?;
+        }
+        let Second { at_ms, submitted, ended, unanswered, open, .. } = self;
+        let ms = |ms: Option<f64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"));
+        let (p50, max) = (ms(self.submit_p50_ms), ms(self.submit_max_ms));
+        out.print(self, || {
+            format!("{}  {submitted:>9}  {ended:>5}  {open:>5}  {unanswered:>10}  {p50:>13}  {max:>8}", clock(*at_ms))
+        })
+    }
+}
+
+async fn run(target: &Target, args: &LoadArgs, out: &Out) -> Result<(), Failure> {
+    let mut signals = Signals::of(&target.caller).context("load")?;
+    // Fails at once without a cluster, or if it accepts no jobs.
+    target.client_of_caller()?.members(CALL_TIMEOUT).await?;
+    let mut load = Load::start(Arc::new(target.client()?), args.rate);
+    let until = async {
+        tokio::select! {
+            _ = signals.next() => {}
+            () = async { match args.length { Some(length) => sleep(length).await, None => pending().await } } => {}
+        }
+    };
+    watch(&mut load, until, out).await?;
+    out.note(&format!("no more submits; waiting for {} to end", count(load.open(), "job")))?;
+    tokio::select! {
+        () = load.finish() => {}
+        why = signals.next() => return Err(format!("load: {why}").into()),
+    }
+    conclude("load", &load, out)
+}
+
+/// Prints a line a second until `until` is over.
+async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> Result<(), Failure> {
+    let mut until = std::pin::pin!(until);
+    let mut seconds = interval(Duration::from_secs(1));
+    seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    seconds.tick().await;
+    let (mut second, mut rows) = (Second::default(), 0);
+    loop {
+        tokio::select! {
+            Some(news) = load.next() => second.add(&news),
+            _ = seconds.tick() => {
+                std::mem::take(&mut second).finish(load.open()).print(rows, out)?;
+                rows += 1;
+            }
+            () = &mut until => return Ok(()),
+        }
+    }
+}
+
+/// Prints how the jobs of a load have ended. Fails if one was lost or did not end as it was meant to.
+pub fn conclude(command: &str, load: &Load, out: &Out) -> Result<(), Failure> {
+    let Totals { submitted, completed, discarded, unanswered, lost, wrong } = load.totals;
+    out.print(&json!(load.totals), || {
+        let open = if unanswered == 0 { String::new() } else { format!(", {unanswered} submits without an answer") };
+        let wrong = if wrong == 0 { String::new() } else { format!(", {wrong} ended in another way") };
+        let submitted = count_jobs(submitted);
+        format!("{command}: {submitted} submitted, {completed} completed, {discarded} discarded (meant to fail){wrong}{open}, lost {lost}")
+    })?;
+    match load.violations.first() {
+        None => Ok(()),
+        Some(first) => Err(format!("{command}: {} of {submitted} jobs: {first}", lost + wrong).into()),
+    }
+}

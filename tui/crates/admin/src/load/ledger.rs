@@ -1,0 +1,357 @@
+//! The demo's own record of the jobs that the cluster has acknowledged, and its checks against the cluster.
+//!
+//! A job is lost if the cluster no longer has it although nobody has deleted it. It has completed twice if its history has two
+//! completions, or if a later check finds another completion than an earlier one. A retry by the operator excuses both.
+//!
+//! A failover could also undo the end of a job, so the newest finished jobs are checked again and again.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+use futures_util::{StreamExt as _, stream};
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{
+    audit,
+    client::{BulkAction, ClientError},
+    ids::JobId,
+    states,
+    wire::{Job, OperatorRequest, SearchAuditRequest, operator_request::Request},
+};
+use raftdeck_text::now_ms;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tonic::Code;
+
+use crate::{
+    audit::rows::{REQUESTS_MAX, search},
+    list::Reader,
+};
+
+/// The pause between two rounds of checks.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A read that takes longer than this has found no quorum. It allows for an election.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// One round checks at most this many jobs that have not finished, and this many that have.
+const OPEN_PER_ROUND: usize = 64;
+const FINISHED_PER_ROUND: usize = 5;
+
+/// How many finished jobs are still checked. Older ones are only counted.
+const FINISHED_MAX: usize = 300;
+
+const CONCURRENT_READS: usize = 16;
+
+/// The event in a job's history that shows a retry by the operator.
+const RETRIED: &str = "retried";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub acknowledged: u64,
+    pub completed: u64,
+    /// Discarded or cancelled, or deleted by the operator before a check.
+    pub ended_otherwise: u64,
+    pub lost: u64,
+    pub completed_twice: u64,
+    /// The last round got no answer, so more jobs may be lost than are counted.
+    pub is_unconfirmed: bool,
+}
+
+impl Tally {
+    /// Whether the cluster has broken one of its two promises.
+    pub fn is_broken(&self) -> bool {
+        self.lost > 0 || self.completed_twice > 0
+    }
+
+    /// The jobs that were waiting or running at their last check.
+    pub fn open(&self) -> u64 {
+        self.acknowledged - self.completed - self.ended_otherwise - self.lost
+    }
+
+    fn add(&mut self, entry: &Entry) {
+        self.acknowledged += 1;
+        match entry.state {
+            State::Open => {}
+            State::Completed => self.completed += 1,
+            State::EndedOtherwise => self.ended_otherwise += 1,
+            State::Lost => self.lost += 1,
+        }
+        self.completed_twice += u64::from(entry.has_completed_twice);
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Open,
+    Completed,
+    EndedOtherwise,
+    Lost,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    /// The log index of the submit.
+    index: u64,
+    acknowledged_ms: u64,
+    state: State,
+    /// The fencing token of the first completion that a check has found.
+    completed_token: Option<u64>,
+    has_completed_twice: bool,
+    /// The number of the last check of this job. The job that was checked longest ago is next.
+    last_check: u64,
+}
+
+/// What the cluster has answered about a job.
+#[derive(Debug)]
+enum Finding {
+    Found(Box<Job>),
+    Missing,
+    /// The job is missing. It does not count as lost, because the operator may have deleted it.
+    Deleted,
+}
+
+#[derive(Debug, Default)]
+struct Book {
+    entries: BTreeMap<u64, Entry>,
+    /// The jobs that are no longer checked.
+    closed: Tally,
+    checks: u64,
+}
+
+impl Book {
+    fn add(&mut self, id: u64, index: u64, acknowledged_ms: u64) {
+        let state = State::Open;
+        let entry =
+            Entry { index, acknowledged_ms, state, completed_token: None, has_completed_twice: false, last_check: 0 };
+        // A cluster that gives out an id again has forgotten the first job.
+        if let Some(earlier) = self.entries.insert(id, entry) {
+            self.closed.add(&Entry { state: State::Lost, ..earlier });
+        }
+    }
+
+    fn take(&mut self, id: u64, finding: &Finding) {
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        self.checks += 1;
+        entry.last_check = self.checks;
+        match finding {
+            Finding::Found(job) => return entry.compare(job),
+            Finding::Missing => entry.state = State::Lost,
+            Finding::Deleted if entry.state == State::Open => entry.state = State::EndedOtherwise,
+            Finding::Deleted => {}
+        }
+        self.close(id);
+    }
+
+    fn close(&mut self, id: u64) {
+        if let Some(entry) = self.entries.remove(&id) {
+            self.closed.add(&entry);
+        }
+    }
+
+    fn close_oldest(&mut self) {
+        let finished = self.entries.iter().rev().filter(|(_, entry)| entry.state != State::Open);
+        for id in Vec::from_iter(finished.skip(FINISHED_MAX).map(|(id, _)| *id)) {
+            self.close(id);
+        }
+    }
+
+    /// Returns the jobs that are next to be checked, up to a number of open ones and of finished ones.
+    fn due(&self, open: usize, finished: usize) -> Vec<(u64, Entry)> {
+        let mut all = Vec::from_iter(self.entries.iter().map(|(id, entry)| (*id, *entry)));
+        all.sort_by_key(|(_, entry)| entry.last_check);
+        let (open_jobs, finished_jobs): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|(_, entry)| entry.state == State::Open);
+        open_jobs.into_iter().take(open).chain(finished_jobs.into_iter().take(finished)).collect()
+    }
+
+    fn tally(&self) -> Tally {
+        let mut tally = self.closed;
+        self.entries.values().for_each(|entry| tally.add(entry));
+        tally
+    }
+}
+
+impl Entry {
+    fn compare(&mut self, job: &Job) {
+        self.state = match states::from_number(job.state) {
+            Some(JobState::Completed) => State::Completed,
+            Some(state) if state.is_final() => State::EndedOtherwise,
+            _ => State::Open,
+        };
+        let since_retry = job.history.iter().rev().take_while(|event| event.what != RETRIED);
+        let completions = since_retry.filter(|event| event.what == JobState::Completed.as_str()).count();
+        self.has_completed_twice |= completions > 1;
+        if self.state == State::Completed {
+            let was_retried = job.history.iter().any(|event| event.what == RETRIED);
+            let is_another = self.completed_token.is_some() && self.completed_token != job.completed_token;
+            self.has_completed_twice |= is_another && !was_retried;
+            self.completed_token = job.completed_token;
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Ledger {
+    book: Mutex<Book>,
+    tally: watch::Sender<Tally>,
+}
+
+impl Ledger {
+    fn book(&self) -> MutexGuard<'_, Book> {
+        self.book.lock().expect("no holder panics")
+    }
+
+    /// Enters a job that the cluster has acknowledged as new.
+    pub fn add(&self, id: u64, index: u64) {
+        self.book().add(id, index, now_ms());
+    }
+
+    /// Enters a job whose submit may have returned an earlier job, as one with a unique key does.
+    pub fn add_unless_known(&self, id: u64, index: u64) {
+        let mut book = self.book();
+        if !book.entries.contains_key(&id) {
+            book.add(id, index, now_ms());
+        }
+    }
+
+    /// Returns the tally, which changes after each round of checks.
+    pub fn subscribe(&self) -> watch::Receiver<Tally> {
+        self.tally.subscribe()
+    }
+
+    /// Checks some jobs every second, until the future is dropped.
+    pub async fn keep_checking(&self, cluster: &Reader) {
+        loop {
+            let due = self.book().due(OPEN_PER_ROUND, FINISHED_PER_ROUND);
+            self.check(cluster, due, READ_TIMEOUT).await;
+            sleep(ROUND_INTERVAL).await;
+        }
+    }
+
+    /// Checks all the newest jobs once more, and returns the tally. `read_timeout` applies to each read.
+    pub async fn final_check(&self, cluster: &Reader, read_timeout: Duration) -> Tally {
+        let due = self.book().due(FINISHED_MAX, FINISHED_MAX);
+        self.check(cluster, due, read_timeout).await
+    }
+
+    /// Gives up at the first read that gets no answer.
+    async fn check(&self, cluster: &Reader, jobs: Vec<(u64, Entry)>, read_timeout: Duration) -> Tally {
+        let read = |(id, entry): (u64, Entry)| async move { (id, find(cluster, id, entry, read_timeout).await) };
+        let mut findings = stream::iter(jobs).map(read).buffer_unordered(CONCURRENT_READS);
+        let mut is_unconfirmed = false;
+        while let Some((id, finding)) = findings.next().await {
+            let Some(finding) = finding else {
+                is_unconfirmed = true;
+                break;
+            };
+            self.book().take(id, &finding);
+        }
+        let mut book = self.book();
+        book.close_oldest();
+        let tally = Tally { is_unconfirmed, ..book.tally() };
+        self.tally.send_if_modified(|before| std::mem::replace(before, tally) != tally);
+        tally
+    }
+}
+
+/// Reads a job from a leader that a majority has confirmed. Returns `None` if there is no answer.
+async fn find(cluster: &Reader, id: u64, entry: Entry, read_timeout: Duration) -> Option<Finding> {
+    match cluster.client.get(JobId(id), entry.index, read_timeout).await {
+        Ok(reply) => Some(Finding::Found(Box::new(reply.job?))),
+        Err(ClientError::Refused { code: Code::NotFound, .. }) => {
+            let request =
+                SearchAuditRequest { limit: REQUESTS_MAX, since_ms: entry.acknowledged_ms, ..Default::default() };
+            let log = timeout(read_timeout, search(cluster, &request)).await.ok()?.ok()?.found;
+            let was_deleted = log.requests.iter().filter_map(audit::request).any(may_delete_jobs);
+            Some(if was_deleted { Finding::Deleted } else { Finding::Missing })
+        }
+        Err(_) => None,
+    }
+}
+
+/// A purge deletes jobs, and so may a change of the retention.
+fn may_delete_jobs(asked: &OperatorRequest) -> bool {
+    matches!(asked.request, Some(Request::Purge(_) | Request::DeleteJobs(_)))
+        || asked.bulk.as_ref().is_some_and(|bulk| matches!(bulk.action.parse(), Ok(BulkAction::Purge)))
+        || !asked.config_change.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::JobEvent;
+
+    use super::*;
+
+    fn found(state: JobState, completed_token: Option<u64>, history: &str) -> Finding {
+        let event = |what: &str| JobEvent { what: what.into(), ..JobEvent::default() };
+        let history = history.split(' ').map(event).collect();
+        Finding::Found(Box::new(Job { state: state.number().into(), completed_token, history, ..Job::default() }))
+    }
+
+    fn tally_after(findings: &[Finding]) -> Tally {
+        let mut book = Book::default();
+        book.add(7, 3, 0);
+        findings.iter().for_each(|finding| book.take(7, finding));
+        book.tally()
+    }
+
+    fn completed(token: u64) -> Finding {
+        found(JobState::Completed, Some(token), "submitted claimed completed")
+    }
+
+    #[test]
+    fn a_job_that_is_checked_again_counts_once() {
+        let tally = tally_after(&[found(JobState::Running, None, "submitted claimed"), completed(4), completed(4)]);
+        assert_eq!(tally, Tally { acknowledged: 1, completed: 1, ..Tally::default() });
+    }
+
+    #[test]
+    fn a_job_is_lost_if_it_vanishes_before_or_after_its_end_or_if_its_id_is_used_again() {
+        let lost = Tally { acknowledged: 1, lost: 1, ..Tally::default() };
+        assert_eq!(tally_after(&[Finding::Missing]), lost);
+        assert_eq!(tally_after(&[completed(4), Finding::Missing, completed(4)]), lost);
+        let mut book = Book::default();
+        book.add(7, 3, 0);
+        book.add(7, 3, 0);
+        assert_eq!(book.tally(), Tally { acknowledged: 2, ..lost });
+    }
+
+    #[test]
+    fn a_second_completion_shows_in_the_history_or_in_the_token() {
+        let twice = Tally { acknowledged: 1, completed: 1, completed_twice: 1, ..Tally::default() };
+        assert_eq!(
+            tally_after(&[found(JobState::Completed, Some(9), "submitted claimed completed claimed completed")]),
+            twice
+        );
+        assert_eq!(tally_after(&[completed(4), found(JobState::Available, None, "submitted"), completed(9)]), twice);
+    }
+
+    #[test]
+    fn what_the_operator_asks_for_breaks_no_promise() {
+        let retried = found(JobState::Completed, Some(9), "submitted claimed completed retried claimed completed");
+        assert!(!tally_after(&[completed(4), retried]).is_broken());
+        assert_eq!(
+            tally_after(&[completed(4), Finding::Deleted]),
+            Tally { acknowledged: 1, completed: 1, ..Tally::default() }
+        );
+    }
+
+    #[test]
+    fn a_long_demo_keeps_few_jobs_and_checks_them_in_turn() {
+        let mut book = Book::default();
+        for id in 0..1_000 {
+            book.add(id, id, 0);
+            book.take(id, &completed(id));
+            book.close_oldest();
+        }
+        assert_eq!((book.entries.len(), book.tally().completed), (FINISHED_MAX, 1_000));
+        let (first, _) = book.due(0, 1)[0];
+        book.take(first, &completed(first));
+        assert_eq!(book.due(0, 1)[0].0, first + 1);
+    }
+}

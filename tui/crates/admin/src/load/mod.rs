@@ -1,0 +1,398 @@
+//! A light, mixed load: jobs of several handlers, queues, priorities and delays, a few of which fail on purpose.
+//!
+//! Each job that the cluster acknowledges is followed to its end. It must end once, and as it was meant to. Its id must be higher
+//! than all that its group had given out before, and it must not begin before a job that it waits for has completed.
+
+pub mod command;
+pub mod ledger;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    groups::group_of_job,
+    ids::{GroupId, JobId},
+    query::error_line,
+    states, task,
+    wire::{After, Job, NewJob, Submitted},
+};
+use raftdeck_text::count;
+use serde::Serialize;
+use tokio::{
+    sync::{Semaphore, mpsc, watch},
+    task::JoinSet,
+    time::{interval, sleep, timeout},
+};
+use tonic::Code;
+
+use crate::{connect::CALL_TIMEOUT, jobs::text::job_state};
+
+/// When no more jobs are submitted, and none has ended for this long, the others do not end any more. The lease of a killed node
+/// has to end first.
+pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The pause between two looks at a job grows from here ...
+const LOOK_MIN: Duration = Duration::from_millis(50);
+/// ... to here.
+const LOOK_MAX: Duration = Duration::from_secs(2);
+
+/// Most violations that are kept with their text.
+pub const VIOLATIONS_MAX: usize = 100;
+
+/// A job that another one waits for runs after this time, so that a child which begins too early is seen.
+const PARENT_DELAY_MS: u64 = 2_000;
+
+/// The load of `chaos` has at most the jobs of so many seconds open ...
+const OPEN_SECONDS: usize = 4;
+/// ... or so many.
+const OPEN_MIN: usize = 16;
+
+/// The client for the nodes that a cluster has at the time.
+pub type Clients = watch::Receiver<Arc<Client>>;
+
+/// Jobs that are submitted and followed.
+#[derive(Debug)]
+pub struct Load {
+    submitting: JoinSet<()>,
+    news: mpsc::UnboundedReceiver<News>,
+    open: BTreeSet<u64>,
+    pub totals: Totals,
+    /// Jobs that have waited for another one, and have ended.
+    pub children: u64,
+    /// Jobs that were lost, or that did not end as they were meant to.
+    pub violations: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Totals {
+    /// Jobs that the cluster has acknowledged.
+    pub submitted: u64,
+    pub completed: u64,
+    /// They were meant to fail.
+    pub discarded: u64,
+    /// Submits without an answer. Their jobs may exist.
+    pub unanswered: u64,
+    /// Acknowledged jobs that are gone, or that did not end.
+    pub lost: u64,
+    /// Jobs that ended in another way than they were meant to.
+    pub wrong: u64,
+}
+
+/// What became of a job.
+#[derive(Debug)]
+pub enum News {
+    Acknowledged {
+        id: u64,
+        after: Duration,
+    },
+    Unanswered,
+    Ended {
+        id: u64,
+        finished_at_ms: u64,
+        verdict: Result<JobState, String>,
+    },
+    Gone {
+        id: u64,
+    },
+    /// A job has ended after the one that it waited for.
+    Waited,
+    Violation(String),
+}
+
+impl Load {
+    /// Starts to submit this many jobs a second.
+    pub fn start(client: Arc<Client>, rate: u32) -> Load {
+        Load::begin(watch::channel(client).1, rate, None)
+    }
+
+    /// As [`Load::start`]. Every fifth job is in one of `queues`, and a further job in one of them waits for it.
+    ///
+    /// While the jobs of some seconds have not ended, submits are left out: an overloaded cluster must be able to recover.
+    pub fn with_children(clients: Clients, rate: u32, queues: Vec<String>) -> Load {
+        Load::begin(clients, rate, Some(queues))
+    }
+
+    fn begin(clients: Clients, rate: u32, queues: Option<Vec<String>>) -> Load {
+        let (sender, news) = mpsc::unbounded_channel();
+        let mut submitting = JoinSet::new();
+        submitting.spawn(submit_steadily(clients, rate, queues, sender));
+        Load { submitting, news, open: BTreeSet::new(), totals: Totals::default(), children: 0, violations: Vec::new() }
+    }
+
+    /// Waits for the next news of a job, and counts it. None when all jobs have ended after [`Load::stop`].
+    pub async fn next(&mut self) -> Option<News> {
+        let news = self.news.recv().await?;
+        match &news {
+            News::Acknowledged { id, .. } => {
+                self.totals.submitted += 1;
+                if !self.open.insert(*id) {
+                    self.violated(format!("job {id} was given to two submits"));
+                }
+            }
+            News::Unanswered => self.totals.unanswered += 1,
+            News::Ended { id, verdict, .. } => {
+                self.open.remove(id);
+                match verdict {
+                    Ok(JobState::Completed) => self.totals.completed += 1,
+                    Ok(_) => self.totals.discarded += 1,
+                    Err(why) => {
+                        self.totals.wrong += 1;
+                        self.violated(why.clone());
+                    }
+                }
+            }
+            News::Gone { id } => {
+                self.open.remove(id);
+                self.totals.lost += 1;
+                self.violated(format!("job {id} was acknowledged and is gone"));
+            }
+            News::Waited => self.children += 1,
+            News::Violation(what) => self.violated(what.clone()),
+        }
+        Some(news)
+    }
+
+    /// Acknowledged jobs that have not ended yet.
+    pub fn open(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Submits no more jobs.
+    pub fn stop(&mut self) {
+        self.submitting.abort_all();
+    }
+
+    /// Submits no more jobs, and waits until all have ended.
+    pub async fn finish(&mut self) {
+        self.stop();
+        while let Ok(Some(_)) = timeout(SETTLE_TIMEOUT, self.next()).await {}
+        self.give_up();
+    }
+
+    /// Counts the jobs that have not ended as lost.
+    pub fn give_up(&mut self) {
+        let open: Vec<String> = std::mem::take(&mut self.open).iter().map(u64::to_string).collect();
+        self.totals.lost += open.len() as u64;
+        if !open.is_empty() {
+            let first = open[..open.len().min(10)].join(", ");
+            self.violated(format!("{} did not end: {first}", count(open.len(), "acknowledged job")));
+        }
+    }
+
+    fn violated(&mut self, what: String) {
+        if self.violations.len() < VIOLATIONS_MAX {
+            self.violations.push(what);
+        }
+    }
+}
+
+/// A submit that waits for a leader does not delay the next one.
+async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>>, news: mpsc::UnboundedSender<News>) {
+    let mut interval = interval(Duration::from_secs(1) / rate.max(1));
+    let slots = queues.as_ref().map_or(Semaphore::MAX_PERMITS, |_| (OPEN_SECONDS * rate as usize).max(OPEN_MIN));
+    let (slots, queues) = (Arc::new(Semaphore::new(slots)), queues.unwrap_or_default());
+    let submitter = Arc::new(Submitter { clients, news, newest: Mutex::default() });
+    for number in 0_u64.. {
+        interval.tick().await;
+        let slot = loop {
+            match Arc::clone(&slots).try_acquire_owned() {
+                Ok(slot) => break slot,
+                Err(_) => _ = interval.tick().await,
+            }
+        };
+        let (submitter, (job, meant)) = (Arc::clone(&submitter), job(number));
+        // Each pair of queues has its turn.
+        let (turn, all) = (number as usize / 5, queues.len());
+        let pair =
+            (all > 0 && number % 5 == 1).then(|| [turn, turn + 1 + turn / all].map(|at| queues[at % all].clone()));
+        // Not part of the task that is stopped at the end: every job that was sent is followed.
+        task::spawn(async move {
+            match pair {
+                Some(queues) => submitter.run_pair(job, queues).await,
+                None => submitter.run(job, meant, None).await,
+            }
+            drop(slot);
+        });
+    }
+}
+
+struct Submitter {
+    clients: Clients,
+    news: mpsc::UnboundedSender<News>,
+    /// The highest id that each group has acknowledged.
+    newest: Mutex<BTreeMap<GroupId, u64>>,
+}
+
+impl Submitter {
+    fn tell(&self, news: News) {
+        let _ = self.news.send(news); // The reader may have gone.
+    }
+
+    async fn run(&self, job: NewJob, meant: JobState, parent: Option<&Submitted>) {
+        let due = Duration::from_millis(job.delay_ms);
+        if let Some(submitted) = self.submit(job).await {
+            sleep(due).await;
+            self.follow(&submitted, meant, parent).await;
+        }
+    }
+
+    async fn run_pair(&self, job: NewJob, [first, second]: [String; 2]) {
+        let Some(parent) = self.submit(NewJob { queue: first, delay_ms: PARENT_DELAY_MS, ..job.clone() }).await else {
+            return;
+        };
+        let child = NewJob { queue: second, after: vec![After { job: parent.id, ..After::default() }], ..job };
+        self.run(child, JobState::Completed, Some(&parent)).await;
+        self.follow(&parent, JobState::Completed, None).await;
+    }
+
+    async fn submit(&self, job: NewJob) -> Option<Submitted> {
+        let (client, before) = (self.clients.borrow().clone(), self.newest.lock().expect("no holder panics").clone());
+        let asked = Instant::now();
+        let submitted = client.submit(job, CALL_TIMEOUT).await.inspect_err(|_| self.tell(News::Unanswered)).ok()?;
+        let (id, group) = (submitted.id, group_of_job(submitted.id));
+        self.tell(News::Acknowledged { id, after: asked.elapsed() });
+        if let Some(before) = before.get(&group).filter(|before| **before >= id) {
+            self.tell(News::Violation(format!("job {id} got its id after job {before}: ids are used again")));
+        }
+        let mut newest = self.newest.lock().expect("no holder panics");
+        newest.entry(group).and_modify(|newest| *newest = id.max(*newest)).or_insert(id);
+        Some(submitted)
+    }
+
+    /// Polls a job until it has finished, or until no one reads the news.
+    async fn follow(&self, submitted: &Submitted, meant: JobState, mut parent: Option<&Submitted>) {
+        let (id, mut pause) = (submitted.id, LOOK_MIN);
+        while !self.news.is_closed() {
+            sleep(pause).await;
+            pause = (2 * pause).min(LOOK_MAX);
+            let Ok(job) = self.read(submitted).await else { continue };
+            let Some(job) = job else { return self.tell(News::Gone { id }) };
+            // The parent is read after the child, so no clocks are compared.
+            if let Some(awaited) = parent.filter(|_| job.attempt > 0) {
+                let Ok(found) = self.read(awaited).await else { continue };
+                self.tell(judge_order(id, found.as_ref()));
+                parent = None;
+            }
+            if states::from_number(job.state).is_some_and(JobState::is_final) {
+                let (finished_at_ms, verdict) = (job.finished_at_ms.unwrap_or_default(), judge(&job, meant));
+                return self.tell(News::Ended { id, finished_at_ms, verdict });
+            }
+        }
+    }
+
+    async fn read(&self, submitted: &Submitted) -> Result<Option<Job>, ClientError> {
+        let client = self.clients.borrow().clone();
+        match client.get(JobId(submitted.id), submitted.index, CALL_TIMEOUT).await {
+            Err(ClientError::Refused { code: Code::NotFound, .. }) => Ok(None),
+            reply => reply.map(|reply| reply.job),
+        }
+    }
+}
+
+/// Judges a parent that was read after its child had begun. One that is gone is reported by itself.
+fn judge_order(child: u64, parent: Option<&Job>) -> News {
+    match parent.filter(|parent| states::from_number(parent.state) != Some(JobState::Completed)) {
+        Some(Job { id, state, .. }) => {
+            News::Violation(format!("job {child} began while job {id}, which it waits for, was {}", job_state(*state)))
+        }
+        None => News::Waited,
+    }
+}
+
+/// Returns a job and the state in which it is to end.
+fn job(number: u64) -> (NewJob, JobState) {
+    let (handler, payload, meant) = match number % 20 {
+        19 => ("fail", format!("job {number} fails on purpose"), JobState::Discarded),
+        4 | 9 | 14 => ("sleep", "300".to_owned(), JobState::Completed),
+        _ => ("echo", format!("job {number}"), JobState::Completed),
+    };
+    let job = NewJob {
+        handler: handler.to_owned(),
+        queue: ["default", "mail", "default", "reports"][number as usize % 4].to_owned(),
+        payload: payload.into(),
+        priority: Some([5, 5, 2, 8, 5][number as usize % 5]),
+        delay_ms: if number % 10 == 7 { 2_000 } else { 0 },
+        max_attempts: (meant == JobState::Discarded).then_some(2),
+        retry_delay_ms: Some(300),
+        ..NewJob::default()
+    };
+    (job, meant)
+}
+
+/// Checks that a job has ended once, and as it was meant to.
+fn judge(job: &Job, meant: JobState) -> Result<JobState, String> {
+    let (id, state) = (job.id, job_state(job.state));
+    if state != meant.as_str() {
+        let cause = if job.error.is_empty() { String::new() } else { format!(": {}", error_line(&job.error)) };
+        return Err(format!("job {id} ended {state}, not {meant}{cause}"));
+    }
+    let ends = job.history.iter().filter(|event| event.what.parse().is_ok_and(JobState::is_final)).count();
+    if ends != 1 {
+        return Err(format!("job {id} ended {ends} times"));
+    }
+    Ok(meant)
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::JobEvent;
+
+    use super::*;
+
+    #[test]
+    fn a_job_must_end_once_and_as_it_was_meant_to() {
+        let event = |what: &str| JobEvent { what: what.into(), ..JobEvent::default() };
+        let job = |state: JobState, events: &[&str]| Job {
+            id: 7,
+            state: state.number().into(),
+            history: events.iter().map(|what| event(what)).collect(),
+            ..Job::default()
+        };
+        let completed = job(JobState::Completed, &["submitted", "claimed", "completed"]);
+        assert_eq!(judge(&completed, JobState::Completed), Ok(JobState::Completed));
+        assert_eq!(judge(&completed, JobState::Discarded), Err("job 7 ended completed, not discarded".into()));
+        let twice = job(JobState::Completed, &["submitted", "claimed", "completed", "completed"]);
+        assert_eq!(judge(&twice, JobState::Completed), Err("job 7 ended 2 times".into()));
+        let failed = job(JobState::Discarded, &["submitted", "claimed", "failed", "discarded"]);
+        assert_eq!(judge(&failed, JobState::Discarded), Ok(JobState::Discarded));
+    }
+
+    #[test]
+    fn a_child_must_not_begin_before_its_parent_has_completed() {
+        let parent = |state: JobState| Job { id: 7, state: state.number().into(), ..Job::default() };
+        assert!(matches!(judge_order(8, Some(&parent(JobState::Completed))), News::Waited));
+        let early = judge_order(8, Some(&parent(JobState::Running)));
+        assert!(
+            matches!(early, News::Violation(why) if why == "job 8 began while job 7, which it waits for, was running")
+        );
+    }
+
+    #[tokio::test]
+    async fn jobs_that_did_not_end_are_lost() {
+        let (sender, news) = mpsc::unbounded_channel();
+        let mut load = Load {
+            submitting: JoinSet::new(),
+            news,
+            open: BTreeSet::new(),
+            totals: Totals::default(),
+            children: 0,
+            violations: Vec::new(),
+        };
+        let acknowledged = |id| News::Acknowledged { id, after: Duration::ZERO };
+        let ended = News::Ended { id: 1, finished_at_ms: 0, verdict: Ok(JobState::Completed) };
+        for news in [acknowledged(1), acknowledged(2), acknowledged(3), News::Unanswered, ended, News::Gone { id: 3 }] {
+            sender.send(news).unwrap();
+        }
+        drop(sender);
+        load.finish().await;
+        let totals = Totals { submitted: 3, completed: 1, unanswered: 1, lost: 2, ..Totals::default() };
+        assert_eq!(load.totals, totals);
+        let lost = ["job 3 was acknowledged and is gone", "1 acknowledged job did not end: 2"];
+        assert_eq!(load.violations, lost);
+    }
+}

@@ -1,0 +1,438 @@
+//! `add`: adds a node to the cluster.
+//!
+//! A new local node is written into the cluster file, started, and added; one that runs elsewhere is only added. It joins as
+//! a learner, and the leader makes it a voter when it has caught up: the command waits for that. With several groups, it stays a
+//! learner of group 1, and the command waits until the controller has moved replicas to it.
+//!
+//! Invariants: a failure before the node was added leaves nothing behind; a later one leaves it running, and the same command
+//! continues from there.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use raftdeck_cluster::health::Disruption;
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    cluster::{NodeEntry, check_name},
+    ids::NodeId,
+    plain::plain,
+    wire::{
+        self, AddMemberRequest, MemberRole, MembersReply, Role, check_member_change_request::Change as MemberChange,
+    },
+};
+use raftdeck_text::{count, duration, format_duration, ms};
+use serde_json::json;
+
+use super::{
+    checks, drain,
+    read::{begin, name, role, until},
+};
+use crate::{
+    command::{
+        change::{Change, Statuses},
+        cluster::{Cluster, Node},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+    },
+    connect::{CALL_TIMEOUT, Target, View, address, one_node, poll::Seen, ready},
+    failure::Failure,
+    groups::placing,
+    launch::{ClusterDirectory, Started, ports},
+};
+
+/// A new node that gets no replica within this time is a spare one.
+const FIRST_MOVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub struct Add {
+    /// Name of the node
+    #[arg(value_parser = node_name)]
+    node: String,
+    /// Join as a non-voting learner, in a cluster with one group
+    #[arg(long)]
+    learner: bool,
+    /// Zone of a new local node; the replicas of a group are spread over zones
+    #[arg(long, value_name = "NAME", conflicts_with = "api", value_parser = |text: &str| check_name("zone", text).map(|()| text.to_owned()))]
+    zone: Option<String>,
+    /// Where other nodes reach it [default: the address in its own cluster file]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address, requires = "api")]
+    peer: Option<String>,
+    /// Where clients reach it, if it already runs elsewhere
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    api: Option<String>,
+    /// Give up waiting after this long
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
+    within: Duration,
+}
+
+fn node_name(text: &str) -> Result<String, String> {
+    check_name("node name", text).map(|()| text.to_owned())
+}
+
+/// A node that the leader would add.
+#[derive(Clone, Debug)]
+pub struct Addition {
+    pub id: NodeId,
+    pub newcomer: Newcomer,
+    /// An earlier call has asked the leader already, so this one only waits.
+    pub is_begun: bool,
+    pub has_groups: bool,
+}
+
+#[derive(Clone, Debug)]
+pub enum Newcomer {
+    /// It runs in the directory of the cluster, or will.
+    Local,
+    Remote(Box<AddMemberRequest>),
+}
+
+impl Change for Add {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Required;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = Addition;
+    type Plan = Addition;
+
+    async fn read(&self, context: &Context) -> Result<Addition, Failure> {
+        let target = &context.target()?;
+        if self.api.is_none() && target.directory.is_none() {
+            return Err(Failure::Usage(NOT_LOCAL.into()));
+        }
+        let client = target.client_of_caller()?;
+        let members = client.members(CALL_TIMEOUT).await?;
+        let view = View::gather(target).await;
+        let has_groups = view.health().has_several_groups();
+        if has_groups && self.learner {
+            return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
+        }
+        let learner_only = self.learner || has_groups;
+        let (id, newcomer, request) = match &target.directory {
+            Some(directory) if self.api.is_none() => {
+                let id = local_id(directory, &self.node, &members, &view)?;
+                // A node that the file lacks has no addresses yet.
+                (id, Newcomer::Local, directory.file.node(&self.node).map(|node| request_for(node, learner_only)))
+            }
+            Some(_) | None => {
+                let request =
+                    AddMemberRequest { learner_only, ..self.request_for_running_node(target, &members, &view).await? };
+                (NodeId(request.node), Newcomer::Remote(Box::new(request.clone())), Some(request))
+            }
+        };
+        if let Some(request) = &request {
+            check_role(&members, request)?;
+            if is_begun(&members, request) {
+                return Ok(Addition { id, newcomer, is_begun: true, has_groups });
+            }
+        }
+        if let Some(voters) = checks::member_change(&client, &view, &members, request.map(MemberChange::Add)).await? {
+            return Err(format!("{} cannot be added: the cluster has {voters}", self.node).into());
+        }
+        Ok(Addition { id, newcomer, is_begun: false, has_groups })
+    }
+
+    fn plan(&self, cluster: &Cluster, addition: &Addition) -> Result<(Addition, Preview), Failure> {
+        let mut preview =
+            Preview::new(format!("Add {} to the cluster?", self.node), cluster.quorum(), cluster.quorum());
+        if addition.has_groups {
+            preview.note = "It gets its share of the replicas from the other nodes.".into();
+        } else if self.learner {
+            preview.note = "It gets the log, but no vote.".into();
+        } else {
+            let after = cluster.health.after(&[Disruption::AddVoter(addition.id)]);
+            let needed = after.first().network.voters.current.len() / 2 + 1;
+            let mut named = cluster.clone();
+            named.nodes.push(Node {
+                id: Some(addition.id),
+                name: self.node.clone(),
+                api: String::new(),
+                takes_faults: None,
+                refusal: None,
+            });
+            preview.after = named.describe_quorum(&after);
+            preview.note = format!("It gets its vote when it has caught up; a quorum then needs {needed} voters.");
+        }
+        Ok((addition.clone(), preview))
+    }
+
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        if self.api.is_none() && !cluster.is_local {
+            return Err(NOT_LOCAL.into());
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, addition: Addition, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let client = target.client_of_caller()?;
+        let has_groups = addition.has_groups;
+        let (request, own) = match addition.newcomer {
+            Newcomer::Remote(request) => (*request, None),
+            Newcomer::Local => {
+                let own = OwnNode::start(target.directory.as_ref().ok_or(NOT_LOCAL)?, self, addition.id).await?;
+                (request_for(&own.node, self.learner || has_groups), Some(own))
+            }
+        };
+        let start = Instant::now();
+        if !addition.is_begun {
+            let add = async |left| client.add_member(request.clone(), left).await;
+            let begun = begin(&client, self.within, |members| is_begun(members, &request), add).await;
+            if let (Some(own), Err(ClientError::Refused { .. } | ClientError::NotDone(_))) = (&own, &begun) {
+                own.undo();
+            }
+            begun?;
+        }
+        let role = joined(&client, &request, own.as_ref(), self.within).await?;
+        let AddMemberRequest { node: id, name, peer, api, .. } = request;
+        let replicas = match has_groups {
+            true => Some(filled(target, NodeId(id), self.within).await?),
+            false => None,
+        };
+        let how =
+            replicas.map_or_else(|| format!("as {role}"), |replicas| format!("with {}", count(replicas, "replica")));
+        let took_ms = ms(start.elapsed());
+        let pid = own.and_then(|own| own.directory.process(&own.node)).map(|process| process.pid);
+        let process = pid.map_or_else(String::new, |pid| format!(", pid {pid}"));
+        let text = format!("{name} added {how} in {took_ms} ms (api {api}, peer {peer}{process})");
+        let mut json = json!({
+            "node": name, "id": id, "role": role, "api": api, "peer": peer, "pid": pid, "took_ms": took_ms,
+        });
+        if let Some(replicas) = replicas {
+            json["replicas"] = replicas.into();
+        }
+        Ok(Outcome::new(&json, text))
+    }
+}
+
+const NOT_LOCAL: &str = "this cluster was not started by `up`: start the new node on its host, and name its --api";
+
+impl Add {
+    /// Checks the node that answers at `--api`.
+    async fn request_for_running_node(
+        &self,
+        target: &Target,
+        members: &MembersReply,
+        view: &View,
+    ) -> Result<AddMemberRequest, Failure> {
+        let api = self.api.clone().unwrap_or_default();
+        let status = one_node::status(&target.credentials, &api, one_node::READ_TIMEOUT).await;
+        let status =
+            status.map_err(|why| format!("no node answers at {api} ({}): start it first", one_node::why(&why)))?;
+        let name = plain(&status.name);
+        if name != self.node && status.node.to_string() != self.node {
+            return Err(format!("{name} answers at {api}, not {}", self.node).into());
+        }
+        if let Some(cluster_id) = view.cluster_id().filter(|id| *id != status.cluster_id) {
+            let other = plain(&status.cluster_id);
+            return Err(format!("{name} belongs to cluster {other}, not to cluster {cluster_id}").into());
+        }
+        let member = members.members.iter().find(|m| m.node == status.node);
+        if member.is_none() && status.role() == Role::Leader {
+            let how = "its cluster file must say `joins = true` for it";
+            return Err(format!("{name} leads a cluster of its own: {how}").into());
+        }
+        // Its other addresses are those of its own file.
+        let own = status.known.iter().find(|known| known.node == status.node);
+        let wire::MemberAddress { peer: own_peer, etcd, http, .. } = own.cloned().unwrap_or_default();
+        let working_peer = member.filter(|member| !is_unreached(member)).map(|member| member.peer.clone());
+        let peer = self.peer.clone().or(working_peer).unwrap_or_else(|| own_peer.clone());
+        if peer.is_empty() {
+            return Err(format!("{name} does not report its peer address: name it with --peer").into());
+        }
+        // Another address is right if it leads through a proxy or NAT.
+        if self.peer.is_some() && !own_peer.is_empty() && peer != own_peer {
+            target
+                .caller
+                .tell(&format!("warning: --peer is {peer}, but the cluster file of {name} says {}", plain(&own_peer)));
+        }
+        Ok(AddMemberRequest { node: status.node, name, peer, api, learner_only: self.learner, etcd, http })
+    }
+}
+
+/// A node that runs in the folder of the cluster.
+struct OwnNode {
+    directory: ClusterDirectory,
+    node: NodeEntry,
+    /// It was not in the cluster file before.
+    is_new: bool,
+    /// None if it was running already.
+    started: Option<Started>,
+}
+
+impl OwnNode {
+    /// Writes the node into the cluster file unless it is there, starts it unless it runs, and waits until it answers.
+    async fn start(directory: &ClusterDirectory, add: &Add, id: NodeId) -> Result<OwnNode, Failure> {
+        let known = directory.file.node(&add.node);
+        let (directory, node) = match known {
+            Some(node) => (directory.clone(), node.clone()),
+            None => add_to_file(directory, add, id)?,
+        };
+        let mut own = OwnNode { directory, node, is_new: known.is_none(), started: None };
+        ready::adopt(&own.directory, &own.node).await;
+        if own.directory.process(&own.node).is_none() {
+            own.started = Some(own.start_process().await.inspect_err(|_| own.undo())?);
+        }
+        Ok(own)
+    }
+
+    async fn start_process(&self) -> Result<Started, String> {
+        let started = self.directory.start_beside_others(&self.node)?;
+        ready::one(&self.directory, &self.node, &started).await?;
+        Ok(started)
+    }
+
+    /// Removes every trace of a new node that did not become a member.
+    fn undo(&self) {
+        let OwnNode { directory, node, .. } = self;
+        if self.is_new {
+            let _ = directory.stop(&[node]);
+            directory.close_tab(node);
+            directory.forget(node);
+            let _ = directory.change(|file| file.nodes.retain(|n| n.id != node.id));
+        }
+    }
+}
+
+fn request_for(node: &NodeEntry, learner_only: bool) -> AddMemberRequest {
+    let wire::MemberAddress { node, name, peer, api, etcd, http, .. } = wire::MemberAddress::from(node);
+    AddMemberRequest { node, name, peer, api, learner_only, etcd, http }
+}
+
+/// Returns the id that a local node has in the cluster file, or else a free one. Refuses the name of a former member.
+fn local_id(directory: &ClusterDirectory, name: &str, members: &MembersReply, view: &View) -> Result<NodeId, Failure> {
+    let mut ids = Vec::from_iter(members.members.iter().map(|member| member.node));
+    if let Some(node) = directory.file.node(name) {
+        if !node.joins && !ids.contains(&node.id.0) {
+            return Err(format!("{} was removed from the cluster: choose another name", node.name).into());
+        }
+        return Ok(node.id);
+    }
+    if directory.was_used(name) {
+        let dir = directory.dir.join(name);
+        return Err(format!("{name} was a node of this cluster before ({}): choose another name", dir.display()).into());
+    }
+    if let Some(member) = members.members.iter().find(|member| member.name == name) {
+        return Err(format!("{name} is a member already, {}", role(member)).into());
+    }
+    ids.extend(directory.file.nodes.iter().map(|node| node.id.0));
+    // A removed node may still be in the placement table, and the others may still have its address.
+    ids.extend(view.draining());
+    let known = view.statuses().flat_map(|status| &status.known);
+    ids.extend(known.filter(|known| known.name != name).map(|known| known.node));
+    let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
+    let next = 1 + ids.iter().max().copied().unwrap_or_default();
+    Ok(NodeId(own_number.filter(|id| *id > 0 && !ids.contains(id)).unwrap_or(next)))
+}
+
+/// Writes a new node into the cluster file, with free ports.
+fn add_to_file(
+    directory: &ClusterDirectory,
+    add: &Add,
+    planned: NodeId,
+) -> Result<(ClusterDirectory, NodeEntry), String> {
+    let name = add.node.as_str();
+    let zone = add.zone.clone().unwrap_or_default();
+    let (api, peer) = ports::free(1)?[0];
+    let directory = directory.change(|file| {
+        // Another `add` may have taken the id since the plan.
+        let mut id = planned.0;
+        while file.nodes.iter().any(|node| node.id.0 == id) {
+            id += 1;
+        }
+        let (etcd, http) = (ports::ETCD.next(&file.nodes), ports::HTTP.next(&file.nodes));
+        file.nodes.push(NodeEntry {
+            name: name.to_owned(),
+            joins: true,
+            etcd,
+            http,
+            zone,
+            ..NodeEntry::new(id, api, peer)
+        });
+    })?;
+    let node = directory.node(name)?.clone();
+    Ok((directory, node))
+}
+
+/// Whether a member was added, but has never answered a leader.
+fn is_unreached(member: &wire::Member) -> bool {
+    member.role() == MemberRole::Learner && member.storage_id.is_empty()
+}
+
+/// Whether the leader has the node with the requested addresses and role, or will give it that role by itself.
+fn is_begun(members: &MembersReply, request: &AddMemberRequest) -> bool {
+    let Some(member) = members.members.iter().find(|member| member.node == request.node) else { return false };
+    let is_mistyped = is_unreached(member) && (member.peer != request.peer || member.api != request.api);
+    !is_mistyped && (request.learner_only || member.promote || member.role() != MemberRole::Learner)
+}
+
+/// Refuses a member that is beyond the requested role, because there is nothing to wait for.
+fn check_role(members: &MembersReply, request: &AddMemberRequest) -> Result<(), Failure> {
+    match members.members.iter().find(|member| member.node == request.node) {
+        Some(voter) if voter.role() != MemberRole::Learner => {
+            Err(format!("{} is a member already, {}", name(voter), role(voter)).into())
+        }
+        Some(learner) if learner.promote && request.learner_only => {
+            Err(format!("{} is a learner that will get a vote: remove it first", name(learner)).into())
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Waits until the node is a learner or a voter, as requested, and returns its role.
+async fn joined(
+    client: &Client,
+    request: &AddMemberRequest,
+    own: Option<&OwnNode>,
+    timeout: Duration,
+) -> Result<&'static str, Failure> {
+    let (name, after) = (&request.name, format_duration(timeout));
+    until(client, timeout, |members| {
+        if let Some(OwnNode { directory, node, started: Some(started), .. }) = own
+            && !started.process.is_alive()
+        {
+            return Err(directory.end_reason(node, started).into());
+        }
+        let Some(member) = members.members.iter().find(|m| m.node == request.node) else {
+            return Ok(Seen::NotYet(format!("{name} is not a member after {after}: run the command again")));
+        };
+        let is_done = match member.role() {
+            MemberRole::Voter => members.settled,
+            MemberRole::Learner => request.learner_only && !member.storage_id.is_empty(),
+            MemberRole::Outgoing | MemberRole::Unspecified => false,
+        };
+        if is_done {
+            return Ok(Seen::Done(role(member)));
+        }
+        if is_unreached(member) && member.match_index == 0 {
+            let how = "if that address is wrong, run the command again with the right --peer";
+            return Ok(Seen::NotYet(format!(
+                "{name} has not answered the leader at {} after {after}: {how}",
+                plain(&member.peer)
+            )));
+        }
+        let goal = if request.learner_only { "learner" } else { "voter" };
+        let progress = format!("its log is at {} of {}", member.match_index, members.last);
+        let why =
+            format!("{name} is not a {goal} after {after}: {progress}; the cluster continues without this command");
+        Ok(Seen::NotYet(why))
+    })
+    .await
+}
+
+/// Waits until the controller has moved replicas to a new node, and returns their number.
+async fn filled(target: &Target, node: NodeId, timeout: Duration) -> Result<usize, Failure> {
+    let start = Instant::now();
+    placing::until(target, 0, timeout, |view| {
+        let moves = view.health().groups().iter().filter(|group| group.moving.is_some()).count();
+        Ok(match drain::replicas(view, node) {
+            replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_TIMEOUT.min(timeout)) => {
+                Seen::Done(replicas)
+            }
+            replicas => {
+                Seen::NotYet(format!("{} is being filled: {} so far", view.name_of(node.0), count(replicas, "replica")))
+            }
+        })
+    })
+    .await
+}

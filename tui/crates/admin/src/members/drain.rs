@@ -1,0 +1,131 @@
+//! `drain`: moves all replicas off a node. The node stays a member, and its executor still runs jobs.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use raftdeck_shared::{ids::NodeId, wire::place_request::Change as Placing};
+use raftdeck_text::{count, duration, ms};
+use serde_json::json;
+
+use super::checks;
+use crate::{
+    command::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Statuses},
+        cluster::Cluster,
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
+    },
+    connect::{Target, View, poll::Seen},
+    failure::Failure,
+    groups::placing,
+};
+
+const WITHIN_DEFAULT: &str = "10m";
+
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub struct Drain {
+    /// Name of the node
+    node: String,
+    /// Use the node again
+    #[arg(long)]
+    undo: bool,
+    /// Give up waiting after this long
+    #[arg(long, value_name = "DURATION", default_value = WITHIN_DEFAULT, value_parser = duration)]
+    within: Duration,
+}
+
+/// A node that the leader would drain, or use again.
+#[derive(Clone, Debug)]
+pub struct CheckedNode {
+    id: NodeId,
+    name: String,
+    is_draining: bool,
+    replicas: usize,
+}
+
+impl Change for Drain {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Unused;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = CheckedNode;
+    type Plan = CheckedNode;
+
+    async fn read(&self, context: &Context) -> Result<CheckedNode, Failure> {
+        let target = &context.target()?;
+        let view = placing::gather(target).await?;
+        let (id, name) = placing::node(&view, &self.node)?;
+        let change = if self.undo { Placing::Undrain(id.0) } else { Placing::Drain(id.0) };
+        let verdict = checks::placing(&target.client_of_caller()?, &view, change).await?;
+        if let Some(why) = verdict.no_spare {
+            return Err(why.into());
+        }
+        Ok(CheckedNode { id, name, is_draining: view.draining().contains(&id.0), replicas: replicas(&view, id) })
+    }
+
+    fn plan(&self, _: &Cluster, node: &CheckedNode) -> Result<(CheckedNode, Preview), Failure> {
+        let name = node.name.as_str();
+        let state = |is_draining| {
+            if is_draining { format!("{name} gets no replicas") } else { format!("{name} may hold replicas") }
+        };
+        let question = if self.undo { format!("Use {name} again?") } else { format!("Move all replicas off {name}?") };
+        let preview = Preview {
+            note: "Each new replica catches up before the old one leaves: jobs continue.".into(),
+            ..Preview::new(question, state(node.is_draining), state(!self.undo))
+        };
+        Ok((node.clone(), preview))
+    }
+
+    async fn apply(&self, node: CheckedNode, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let name = node.name;
+        let start = Instant::now();
+        let moved = if self.undo {
+            placing::change(target, Placing::Undrain(node.id.0)).await?;
+            0
+        } else {
+            empty(target, node.id, self.within).await?;
+            node.replicas
+        };
+        let took_ms = ms(start.elapsed());
+        let text = if self.undo {
+            format!("{name} is used again; `raftdeck groups` shows the replicas that move to it")
+        } else {
+            format!("{name} drained in {took_ms} ms: {} moved", count(moved, "replica"))
+        };
+        Ok(Outcome::new(&json!({ "node": name, "drained": !self.undo, "moved": moved, "took_ms": took_ms }), text))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: vec![&mut self.node], ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Drain {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Drain { node: chosen.node()?, undo: chosen.are_held, within: duration(WITHIN_DEFAULT)? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.node], if self.undo { &["--undo"] } else { &[] })
+    }
+}
+
+/// Counts the replicas that a node has or is getting.
+pub(super) fn replicas(view: &View, node: NodeId) -> usize {
+    view.health().groups().iter().filter(|group| group.uses(node)).count()
+}
+
+/// Drains a node, and waits until it has no replicas.
+pub(super) async fn empty(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
+    let index = placing::change(target, Placing::Drain(node.0)).await?;
+    placing::until(target, index, timeout, |view| match (replicas(view, node), view.name_of(node.0)) {
+        (0, _) => Ok(Seen::Done(())),
+        (_, name) if !view.draining().contains(&node.0) => Err(format!("the drain of {name} was undone").into()),
+        (left, name) => Ok(Seen::NotYet(format!("{name} still has {}", count(left, "replica")))),
+    })
+    .await
+}

@@ -1,0 +1,13 @@
+//! The members of a cluster: their list, and the commands that change them or move their replicas.
+
+pub mod add;
+mod checks;
+pub mod drain;
+pub mod list;
+pub mod move_replica;
+mod older_leader;
+pub mod read;
+pub mod remove;
+pub mod restart;
+pub mod snapshot;
+pub mod transfer;

@@ -1,0 +1,100 @@
+//! `move`: moves the replica of a group to another node.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::{ReplicaMove, place_request::Change as Placing},
+};
+use raftdeck_text::{duration, ms};
+use serde_json::json;
+
+use super::checks;
+use crate::{
+    command::{
+        change::{Change, Statuses},
+        cluster::Cluster,
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+    },
+    connect::{poll::Seen, select},
+    failure::Failure,
+    groups::placing,
+};
+
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub struct Move {
+    /// Number of the group
+    group: u64,
+    /// Node that has the replica
+    from: String,
+    /// Node that gets it
+    to: String,
+    /// Give up waiting after this long
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
+    within: Duration,
+}
+
+/// A move that the leader would accept, with the names of its nodes.
+#[derive(Clone, Debug)]
+pub struct CheckedMove {
+    request: ReplicaMove,
+    from: String,
+    to: String,
+}
+
+impl Change for Move {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Unused;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = CheckedMove;
+    type Plan = CheckedMove;
+
+    async fn read(&self, context: &Context) -> Result<CheckedMove, Failure> {
+        let target = &context.target()?;
+        let view = placing::gather(target).await?;
+        select::check(&view, GroupId(self.group))?;
+        let (old, from) = placing::node(&view, &self.from)?;
+        let (new, to) = placing::node(&view, &self.to)?;
+        let request = ReplicaMove { group: self.group, from: old.0, to: new.0 };
+        checks::placing(&target.client_of_caller()?, &view, Placing::Replica(request)).await?;
+        Ok(CheckedMove { request, from, to })
+    }
+
+    fn plan(&self, _: &Cluster, checked: &CheckedMove) -> Result<(CheckedMove, Preview), Failure> {
+        let CheckedMove { from, to, .. } = checked;
+        let preview = Preview {
+            note: "Jobs continue. The controller may move other replicas to restore the balance.".into(),
+            ..Preview::new(
+                format!("Move group {} from {from} to {to}?", self.group),
+                format!("the replica is on {from}"),
+                format!("the replica is on {to}"),
+            )
+        };
+        Ok((checked.clone(), preview))
+    }
+
+    async fn apply(&self, plan: CheckedMove, context: &Context) -> Result<Outcome, Failure> {
+        let CheckedMove { request, from, to } = plan;
+        let target = &context.target()?;
+        let group = self.group;
+        let new = NodeId(request.to);
+        let start = Instant::now();
+        let index = placing::change(target, Placing::Replica(request)).await?;
+        let stays = placing::until(target, index, self.within, |view| match view.health().group(GroupId(group)) {
+            Some(row) if row.replicas.contains(&new) => {
+                Ok(Seen::Done(row.moving.is_none_or(|(leaves, _)| leaves != new)))
+            }
+            Some(row) if row.uses(new) => Ok(Seen::NotYet(format!("group {group} is moving to {to}"))),
+            _ => Err(format!("the controller gave up the move: it needs {to} and a quorum of group {group}").into()),
+        })
+        .await?;
+        let took_ms = ms(start.elapsed());
+        let note = if stays { "" } else { "; the controller moves it again, to keep nodes and zones balanced" };
+        let json = json!({ "group": group, "from": from, "to": to, "stays": stays, "took_ms": took_ms });
+        Ok(Outcome::new(&json, format!("group {group} moved from {from} to {to} in {took_ms} ms{note}")))
+    }
+}

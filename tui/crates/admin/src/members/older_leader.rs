@@ -1,0 +1,113 @@
+//! Stands in for a leader of release 0.5.0 or earlier, which checks no change of members. The rules for quorums and spare nodes are
+//! the node's own, applied to the statuses that this program has gathered.
+
+use raftdeck_cluster::health::{groups::Group, quorum::Nodes};
+use raftdeck_diagnosis::links::largest_reach;
+use raftdeck_placement::{Blocker, GroupMembers, Op, RollCall, check_majority};
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    cluster::{ClusterSettings, SettingDifference},
+    ids::{GroupId, NodeId},
+    plain::plain,
+    wire::{CheckMemberChangeReply, CheckPlaceReply, MemberRole, MembersReply, ReplicaMove, place_request::Change},
+};
+use raftdeck_types::ordered::Collect as _;
+use tonic::Code;
+
+use crate::{
+    connect::{CALL_TIMEOUT, View},
+    failure::Failure,
+};
+
+pub(super) fn member_change(
+    view: &View,
+    members: &MembersReply,
+    leaving: Option<u64>,
+) -> Result<CheckMemberChangeReply, Failure> {
+    let health = view.health().after(&[]);
+    // The leader's own list is newer than what the nodes say.
+    let voters = members.members.iter().filter(|member| member.role() == MemberRole::Voter);
+    let mut voters = voters.map(|member| NodeId(member.node)).collect_set();
+    let removes_voter = leaving.is_some_and(|node| voters.remove(&NodeId(node)));
+    if !removes_voter || health.has_several_groups() {
+        return Ok(CheckMemberChangeReply::default());
+    }
+    if voters.is_empty() {
+        return Err("no voter would be left".into());
+    }
+    let damaged = members.members.iter().filter(|member| member.damaged).map(|member| NodeId(member.node));
+    let healthy = &healthy_nodes(health.first()) - &damaged.collect_set();
+    let connected = largest_reach(&(&voters & &healthy), &Vec::from_iter(view.statuses()));
+    let shortfall = check_majority(&voters, &connected).err();
+    let no_quorum = shortfall.map(|shortfall| shortfall.describe(|node| view.name_of(node.0)));
+    Ok(CheckMemberChangeReply { no_quorum, keeps_settings: false })
+}
+
+pub(super) fn placing(view: &View, change: Change) -> Result<CheckPlaceReply, Failure> {
+    let roll_call = roll_call(view);
+    let describe = |blocker: Blocker| blocker.describe(|node| view.name_of(node.0));
+    match change {
+        Change::Drain(node) => {
+            let node = NodeId(node);
+            roll_call.check(&Op::Drain(node)).map_err(describe)?;
+            let no_spare = roll_call.check_spare(node).err().map(describe);
+            Ok(CheckPlaceReply { no_spare, node_responds: roll_call.responding.contains(&node) })
+        }
+        Change::Replica(ReplicaMove { group, from, to }) => {
+            roll_call
+                .check(&Op::MoveReplica { group: GroupId(group), from: NodeId(from), to: NodeId(to) })
+                .map_err(describe)?;
+            Ok(CheckPlaceReply::default())
+        }
+        Change::Undrain(_) | Change::Leader(_) => Ok(CheckPlaceReply::default()),
+    }
+}
+
+fn roll_call(view: &View) -> RollCall {
+    let health = view.health();
+    let groups = health.groups().iter().map(|group| {
+        let voters = group.network.voters.current.clone();
+        (group.id, GroupMembers { replicas: group.replicas.clone(), voters, healthy: healthy_nodes(group) })
+    });
+    let running = health.first().network.up.iter().copied();
+    RollCall {
+        responding: running.filter(|node| view.has_member(node.0) == Some(true)).collect_set(),
+        draining: view.draining().iter().copied().map(NodeId).collect_set(),
+        groups: groups.collect_map(),
+    }
+}
+
+fn healthy_nodes(group: &Group) -> Nodes {
+    let network = &group.network;
+    let unable = &network.resyncing | &network.stalled;
+    &network.strongest() - &unable
+}
+
+/// Refuses while a member that stays has other rules for finished jobs in its file. Until all nodes are upgraded, a change of
+/// members could give that file the majority, and delete jobs.
+pub(super) async fn check_files(client: &Client, leaving: Option<u64>) -> Result<(), Failure> {
+    let config = match client.config(CALL_TIMEOUT).await {
+        Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Ok(()),
+        // After a `config apply`, files change nothing.
+        Ok(config) if config.version > 0 => return Ok(()),
+        config => config?,
+    };
+    let Ok(logged) = ClusterSettings::parse(&config.settings) else { return Ok(()) };
+    for member in config.members {
+        let address = member.address.unwrap_or_default();
+        if Some(address.node) == leaving {
+            continue;
+        }
+        let Ok(settings) = ClusterSettings::parse(&member.file.unwrap_or_default().settings) else { continue };
+        let difference = logged.differences(&settings).into_iter().find(|found| found.setting.starts_with("jobs."));
+        if let Some(SettingDifference { setting, cluster, file, .. }) = difference {
+            let name = plain(&address.name);
+            return Err(format!(
+                "until all nodes are upgraded, the file of {name} could change {setting} from {cluster} to {file}; \
+                 first correct it and reload, or run `raftdeck config apply`"
+            )
+            .into());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,275 @@
+//! `remove`: removes a node from the cluster.
+//!
+//! A leader that removes itself hands over when its removal is committed. If the node runs in a folder of this machine, its
+//! process is then stopped and it leaves the cluster file. Its data stays. With several groups, the node is drained first.
+//!
+//! Invariants:
+//! - the leader begins nothing that would leave the cluster without a quorum, unless forced;
+//! - a node is stopped only when it is removed: until then the others may need its vote;
+//! - the last voter cannot be removed.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use raftdeck_cluster::health::Disruption;
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    cluster::NodeEntry,
+    ids::NodeId,
+    wire::{
+        MemberRole, MembersReply, check_member_change_request::Change as MemberChange, place_request::Change as Placing,
+    },
+};
+use raftdeck_text::{count, duration, format_duration, ms};
+use serde_json::json;
+
+use super::{
+    checks, drain,
+    read::{self, begin, find, name, until},
+};
+use crate::{
+    command::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Statuses},
+        cluster::Cluster,
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
+    },
+    connect::{View, poll::Seen, ready},
+    failure::Failure,
+    groups::placing,
+    launch::{ClusterDirectory, Stopped},
+};
+
+const WITHIN_DEFAULT: &str = "30s";
+
+#[derive(Clone, Debug, PartialEq, Eq, Args)]
+pub struct Remove {
+    /// Name of the node
+    node: String,
+    /// With one group, remove it even if the rest would lose quorum; with several, if it is lost and no node can replace it
+    #[arg(long)]
+    force: bool,
+    /// Give up waiting after this long
+    #[arg(long, value_name = "DURATION", default_value = WITHIN_DEFAULT, value_parser = duration)]
+    within: Duration,
+}
+
+/// A node, and how it would leave.
+#[derive(Clone, Debug)]
+pub struct Removal {
+    pub id: NodeId,
+    pub name: String,
+    pub leads: bool,
+    pub departure: Departure,
+}
+
+/// What the leader's check has found.
+#[derive(Clone, Debug)]
+pub enum Departure {
+    /// An earlier call ended between the removal and the end of the process.
+    AlreadyRemoved,
+    KeepsQuorum,
+    /// The text describes the voters that would be left.
+    LosesQuorum(String),
+    /// Its replicas move to other nodes first.
+    AfterDrain,
+    /// It does not respond, and no node can take its replicas.
+    Unreplaced {
+        why: String,
+        replicas: usize,
+    },
+}
+
+impl Change for Remove {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Required;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = Removal;
+    type Plan = Removal;
+
+    async fn read(&self, context: &Context) -> Result<Removal, Failure> {
+        let target = &context.target()?;
+        let client = target.client_of_caller()?;
+        let view = View::gather(target).await.reached()?;
+        let members = read::ask(&view, &client, &self.node, self.within).await?;
+        let member = match find(&members, &self.node) {
+            Ok(member) => member,
+            Err(why) => {
+                let node =
+                    target.directory.as_ref().and_then(|directory| directory.file.node(&self.node)).ok_or(why)?;
+                return Ok(Removal {
+                    id: node.id,
+                    name: node.name.clone(),
+                    leads: false,
+                    departure: Departure::AlreadyRemoved,
+                });
+            }
+        };
+        let id = NodeId(member.node);
+        let departure = departure(&client, &view, &members, id).await?;
+        Ok(Removal { id, name: name(member), leads: id.0 == members.leader, departure })
+    }
+
+    fn plan(&self, cluster: &Cluster, removal: &Removal) -> Result<(Removal, Preview), Failure> {
+        let name = &removal.name;
+        let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
+        let mut preview =
+            Preview::new(format!("Remove {name} from the cluster?{stops}"), cluster.quorum(), cluster.quorum());
+        if !cluster.health.has_several_groups() {
+            preview.after = cluster.describe_quorum(&cluster.health.after(&[Disruption::RemoveVoter(removal.id)]));
+            preview.hits_leader = removal.leads;
+        }
+        preview.loses_quorum = matches!(removal.departure, Departure::LosesQuorum(_));
+        preview.note = match &removal.departure {
+            Departure::LosesQuorum(voters) if !self.force => {
+                return Err(format!("removing {name} would leave {voters}; --force removes it anyway").into());
+            }
+            Departure::Unreplaced { why, .. } if !self.force => {
+                return Err(format!("{why}, or use --force if it is lost for good").into());
+            }
+            Departure::AlreadyRemoved => "It is no longer a member, but the cluster file still lists it.".into(),
+            Departure::KeepsQuorum if removal.leads => {
+                format!("{name} is the leader: it hands over when its removal is committed.")
+            }
+            Departure::KeepsQuorum => "The remaining nodes keep their quorum: jobs continue.".into(),
+            Departure::LosesQuorum(_) => "The remaining nodes have no quorum: no job will be accepted.".into(),
+            Departure::AfterDrain => match cluster.group_names(|group| group.uses(removal.id)) {
+                Some(groups) => format!("Its replicas of {groups} move to other nodes first."),
+                None => "It has no replicas.".into(),
+            },
+            Departure::Unreplaced { replicas, .. } => format!("{}.", lacking(*replicas)),
+        };
+        Ok((removal.clone(), preview))
+    }
+
+    async fn apply(&self, removal: Removal, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let client = target.client_of_caller()?;
+        let Removal { id, name, leads, departure } = &removal;
+        let start = Instant::now();
+        match departure {
+            Departure::AlreadyRemoved => {}
+            Departure::KeepsQuorum | Departure::LosesQuorum(_) => self.remove(&client, &removal).await?,
+            Departure::AfterDrain => {
+                drain::empty(target, *id, self.within).await?;
+                self.remove(&client, &removal).await?;
+            }
+            Departure::Unreplaced { .. } => {
+                placing::change(target, Placing::Drain(id.0)).await?;
+                self.remove(&client, &removal).await?;
+            }
+        }
+        let took_ms = ms(start.elapsed());
+
+        let mut pid = None;
+        let mut data = None;
+        if let Some(directory) = &target.directory
+            && let Some(node) = directory.file.node(&self.node)
+            && node.id == *id
+        {
+            pid = clean_up(directory, node).await?;
+            data = Some(directory.dir.join(&node.name));
+        }
+        let stopped = pid.map_or_else(String::new, |pid| format!("; pid {pid} stopped"));
+        let kept = data.as_ref().map_or_else(String::new, |data| format!("; data kept in {}", data.display()));
+        let json = json!({ "node": name, "id": id.0, "led": leads, "took_ms": took_ms, "stopped": pid, "data": data });
+        let mut text = format!("{name} removed in {took_ms} ms{stopped}{kept}");
+        if let Departure::Unreplaced { replicas, .. } = departure {
+            text += &format!("\n{}", lacking(*replicas));
+        }
+        Ok(Outcome::new(&json, text))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: vec![&mut self.node], force: Some(&mut self.force), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Remove {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Remove { node: chosen.node()?, force: false, within: duration(WITHIN_DEFAULT)? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.node], &[])
+    }
+}
+
+/// Asks the leader how a member could leave. Fails if not even force would remove it.
+async fn departure(client: &Client, view: &View, members: &MembersReply, node: NodeId) -> Result<Departure, Failure> {
+    let no_quorum = checks::member_change(client, view, members, Some(MemberChange::Remove(node.0))).await?;
+    if let Some(voters) = no_quorum {
+        return Ok(Departure::LosesQuorum(voters));
+    }
+    if !view.health().has_several_groups() {
+        return Ok(Departure::KeepsQuorum);
+    }
+    let verdict = checks::placing(client, view, Placing::Drain(node.0)).await?;
+    match verdict.no_spare {
+        None => Ok(Departure::AfterDrain),
+        Some(why) if verdict.node_responds => Err(why.into()),
+        Some(why) => Ok(Departure::Unreplaced { why, replicas: drain::replicas(view, node) }),
+    }
+}
+
+fn lacking(replicas: usize) -> String {
+    format!("{} will lack a replica until you add a node", count(replicas, "group"))
+}
+
+impl Remove {
+    /// Asks the leader to remove a member, and waits until it has left.
+    async fn remove(&self, client: &Client, removal: &Removal) -> Result<(), Failure> {
+        let id = removal.id.0;
+        let name = &removal.name;
+        let is_drained = matches!(removal.departure, Departure::AfterDrain | Departure::Unreplaced { .. });
+        let request = async |left| {
+            // For a drained node, `--force` accepts only that groups lack a replica.
+            if self.force && !is_drained {
+                client.force_remove_member(id, left).await
+            } else {
+                client.remove_member(id, left).await
+            }
+        };
+        let unfinished = |why: &str| {
+            let how = format!("the cluster may still finish this, `raftdeck remove {name}` continues it");
+            format!("{name} is not removed yet: {why}; {how}")
+        };
+        let is_begun =
+            |members: &MembersReply| members.members.iter().all(|m| m.node != id || m.role() == MemberRole::Outgoing);
+        match begin(client, self.within, is_begun, request).await {
+            Err(ClientError::Unknown(why)) => return Err(unfinished(&why).into()),
+            Err(error) if is_drained => {
+                let state = format!("it is drained, which `raftdeck drain {name} --undo` takes back");
+                return Err(format!("{name} is not removed: {error}; {state}").into());
+            }
+            begun => begun?,
+        }
+        until(client, self.within, |members| {
+            Ok(match members.settled && members.members.iter().all(|m| m.node != id) {
+                true => Seen::Done(()),
+                false => Seen::NotYet(unfinished(&format!("waited {}", format_duration(self.within)))),
+            })
+        })
+        .await
+    }
+}
+
+/// Stops the process of a removed node, removes it from the cluster file, and returns its pid if it ran.
+async fn clean_up(directory: &ClusterDirectory, node: &NodeEntry) -> Result<Option<u32>, Failure> {
+    ready::adopt(directory, node).await;
+    let stopped = match directory.stop(&[node])[..] {
+        [Stopped::Ended { pid } | Stopped::Killed { pid }] => Some(pid),
+        _ => None,
+    };
+    directory.close_tab(node);
+    directory.change(|file| {
+        file.nodes.retain(|n| n.id != node.id);
+        // A node that missed the change must not take the rest of the file for the first members.
+        file.nodes.iter_mut().for_each(|n| n.joins = true);
+    })?;
+    Ok(stopped)
+}

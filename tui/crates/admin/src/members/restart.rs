@@ -1,0 +1,320 @@
+//! `restart`: stops a local node if it runs, and starts it in the same place; or all nodes, one after the other.
+//!
+//! Invariant: a rolling restart takes no quorum away from a group of three or more voters. [`next_restart`] decides its order.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_cluster::health::{
+    Disruption,
+    groups::Group,
+    quorum::{Nodes, is_frozen},
+    reports,
+};
+use raftdeck_placement::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart};
+use raftdeck_shared::{
+    cluster::NodeEntry,
+    ids::{GroupId, NodeId},
+};
+use raftdeck_text::{count, duration, format_duration};
+use raftdeck_types::ordered::Collect as _;
+use serde_json::json;
+
+use crate::{
+    command::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Risk, Statuses},
+        cluster::Cluster,
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
+    },
+    connect::{
+        Target, View,
+        poll::{self, Seen},
+        ready,
+    },
+    failure::Failure,
+    launch::{ClusterDirectory, binary},
+};
+
+/// The smallest number of voters of which one can be spared.
+const VOTERS_WITH_SPARE: usize = 3;
+
+const WITHIN_DEFAULT: &str = "30s";
+
+const NOT_LOCAL: &str = "this cluster was not started by `up`: restart its nodes on their hosts";
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Restart {
+    /// Name of the node
+    #[arg(required_unless_present = "rolling")]
+    node: Option<String>,
+    /// Restart all nodes one at a time, starting with any that are down; keeps the quorum with three or more voters
+    #[arg(long, conflicts_with = "node")]
+    rolling: bool,
+    /// With --rolling, wait at most this long until a node can be stopped safely
+    #[arg(long, value_name = "DURATION", default_value = WITHIN_DEFAULT, value_parser = duration, conflicts_with = "node")]
+    within: Duration,
+}
+
+#[derive(Debug)]
+pub enum Plan {
+    One(String),
+    Rolling {
+        /// The groups that have too few voters to serve during a restart, as the preview has warned.
+        pausing: Vec<GroupId>,
+    },
+}
+
+impl Change for Restart {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Start);
+    const STATUSES: Statuses = Statuses::Optional;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    type Plan = Plan;
+
+    fn risk(&self) -> Risk {
+        if self.rolling { Risk::Ordinary } else { Risk::Harmless }
+    }
+
+    /// The console restarts a single node only if that is down: a running one would be stopped without a question.
+    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+        match &self.node {
+            Some(name) if cluster.is_local && is_in_use(cluster, name)? => {
+                Err(format!("{name} is already running; `restart --rolling` restarts running nodes").into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn read(&self, context: &Context) -> Result<(), Failure> {
+        let target = context.target()?;
+        let directory = target.local("restart").map_err(|_| Failure::Usage(NOT_LOCAL.into()))?;
+        if let Some(name) = &self.node {
+            directory.node(name)?;
+        }
+        binary::find()?;
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        if !cluster.is_local {
+            return Err(NOT_LOCAL.into());
+        }
+        let Some(name) = &self.node else { return Ok(plan_rolling(cluster, self.within)) };
+        let id = cluster.id(name)?;
+        let name = cluster.name(id);
+        let meanwhile = cluster.health.after(&[Disruption::Stop(id)]);
+        let mut preview =
+            Preview::new(format!("Restart {name}?"), cluster.quorum(), format!("{name} runs as a new process"));
+        preview.note = format!("Meanwhile: {}.", cluster.describe_quorum(&meanwhile));
+        if cluster.health.needs(id) {
+            preview.loses_quorum = true;
+            preview.warnings.extend(cluster.quorum_warning(&format!("stopping {name}"), &meanwhile));
+        }
+        Ok((Plan::One(name), preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let target = &context.target()?;
+        let directory = target.local("restart")?;
+        match plan {
+            Plan::One(name) => {
+                let pid = restart(target, directory, directory.node(&name)?).await?;
+                ready::connected(directory).await;
+                Ok(Outcome::new(&json!({ "node": name, "pid": pid }), format!("{name} restarted (pid {pid})")))
+            }
+            Plan::Rolling { pausing } => rolling(target, directory, &pausing, self.within).await,
+        }
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { nodes: self.node.iter_mut().collect(), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Restart {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Restart { node: Some(chosen.node()?), rolling: false, within: duration(WITHIN_DEFAULT)? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(self.node.as_slice(), &[])
+    }
+}
+
+/// The order is no part of the plan, because each restart changes which node can be spared.
+fn plan_rolling(cluster: &Cluster, timeout: Duration) -> (Plan, Preview) {
+    let health = &cluster.health;
+    let mut preview =
+        Preview::new("Restart all nodes, one after the other?", cluster.quorum(), "all nodes run as new processes");
+    preview.note = "Nodes that are down start first. A node stops only while no quorum needs it.".into();
+
+    let pauses = |group: &Group| (1..VOTERS_WITH_SPARE).contains(&group.replicas.len());
+    if let Some(groups) = cluster.group_names(pauses) {
+        let affected = if health.has_several_groups() { &groups } else { "the cluster" };
+        preview.note = "Nodes that are down start first.".into();
+        preview.loses_quorum = true;
+        preview.warnings.push(format!(
+            "with fewer than {VOTERS_WITH_SPARE} voters, each restart leaves {affected} without a quorum"
+        ));
+    }
+    // Starting a node may bring the missing vote. Otherwise, only time can.
+    let all_run = health.groups().iter().all(|group| group.network.down().is_empty());
+    if all_run && health.after(&[]).groups().iter().any(|group| !pauses(group) && !group.network.has_spare_vote()) {
+        preview.hints.push(format!(
+            "a quorum has no vote to spare: the restart fails if that lasts for {}",
+            format_duration(timeout)
+        ));
+    }
+    let pausing = health.groups().iter().filter(|group| pauses(group)).map(|group| group.id).collect();
+    (Plan::Rolling { pausing }, preview)
+}
+
+/// Whether a node answers, or is part of a quorum that needs it although only the other nodes reach it.
+fn is_in_use(cluster: &Cluster, name: &str) -> Result<bool, String> {
+    let node = cluster.node(name)?;
+    Ok(node.check_reachable().is_ok() || node.id.is_some_and(|id| cluster.health.needs(id)))
+}
+
+/// Returns the new pid.
+async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry) -> Result<u32, Failure> {
+    ready::adopt(directory, node).await;
+    let _notice = directory.tell_if_jobs_take_long(target.caller.clone());
+    let started = directory.restart_node(&node.name)?;
+    crate::launch::audit::record(directory, node, "restart", &target.caller);
+    ready::one(directory, node, &started).await?;
+    Ok(started.process.pid)
+}
+
+async fn rolling(
+    target: &Target,
+    directory: &ClusterDirectory,
+    pausing: &[GroupId],
+    timeout: Duration,
+) -> Result<Outcome, Failure> {
+    join_all(directory.file.nodes.iter().map(|node| ready::adopt(directory, node))).await;
+    let (mut restarted, mut nodes, mut lines) = (Nodes::new(), Vec::new(), Vec::new());
+    let failed = loop {
+        let done = match next(target, directory, &restarted, pausing, timeout).await {
+            Ok(Some(node)) => {
+                let left =
+                    directory.file.nodes.iter().filter(|other| other.id != node.id && !restarted.contains(&other.id));
+                let left = String::from_iter(left.map(|other| format!(", then {}", other.name)));
+                target.caller.begin_step(format!("restarting {}{left}", node.name));
+                restart(target, directory, node).await.map(|pid| (node, pid))
+            }
+            Ok(None) => break None,
+            Err(why) => Err(why),
+        };
+        match done {
+            Ok((NodeEntry { id, name, .. }, pid)) => {
+                restarted.insert(*id);
+                lines.push(format!("{name} restarted (pid {pid})"));
+                nodes.push(json!({ "node": name, "pid": pid }));
+            }
+            Err(why) if restarted.is_empty() => return Err(why),
+            Err(why) => break Some(why.message().to_owned()),
+        }
+    };
+    Ok(Outcome { failed, ..Outcome::new(&json!({ "nodes": nodes }), lines.join("\n")) })
+}
+
+/// Waits until a node can be restarted. Returns none when all were restarted and have caught up.
+async fn next<'a>(
+    target: &Target,
+    directory: &'a ClusterDirectory,
+    restarted: &Nodes,
+    pausing: &[GroupId],
+    timeout: Duration,
+) -> Result<Option<&'a NodeEntry>, Failure> {
+    let own = || directory.file.nodes.iter();
+    let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect_set();
+    let mut commits = BTreeMap::new();
+    poll::until(timeout, async || {
+        let down = own().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect_set();
+        let view = View::gather(target).await;
+        let health = view.health();
+        let groups: Vec<Readiness> =
+            health.groups().iter().map(|group| readiness(&view, group, &mut commits)).collect();
+        if view.statuses().next().is_none() && left.is_disjoint(&down) {
+            return Ok(Seen::NotYet("no node answers, so none is known to be spare".into()));
+        }
+        match next_restart(&left, restarted, &down, &groups) {
+            // Followers that are ready reach their leader, but may not reach each other.
+            RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => Ok(Seen::NotYet(format!(
+                "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
+                view.name_of(node.0)
+            ))),
+            RestartStep::Restart(node) => Ok(Seen::Done(directory.file.by_id(node))),
+            RestartStep::Done => Ok(Seen::Done(None)),
+            RestartStep::Interrupt(obstacle) if pausing.contains(&obstacle.group) => {
+                Ok(Seen::Done(directory.file.by_id(obstacle.node)))
+            }
+            // The plan did not know of this pause, so the user of the console has not agreed to it.
+            RestartStep::Interrupt(obstacle) if !target.caller.is_command_line() => {
+                Err(format!("{}; `raftdeck restart --rolling` restarts it anyway", describe(&view, obstacle)).into())
+            }
+            RestartStep::Interrupt(obstacle) => {
+                target.caller.tell(&format!("warning: {}", describe(&view, obstacle)));
+                Ok(Seen::Done(directory.file.by_id(obstacle.node)))
+            }
+            RestartStep::Wait(obstacle) => {
+                Ok(Seen::NotYet(format!("{}; waited {}", describe(&view, obstacle), format_duration(timeout))))
+            }
+        }
+    })
+    .await
+}
+
+/// `commits` keeps what each group had committed when it was first seen with a leader. A replica that has so much has caught up.
+fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -> Readiness {
+    let commit = group.leader.map(|_| *commits.entry(group.id).or_insert(group.commit));
+    let ready = view.statuses().filter(|status| {
+        let node = NodeId(status.node);
+        let follows = reports::replica(status, group.id).is_some_and(|own| {
+            own.in_touch && own.term == group.term && commit.is_some_and(|commit| own.commit >= commit)
+        });
+        follows && !is_frozen(status) && !group.missing.contains(&node) && !group.network.resyncing.contains(&node)
+    });
+    let mut wanted = group.replicas.clone();
+    if let Some((from, to)) = group.moving {
+        wanted.remove(&from);
+        wanted.insert(to);
+    }
+    // With one group there is no table, and a voter that has lost its disk is a learner for a while.
+    let learners = view.newest().and_then(|status| status.membership.as_ref()).filter(|_| group.id == GroupId::FIRST);
+    let promoted = learners.iter().flat_map(|all| &all.learners).filter(|learner| learner.promote);
+    wanted.extend(promoted.map(|learner| NodeId(learner.node)));
+    Readiness {
+        group: group.id,
+        has_leader: group.leader.is_some(),
+        voters: group.network.voters.current.clone(),
+        outgoing: group.network.voters.outgoing.clone(),
+        wanted,
+        moving_to: group.moving.map(|(_, to)| to),
+        ready: ready.map(|status| NodeId(status.node)).collect_set(),
+    }
+}
+
+fn describe(view: &View, Obstacle { group, node, kind }: Obstacle) -> String {
+    let name = view.name_of(node.0);
+    let group =
+        if view.health().has_several_groups() { format!("group {}", group.0) } else { "the cluster".to_owned() };
+    match kind {
+        ObstacleKind::NoLeader => format!("{group} has no leader"),
+        ObstacleKind::Behind => format!("{name} has not caught up with {group}"),
+        ObstacleKind::Moving => format!("{name} cannot be stopped: a replica of {group} is moving to it"),
+        ObstacleKind::Needed { ready, voters } => format!(
+            "{name} cannot be stopped: without it, {ready} of {voters} voters of {group} are ready, {} are needed",
+            voters / 2 + 1
+        ),
+        ObstacleKind::TooFew { voters } => {
+            format!("{group} has {}, so it has no quorum while {name} restarts", count(voters, "voter"))
+        }
+    }
+}

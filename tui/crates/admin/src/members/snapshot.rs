@@ -1,0 +1,66 @@
+//! `snapshot`: a node saves its state and drops the log entries that it no longer needs.
+
+use clap::Args;
+use serde_json::json;
+
+use crate::{
+    command::{
+        Adjustable,
+        change::{Change, Statuses},
+        cluster::{Cluster, Node},
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+    },
+    connect::{InGroup, one_node},
+    failure::Failure,
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Snapshot {
+    /// Name of the node
+    node: String,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Change for Snapshot {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Required;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    type Plan = Node;
+
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        cluster.health.find_group(self.group.id())?;
+        let node = cluster.node(&self.node)?;
+        node.check_reachable()?;
+        let question = format!("Snapshot the state of {} and compact its log?", node.name);
+        let preview = Preview {
+            note: "A follower that needs a dropped entry gets the snapshot instead.".into(),
+            ..Preview::new(question, cluster.quorum(), cluster.quorum())
+        };
+        Ok((node.clone(), preview))
+    }
+
+    async fn apply(&self, node: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = one_node::snapshot(&context.target()?.credentials, &node.api, Some(self.group.id())).await;
+        let reply = reply.map_err(|status| format!("{}: {}", node.name, one_node::why(&status)))?;
+        let (name, first) = (&node.name, reply.first);
+        let text = match reply.cut {
+            0 => format!("{name}: nothing to compact; log starts at {first}"),
+            1 => format!("{name}: compacted 1 entry; log now starts at {first}"),
+            cut => format!("{name}: compacted {cut} entries; log now starts at {first}"),
+        };
+        Ok(Outcome::new(&json!({ "node": name, "first": first, "cut": reply.cut }), text))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
+    }
+}

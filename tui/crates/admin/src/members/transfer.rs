@@ -1,0 +1,150 @@
+//! `transfer`: another node becomes the leader.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::{LeaderMove, place_request},
+};
+use raftdeck_text::ms;
+use serde_json::json;
+
+use crate::{
+    command::{
+        Adjustable, Chosen, ForRows,
+        change::{Change, Statuses},
+        cluster::Cluster,
+        execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
+        preview::Preview,
+        words,
+    },
+    connect::{CALL_TIMEOUT, InGroup, Target, poll::Seen},
+    failure::Failure,
+    groups::placing,
+};
+
+/// The leader of one of several groups pauses for some seconds between two transfers.
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+const NOTE: &str = "Submits wait for a moment, until the new leader is elected. Nothing is lost.";
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Transfer {
+    /// Name of the new leader
+    node: String,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+#[derive(Debug)]
+pub struct Handover {
+    to: NodeId,
+    name: String,
+    /// The name of the present leader.
+    from: Option<String>,
+    /// The cluster has a placement table. After a plain transfer, the group would return to the leader that the table names.
+    changes_table: bool,
+}
+
+impl Change for Transfer {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Change);
+    const STATUSES: Statuses = Statuses::Required;
+    const RUNS: Runs = Runs::Uninterrupted;
+
+    type Facts = ();
+    type Plan = Handover;
+
+    async fn read(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+        let health = &cluster.health;
+        let group = health.find_group(self.group.id())?;
+        let to = cluster.id(&self.node)?;
+        let name = cluster.name(to);
+        let changes_table = health.has_several_groups();
+        let of_group = self.of_group(changes_table);
+        if group.leader == Some(to) {
+            return Err(format!("{name} is already the leader{of_group}").into());
+        }
+        if !group.network.voters.current.contains(&to) {
+            return Err(format!("{name} is not a voter{of_group}: only a voter can lead").into());
+        }
+        // The table is in the first group, so that has to commit too.
+        if !group.has_quorum() || !health.first().has_quorum() {
+            return Err(format!("{name} cannot lead: {}", cluster.quorum()).into());
+        }
+        // Without a fault, a node that runs and has no links may have just started. The leader then waits for it.
+        let may_be_connecting = health.is_up(to) && !health.has_faults() && !group.network.resyncing.contains(&to);
+        let is_unfit = !group.network.can_lead(to) && !may_be_connecting;
+        if is_unfit || (changes_table && group.missing.contains(&to)) {
+            return Err(format!("{name} cannot lead: its replica{of_group} is down, cut off or damaged").into());
+        }
+
+        let from = group.leader.map(|leader| cluster.name(leader));
+        let now = format!("{} leads", from.as_deref().unwrap_or("no node"));
+        let question = format!("Make {name} the leader{of_group}?");
+        let mut preview =
+            Preview { note: NOTE.into(), hits_leader: true, ..Preview::new(question, now, format!("{name} leads")) };
+        if changes_table {
+            // The leaders of other groups move as well, and no transfer brings them all back.
+            preview.after += ", if other groups can restore the balance";
+        } else if let Some(from) = &from {
+            preview = preview.with_undo(&["transfer", from]);
+        }
+        Ok((Handover { to, name, from, changes_table }, preview))
+    }
+
+    async fn apply(&self, handover: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let Handover { to, name, from, changes_table } = handover;
+        let target = context.target()?;
+        let start = Instant::now();
+        let term = if changes_table {
+            place_leader(&target, self.group.id(), to, &name).await?
+        } else {
+            target.client_of_caller()?.transfer_leadership(to.0, CALL_TIMEOUT).await?.term
+        };
+        let took_ms = ms(start.elapsed());
+        let json = json!({ "node": name, "from": from, "term": term, "took_ms": took_ms });
+        let of_group = self.of_group(changes_table);
+        Ok(Outcome::new(&json, format!("{name} is the leader{of_group} in term {term} ({took_ms} ms)")))
+    }
+
+    fn adjustable(&mut self) -> Adjustable<'_> {
+        Adjustable { group: Some(&mut self.group), ..Adjustable::default() }
+    }
+}
+
+impl ForRows for Transfer {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Transfer { node: chosen.node()?, group: InGroup::default() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.node], &[])
+    }
+}
+
+impl Transfer {
+    fn of_group(&self, has_several: bool) -> String {
+        if has_several { format!(" of group {}", self.group.id().0) } else { String::new() }
+    }
+}
+
+/// Changes the leader in the placement table, waits until the group has followed, and returns the new term.
+async fn place_leader(target: &Target, id: GroupId, to: NodeId, name: &str) -> Result<u64, Failure> {
+    let group = id.0;
+    let index = placing::change(target, place_request::Change::Leader(LeaderMove { group, to: to.0 })).await?;
+    placing::until(target, index, PLACEMENT_TIMEOUT, |view| match view.health().find_group(id)? {
+        row if row.wanted_leader != Some(to) => Err(format!(
+            "the controller undid the transfer: with {name} leading group {group}, the leaders are not balanced"
+        )
+        .into()),
+        row if row.leader == Some(to) => Ok(Seen::Done(row.term)),
+        _ => Ok(Seen::NotYet(format!("{name} does not lead group {group} yet"))),
+    })
+    .await
+}

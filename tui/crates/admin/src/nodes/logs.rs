@@ -1,0 +1,179 @@
+//! `raftdeck logs`: the logs of the nodes, merged by time.
+//!
+//! A line of a log starts with its time (RFC 3339, UTC), so lines are merged by comparing the first word. A line without a
+//! time (a backtrace) stays behind the line before it. The nodes of one machine share a clock, so the merged order is the order
+//! of events, up to the precision of the clock.
+
+use std::{io, path::PathBuf, time::Duration};
+
+use anyhow::Context as _;
+use clap::Args;
+use raftdeck_shared::plain::plain;
+use raftdeck_types::ordered::Order as _;
+use serde::Serialize;
+
+use crate::{
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
+    connect::ClusterArgs,
+    failure::Failure,
+    launch::{ClusterDirectory, Log},
+    out::Out,
+};
+
+#[derive(Debug, Args)]
+pub struct Logs {
+    /// Only this node
+    pub(crate) node: Option<String>,
+    /// Follow: keep printing new lines
+    #[arg(short, long)]
+    pub(crate) follow: bool,
+    /// Number of lines to start with
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 50)]
+    pub(crate) lines: usize,
+}
+
+impl Execute for Logs {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const SHOWN: Shown = Shown::Followed;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.cluster_args, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// At most this much of the end of each log is read.
+const TAIL_BYTES: u64 = 4 << 20;
+
+/// Interval of `--follow`.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// The colours of n1, n2, .., in turn; readable on dark and light.
+const COLORS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
+
+/// Reads the log of one node as it grows.
+struct Tail {
+    node: String,
+    log: Log,
+    /// The time of the last line that had one.
+    time: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Line {
+    node: String,
+    line: String,
+    #[serde(skip)]
+    time: String,
+}
+
+impl Tail {
+    fn new(node: &str, path: PathBuf) -> Tail {
+        Tail { node: node.to_owned(), log: Log::new(path, 0, TAIL_BYTES), time: String::new() }
+    }
+
+    fn more(&mut self) -> io::Result<Vec<Line>> {
+        Ok(self.log.more()?.iter().map(|line| self.line(line)).collect())
+    }
+
+    fn line(&mut self, line: &str) -> Line {
+        if let Some(time) = line.split_whitespace().next().filter(|word| is_time(word)) {
+            time.clone_into(&mut self.time);
+        }
+        Line { node: self.node.clone(), line: plain(line), time: self.time.clone() }
+    }
+}
+
+/// Whether a word starts like `2026-01-31T12:00:00`.
+fn is_time(word: &str) -> bool {
+    let shape = |(place, byte): (usize, u8)| match place {
+        4 | 7 => byte == b'-',
+        10 => byte == b'T',
+        13 | 16 => byte == b':',
+        _ => byte.is_ascii_digit(),
+    };
+    word.len() >= 19 && word.bytes().take(19).enumerate().all(shape)
+}
+
+/// Sorts lines of several logs by time; those of one log keep their order.
+fn merge(mut lines: Vec<Line>) -> Vec<Line> {
+    lines.order_by(|a, b| a.time.cmp(&b.time));
+    lines
+}
+
+async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<(), Failure> {
+    let directory = ClusterDirectory::open(&cluster_args.local_dir("logs")?)?;
+    let nodes = match &args.node {
+        Some(name) => vec![directory.node(name)?],
+        None => directory.file.nodes.iter().collect(),
+    };
+    let mut tails: Vec<Tail> = nodes.iter().map(|node| Tail::new(&node.name, directory.log(node))).collect();
+    let width = tails.iter().map(|tail| tail.node.len()).max().unwrap_or(0);
+    let print = |line: &Line| {
+        out.print(line, || {
+            let (node, text) = (format!("{:width$}", line.node), &line.line);
+            let place = directory.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
+            match out.color {
+                true => format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[place % COLORS.len()]),
+                false => format!("{node} | {text}"),
+            }
+        })
+    };
+    let lines = merge(read_all(&mut tails)?);
+    lines[lines.len().saturating_sub(args.lines)..].iter().try_for_each(print)?;
+    if !args.follow {
+        return Ok(());
+    }
+    loop {
+        tokio::time::sleep(LOOK).await;
+        merge(read_all(&mut tails)?).iter().try_for_each(print)?;
+    }
+}
+
+fn read_all(tails: &mut [Tail]) -> Result<Vec<Line>, Failure> {
+    let mut all = Vec::new();
+    for tail in tails {
+        all.extend(tail.more().with_context(|| format!("cannot read {}", tail.log.path.display()))?);
+    }
+    Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        fs::{self, File},
+        io::Write as _,
+    };
+
+    use super::*;
+
+    #[test]
+    fn lines_are_merged_by_time_and_continuation_lines_stay_in_place() {
+        let dir = tempfile::tempdir().unwrap();
+        let (one, two) = (dir.path().join("1"), dir.path().join("2"));
+        fs::write(&one, "2026-01-01T00:00:01Z a\n  more of a\n2026-01-01T00:00:03Z c\n").unwrap();
+        fs::write(&two, "2026-01-01T00:00:02Z b\x1b[31m\n2026-01-01T00:00:04Z unfini").unwrap();
+        let mut tails = [Tail::new("n1", one), Tail::new("n2", two)];
+        let merged = merge(read_all(&mut tails).unwrap());
+        let texts: Vec<&str> = merged.iter().map(|line| line.line.as_str()).collect();
+        let expected = ["2026-01-01T00:00:01Z a", "  more of a", "2026-01-01T00:00:02Z b", "2026-01-01T00:00:03Z c"];
+        assert_eq!(texts, expected);
+    }
+
+    #[test]
+    fn a_log_is_read_incrementally_and_from_its_start_after_truncation() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let mut tail = Tail::new("n1", path.clone());
+        let texts = |tail: &mut Tail| tail.more().unwrap().into_iter().map(|line| line.line).collect::<Vec<_>>();
+        assert!(texts(&mut tail).is_empty());
+        let mut log = File::create(&path).unwrap();
+        log.write_all(b"one\ntw").unwrap();
+        assert_eq!(texts(&mut tail), ["one"]);
+        log.write_all(b"o\n").unwrap();
+        assert_eq!(texts(&mut tail), ["two"]);
+        fs::write(&path, "x\n").unwrap();
+        assert_eq!(texts(&mut tail), ["x"]);
+    }
+}

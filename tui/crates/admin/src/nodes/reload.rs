@@ -1,0 +1,91 @@
+//! `reload`: nodes read their own cluster files and certificates again.
+
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_shared::plain::plain;
+use serde_json::json;
+use tonic::Code;
+
+use crate::{
+    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
+    connect::{Row, View, one_node},
+    failure::Failure,
+};
+
+#[derive(Clone, Debug, Args)]
+pub struct Reload {
+    /// Names of the nodes [default: all]
+    #[arg(value_name = "NODE")]
+    nodes: Vec<String>,
+}
+
+impl Change for Reload {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = View;
+    /// The name and the address of each node.
+    type Plan = Vec<(String, String)>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        View::gather(&context.target()?).await.reached()
+    }
+
+    fn plan(&self, _: &Cluster, view: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let rows = self.select(view)?;
+        let names = Vec::from_iter(rows.iter().map(|row| row.name()));
+        let silent = Vec::from_iter(rows.iter().filter(|row| row.status.is_none()).map(|row| row.name()));
+        let nodes = if self.nodes.is_empty() { "all nodes".to_owned() } else { names.join(", ") };
+        let now = format!("{} of {} answer", rows.len() - silent.len(), rows.len());
+        let after = "each has the handlers and certificates of its own files";
+        let mut preview = Preview::new(format!("Reload {nodes}?"), now, after);
+        preview.note =
+            "Until the first `config apply`, a lower retention in a majority of the files deletes finished jobs."
+                .into();
+        if !silent.is_empty() {
+            preview.partial_failure = Some(format!("not reachable: {}", silent.join(", ")));
+        }
+        Ok((rows.iter().map(|row| (row.name(), row.member.api.clone())).collect(), preview))
+    }
+
+    async fn apply(&self, members: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let target = context.target()?;
+        let replies = join_all(members.iter().map(|(_, api)| one_node::reload(&target.credentials, api))).await;
+        let mut nodes = Vec::new();
+        let mut lines = Vec::new();
+        let mut errors = Vec::new();
+        for ((name, _), reply) in members.iter().zip(replies) {
+            match reply {
+                Ok(reply) => {
+                    lines.push(format!("{name}: {}", reply.summary()));
+                    nodes.push(json!({
+                        "node": name, "added": reply.added, "changed": reply.changed, "removed": reply.removed,
+                        "needs_restart": reply.needs_restart,
+                        "needs_majority": reply.needs_majority,
+                        "needs_apply": reply.needs_apply,
+                    }));
+                }
+                Err(status) if status.code() == Code::Unimplemented => {
+                    errors.push(format!("{name}: its release cannot reload, so restart it"));
+                }
+                Err(status) => errors.push(format!("{name}: {}", plain(&one_node::why(&status)))),
+            }
+        }
+        if !nodes.is_empty() {
+            context.out.print(&json!({ "nodes": nodes }), || lines.join("\n"))?;
+        }
+        if errors.is_empty() { Ok(Outcome::PRINTED) } else { Err(errors.join("; ").into()) }
+    }
+}
+
+impl Reload {
+    fn select<'a>(&self, view: &'a View) -> Result<Vec<&'a Row>, String> {
+        if !self.nodes.is_empty() {
+            return self.nodes.iter().map(|name| view.row(name)).collect();
+        }
+        // The cluster file may still list a node that was removed.
+        let is_gone = |row: &Row| row.status.is_none() && row.id().and_then(|id| view.has_member(id)) == Some(false);
+        Ok(view.rows.iter().filter(|row| !is_gone(row)).collect())
+    }
+}

@@ -1,0 +1,172 @@
+//! `doctor`: names the problems of a cluster, and collects in a folder what a bug report needs.
+//!
+//! Invariant: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
+//! handler, which may be a password.
+
+use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
+
+use clap::Args;
+use raftdeck_cluster::diagnosis;
+use raftdeck_shared::{
+    cluster::{ClusterFile, Text},
+    plain::plain,
+    system, version,
+};
+use raftdeck_text::{clock, day, now_ms};
+use raftdeck_types::ordered::Collect as _;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    audit::list::Audit,
+    caller::{Buffer, Caller},
+    certificates,
+    cluster::status::Status,
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
+    connect::{Target, View},
+    failure::Failure,
+    faults::list::Faults,
+    list::sources::{Incidents, List},
+    members::list::Members,
+    nodes::logs::Logs,
+    out::Out,
+    queues::{limits::Limits, list::Queues},
+};
+
+#[derive(Debug, Args)]
+pub struct Doctor {
+    /// Folder to create, or `-` to print the files [default: raftdeck-doctor- and the time]
+    #[arg(long, value_name = "DIR")]
+    output: Option<PathBuf>,
+}
+
+impl Execute for Doctor {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+const AUDIT_LINES: u32 = 1_000;
+const LOG_LINES: usize = 20_000;
+
+const REMOVED: &str = "(removed)";
+
+async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
+    let now = now_ms();
+    let time = clock(now).split('.').next().unwrap_or_default().replace(':', "");
+    let directory = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
+    let is_printed = directory.as_os_str() == "-";
+    if !is_printed {
+        fs::create_dir(&directory)
+            .map_err(|error| format!("{}: {error}; `--output -` prints the report", directory.display()))?;
+    }
+    let view = View::gather(target).await;
+    let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
+    let found: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
+    let builds = sqlite_builds(&view);
+    let sqlite: String = builds.iter().map(|build| format!("{build}\n")).collect();
+    let mut files = vec![("machine.txt", machine() + &sqlite), ("problems.txt", found.clone())];
+    if let Some(file) = &target.file {
+        files.push(("cluster.toml", without_secrets(file.clone()).to_toml()));
+    }
+    files.extend([
+        ("status.json", output_of(Status::default(), target, Format::Json).await),
+        ("incidents.json", output_of(List::<Incidents>::default(), target, Format::Json).await),
+        ("members.json", output_of(Members::default(), target, Format::Json).await),
+        ("queues.json", output_of(Queues {}, target, Format::Json).await),
+        ("limits.json", output_of(Limits {}, target, Format::Json).await),
+        ("faults.json", output_of(Faults {}, target, Format::Json).await),
+        ("audit.json", output_of(Audit::for_report(AUDIT_LINES), target, Format::Json).await),
+        ("certificates.json", output_of(certificates::List {}, target, Format::Json).await),
+        ("nodes.log", output_of(Logs { node: None, follow: false, lines: LOG_LINES }, target, Format::Text).await),
+    ]);
+    if is_printed {
+        let sections = files.iter().map(|(name, text)| format!("==> {name} <==\n{text}"));
+        let contents: BTreeMap<&str, &String> = files.iter().map(|(name, text)| (*name, text)).collect_map();
+        let json = json!({ "contents": contents, "problems": diagnosis::to_json(&findings), "sqlite": builds });
+        return out.print(&json, || Vec::from_iter(sections).join("\n"));
+    }
+    for (name, text) in &files {
+        let path = directory.join(name);
+        fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
+    let problems = diagnosis::to_json(&findings);
+    out.print(&json!({ "folder": directory, "files": names, "problems": problems, "sqlite": builds }), || {
+        let (directory, names) = (directory.display(), names.join(", "));
+        format!(
+            "{found}{sqlite}{directory}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
+        )
+    })
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Text,
+    Json,
+}
+
+/// Returns what another command prints. The error of a failed command belongs in the report, too.
+async fn output_of(command: impl Execute, target: &Target, format: Format) -> String {
+    let buffer = Arc::new(Buffer::default());
+    let target = Target { caller: Caller::Capturing(buffer.clone()), ..target.clone() };
+    let context = Context::of_target(&target, format == Format::Json);
+    if let Err(failure) = command.run(&context).await.and_then(|outcome| outcome.print(&context.out)) {
+        target.caller.tell(&format!("error: {}", failure.message()));
+    }
+    buffer.text()
+}
+
+/// A build of SQLite, and the nodes that run it.
+#[derive(Serialize)]
+struct SqliteBuild {
+    nodes: Vec<String>,
+    version: String,
+    options: Vec<String>,
+}
+
+impl fmt::Display for SqliteBuild {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "SQLite {} on {}: {}", self.version, self.nodes.join(", "), self.options.join(" "))
+    }
+}
+
+/// Leaves out the nodes that do not answer, and those of releases that do not report their build.
+fn sqlite_builds(view: &View) -> Vec<SqliteBuild> {
+    let mut builds: Vec<SqliteBuild> = Vec::new();
+    for status in view.statuses() {
+        let mut words = status.sqlite.split_whitespace().map(plain);
+        let Some(version) = words.next() else { continue };
+        let options: Vec<String> = words.collect();
+        let node = view.name_of(status.node);
+        match builds.iter_mut().find(|build| build.version == version && build.options == options) {
+            Some(build) => build.nodes.push(node),
+            None => builds.push(SqliteBuild { nodes: vec![node], version, options }),
+        }
+    }
+    builds
+}
+
+fn machine() -> String {
+    format!("raftdeck {}\n{}\n", version::with_commit(), system::describe().join("\n"))
+}
+
+fn without_secrets(mut file: ClusterFile) -> ClusterFile {
+    for handler in file.handlers.values_mut() {
+        handler.command.iter_mut().skip(1).for_each(|argument| REMOVED.clone_into(argument));
+        let values = handler.env.values_mut().chain(handler.headers.values_mut());
+        values.filter(|value| matches!(value, Text::Given(_))).for_each(|value| *value = Text::Given(REMOVED.into()));
+        // The path of a webhook is often its password.
+        for url in handler.url.iter_mut().chain(&mut handler.proxy) {
+            let Some((scheme, rest)) = url.split_once("://") else { continue };
+            let place =
+                rest.split(['/', '?', '#']).next().and_then(|place| place.rsplit('@').next()).unwrap_or_default();
+            *url = format!("{scheme}://{place}/{REMOVED}");
+        }
+    }
+    file
+}

@@ -1,0 +1,294 @@
+//! `limit`: how many jobs of a queue run, start or wait.
+
+use clap::Args;
+use raftdeck_shared::{
+    client::Client,
+    wire::{QueueLimits, Rate, SetLimitsRequest, call},
+};
+use raftdeck_text::{duration, ms};
+use raftdeck_types::{Subject, queue_name};
+use serde_json::json;
+
+use super::{
+    limit_rows::{PPM_PER_PERCENT, UNLIMITED, describe_limits, limit_values, of_partitions},
+    undo,
+};
+use crate::{
+    command::{
+        Change, Chosen, Cluster, Context, ForRows, Merge, Preview, Statuses,
+        condition::Condition,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
+        preview::Difference,
+        words,
+    },
+    connect::{CALL_TIMEOUT, releases},
+    failure::Failure,
+    jobs::names,
+    list::Reader,
+};
+
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub struct Limit {
+    /// Name of the queue; it need not exist yet
+    queue: String,
+    /// Maximum number of running jobs
+    #[arg(long, value_name = "N")]
+    running: Option<u32>,
+    /// Rate limit for starting jobs, such as 100/1m
+    #[arg(long, value_name = "N/DURATION", value_parser = rate)]
+    rate: Option<Rate>,
+    /// Maximum number of running jobs per ordering key [default: 1]
+    #[arg(long, value_name = "N")]
+    running_per_key: Option<u32>,
+    /// Rate limit per ordering key
+    #[arg(long, value_name = "N/DURATION", value_parser = rate)]
+    rate_per_key: Option<Rate>,
+    /// Maximum number of waiting jobs; further submits are refused
+    #[arg(long, value_name = "N")]
+    waiting: Option<u32>,
+    /// Report a problem if due jobs stay unfinished for longer than this, or `unlimited` [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = max_wait_ms)]
+    max_wait: Option<u64>,
+    /// Report a problem if a larger share of the jobs is discarded, such as 2.5% [default: 10%, and only on purpose]
+    #[arg(long, value_name = "PERCENT", value_parser = max_discarded_ppm)]
+    max_discarded: Option<u32>,
+    /// Remove all limits
+    #[arg(long, conflicts_with_all = ["running", "rate", "running_per_key", "rate_per_key", "waiting", "max_wait", "max_discarded", "merge"])]
+    none: bool,
+    #[command(flatten)]
+    merge: Merge,
+}
+
+impl Limit {
+    /// Returns the limits that the queue has afterwards.
+    fn applied_to(&self, old: &QueueLimits) -> Result<QueueLimits, Failure> {
+        let named = self.named()?;
+        if !self.merge.is_set {
+            return Ok(named);
+        }
+        Ok(QueueLimits {
+            queue: named.queue,
+            running: named.running.or(old.running),
+            rate: named.rate.or(old.rate),
+            running_per_key: named.running_per_key.or(old.running_per_key),
+            rate_per_key: named.rate_per_key.or(old.rate_per_key),
+            waiting: named.waiting.or(old.waiting),
+            max_wait_ms: named.max_wait_ms.or(old.max_wait_ms),
+            max_discarded_ppm: named.max_discarded_ppm.or(old.max_discarded_ppm),
+        })
+    }
+
+    fn named(&self) -> Result<QueueLimits, Failure> {
+        let limits = QueueLimits {
+            queue: self.queue.clone(),
+            running: self.running,
+            rate: self.rate,
+            running_per_key: self.running_per_key,
+            rate_per_key: self.rate_per_key,
+            waiting: self.waiting,
+            max_wait_ms: self.max_wait,
+            max_discarded_ppm: self.max_discarded,
+        };
+        if !self.none && limits == (QueueLimits { queue: self.queue.clone(), ..QueueLimits::default() }) {
+            return Err(Failure::Usage("expected a limit such as --running 5, or --none to remove all".into()));
+        }
+        validate(&limits)?;
+        Ok(limits)
+    }
+
+    async fn stored(&self, client: &Client) -> Result<Vec<QueueLimits>, Failure> {
+        of_partitions(client, &self.queue, client.group_count(CALL_TIMEOUT).await?).await
+    }
+}
+
+/// Runs the checks of the node, so that a dry run fails as the change would.
+fn validate(limits: &QueueLimits) -> Result<(), raftdeck_jobs::Invalid> {
+    queue_name(Subject::QueueName, &limits.queue)?;
+    let rate = |Rate { jobs, period_ms }| raftdeck_jobs::Rate { jobs, period_ms };
+    let limits = raftdeck_jobs::QueueLimits {
+        running: limits.running,
+        rate: limits.rate.map(rate),
+        running_per_key: limits.running_per_key,
+        rate_per_key: limits.rate_per_key.map(rate),
+        waiting: limits.waiting,
+        max_wait_ms: limits.max_wait_ms,
+        max_discarded_ppm: limits.max_discarded_ppm,
+    };
+    limits.validate()
+}
+
+fn rate(text: &str) -> Result<Rate, String> {
+    let period = |text: &str| duration(text).or_else(|_| duration(&format!("1 {text}"))).ok();
+    let parts = text.split_once('/').and_then(|(jobs, per)| Some((jobs.trim().parse().ok()?, period(per)?)));
+    let (jobs, period) = parts.ok_or("expected a number and a duration such as 100/1m")?;
+    Ok(Rate { jobs, period_ms: ms(period) })
+}
+
+fn max_wait_ms(text: &str) -> Result<u64, String> {
+    match duration(text).map(ms) {
+        Ok(ms @ 1_000..) => Ok(ms),
+        _ if matches!(text, UNLIMITED | "none") => Ok(0),
+        _ => Err("expected a duration of at least 1s, such as 30m, or `unlimited`".into()),
+    }
+}
+
+/// The sign is required, because 0.5 could also mean a half.
+#[allow(clippy::cast_sign_loss, reason = "the range is checked")]
+fn max_discarded_ppm(text: &str) -> Result<u32, String> {
+    let number = if text == "0" { Some(text) } else { text.strip_suffix('%') };
+    match number.and_then(|number| number.trim().parse::<f64>().ok()) {
+        Some(percent @ 0.0..=100.0) => Ok((percent * PPM_PER_PERCENT).round() as u32),
+        _ => Err("expected a percentage from 0% to 100%, such as 2.5%".into()),
+    }
+}
+
+#[derive(Debug)]
+pub struct Facts {
+    /// The limits of each partition.
+    old: Option<Vec<QueueLimits>>,
+    unknown_queue: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct Plan {
+    old: Option<Vec<QueueLimits>>,
+    new: QueueLimits,
+}
+
+impl Change for Limit {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Facts;
+    type Plan = Plan;
+
+    async fn read(&self, context: &Context) -> Result<Facts, Failure> {
+        // Wrong arguments are refused whether or not the cluster answers.
+        let named = self.named()?;
+        if named.max_wait_ms.is_some() || named.max_discarded_ppm.is_some() {
+            let request = call::Request::SetLimits(SetLimitsRequest { limits: Some(named), session: None });
+            context.for_preview(releases::check(&context.target()?, request)).await?;
+        }
+        let reader = Reader::of(&context.target()?)?;
+        let read = async { of_partitions(&reader.client, &self.queue, reader.routes().await?.group_count()).await };
+        let old = async { if self.merge.is_set { read.await.map(Some) } else { context.for_warning(read).await } };
+        let (old, unknown_queue) = tokio::join!(old, names::unknown_queue(context, &self.queue));
+        Ok(Facts { old: old?, unknown_queue })
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Facts) -> Result<(Plan, Preview), Failure> {
+        let Some([old, other_partitions @ ..]) = facts.old.as_deref() else {
+            return Ok((Plan { old: None, new: self.named()? }, Preview::default()));
+        };
+        let new = self.applied_to(old)?;
+        let question = format!("{} the limits of queue {}?", if self.none { "Remove" } else { "Set" }, self.queue);
+        let mut preview = Preview::new(question, describe_limits(old), describe_limits(&new));
+        preview.note = "Running jobs continue.".into();
+        preview.hints.extend(facts.unknown_queue.clone());
+        if has_any(old) {
+            preview.changes = Difference::between(limit_values(old), limit_values(&new));
+        }
+        if !self.none {
+            preview.warnings = Merge::lifted_limits(&preview.changes);
+        }
+        if new != *old && other_partitions.iter().all(|other| other == old) {
+            preview = preview.with_undo(&undo::on_name("limit", &self.queue, &options_for(old)));
+        }
+        Ok((Plan { old: facts.old.clone(), new }, preview))
+    }
+
+    async fn apply(&self, Plan { old, new }: Plan, context: &Context) -> Result<Outcome, Failure> {
+        let queue = &self.queue;
+        let client = context.target()?.client_of_caller()?;
+        Condition::if_confirmed(old, context)
+            .check(&format!("the limits of queue {queue}"), self.stored(&client))
+            .await?;
+        let reply = client.call(SetLimitsRequest { limits: Some(new.clone()), session: None }, CALL_TIMEOUT).await?;
+        let json = json!({ "queue": queue, "changed": reply.changed, "index": reply.index });
+        let text = match self.stored(&client).await {
+            Ok(stored) => describe_stored(&new, &stored, reply.changed)?,
+            Err(why) => {
+                context.out.warn(&format!("the stored limits could not be read: {}", why.message()));
+                format!("the change to the limits of queue {queue} was accepted")
+            }
+        };
+        Ok(Outcome::new(&json, text))
+    }
+}
+
+impl ForRows for Limit {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        // Limits are set in a form, so the one action on rows removes them.
+        Ok(Limit { queue: chosen.queue()?, none: true, ..Limit::default() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.queue], &["--none"])
+    }
+}
+
+fn has_any(limits: &QueueLimits) -> bool {
+    limit_values(limits).iter().any(|(_, value)| value.is_some())
+}
+
+/// Returns the options that set exactly these limits.
+fn options_for(limits: &QueueLimits) -> Vec<String> {
+    if !has_any(limits) {
+        return vec!["--none".to_owned()];
+    }
+    let options = limit_values(limits).into_iter().filter_map(|(name, value)| Some([format!("--{name}"), value?]));
+    options.flatten().collect()
+}
+
+/// Describes the limits that the partitions have after a change. Fails if a node has dropped one that it does not know.
+fn describe_stored(sent: &QueueLimits, stored: &[QueueLimits], has_changed: bool) -> Result<String, Failure> {
+    let queue = &sent.queue;
+    let Some(other) = stored.iter().find(|stored| *stored != sent) else {
+        let limits = describe_limits(sent);
+        return Ok(match (has_changed, has_any(sent)) {
+            (false, false) => format!("queue {queue} has no limits"),
+            (true, false) => format!("queue {queue} has no limits any more"),
+            (false, true) => format!("queue {queue} has these limits already\n{limits}"),
+            (true, true) => format!("queue {queue} has these limits now, and no others\n{limits}"),
+        });
+    };
+    let limits = describe_limits(other);
+    // Every release knows the other limits, so any other difference comes from a later change.
+    let as_of_0_5 = QueueLimits { max_discarded_ppm: None, ..sent.clone() };
+    let as_of_0_4 = QueueLimits { max_wait_ms: None, ..as_of_0_5.clone() };
+    for (option, without) in [("--max-discarded", as_of_0_5), ("--max-wait", as_of_0_4)] {
+        if *other == without {
+            let remedy = "a node runs a release without it; repeat this after the upgrade";
+            return Err(format!("{option} was not stored, and queue {queue} has {limits}: {remedy}").into());
+        }
+    }
+    Ok(format!("the limits of queue {queue} were set, and someone has changed them since\n{limits}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_is_read_as_it_is_printed() {
+        for ppm in (0..=1_000_000).step_by(997).chain([1, 1_000_000]) {
+            let options = options_for(&QueueLimits { max_discarded_ppm: Some(ppm), ..Default::default() });
+            assert_eq!(max_discarded_ppm(&options[1]), Ok(ppm));
+        }
+        for text in ["0.5", "101%", "-1%", "NaN%", "%", ""] {
+            assert!(max_discarded_ppm(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_reply_shows_the_stored_limits_and_fails_if_any_partition_has_dropped_one() {
+        let sent = QueueLimits { queue: "q".into(), running: Some(2), max_wait_ms: Some(0), ..Default::default() };
+        let dropped = QueueLimits { max_wait_ms: None, ..sent.clone() };
+        let failure = describe_stored(&sent, &[sent.clone(), dropped], false).unwrap_err();
+        assert!(failure.message().starts_with("--max-wait was not stored, and queue q has running 2:"));
+
+        let overwritten = QueueLimits { running: Some(3), ..sent.clone() };
+        assert!(describe_stored(&sent, &[overwritten], true).unwrap().ends_with("running 3, max-wait unlimited"));
+    }
+}

@@ -1,0 +1,195 @@
+//! `pause` and `resume`: whether workers get the jobs of a queue.
+
+use clap::Args;
+use raftdeck_jobs::JobState;
+use raftdeck_shared::wire::PauseQueueReply;
+use raftdeck_types::{Subject, queue_name};
+use serde_json::json;
+
+use super::{
+    limit_rows,
+    rows::{self, Queue},
+    undo,
+};
+use crate::{
+    command::{
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
+        words,
+    },
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+    jobs::{names, text::count_jobs},
+    list::{Partial, Reader},
+};
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Pause {
+    /// Name of the queue; it need not exist yet
+    queue: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Resume {
+    /// Name of the queue
+    queue: String,
+}
+
+/// What is known of the queue that a command names.
+#[derive(Debug)]
+pub enum Named {
+    Exists(Queue),
+    /// The warning has the nearest name. There is none for a queue that has limits already.
+    Absent {
+        warning: Option<String>,
+    },
+    /// Not all queues could be read.
+    Unknown,
+}
+
+impl Named {
+    async fn read(name: &str, reader: &Reader, context: &Context) -> Result<Named, Failure> {
+        queue_name(Subject::QueueName, name)?;
+        let with_leaders = async {
+            // Any replica has a status. Like the change, this read needs the leader of each group of the queue.
+            limit_rows::of_partitions(&reader.client, name, reader.routes().await?.group_count()).await?;
+            rows::read(reader, usize::MAX).await
+        };
+        let listed = match context.for_preview(with_leaders).await? {
+            Some(listed) => Some(listed),
+            None => context.for_hint(rows::read(reader, usize::MAX)).await,
+        };
+        let Some(Partial { found, missing }) = listed else { return Ok(Named::Unknown) };
+        if let Some(queue) = found.iter().find(|queue| queue.name == name) {
+            return Ok(Named::Exists(queue.clone()));
+        }
+        if !missing.is_empty() {
+            return Ok(Named::Unknown);
+        }
+        Ok(Named::Absent { warning: names::unknown_queue(context, name).await })
+    }
+
+    fn count(&self, state: JobState) -> u64 {
+        match self {
+            Named::Exists(queue) => queue.sum().count(state),
+            Named::Absent { .. } | Named::Unknown => 0,
+        }
+    }
+
+    fn preview(&self, question: String, after: String) -> Preview {
+        match self {
+            Named::Exists(queue) => {
+                let status = queue.sum();
+                let paused = if status.paused { "paused; " } else { "" };
+                let waiting = count_jobs(status.waiting());
+                let available = status.count(JobState::Available);
+                let running = status.count(JobState::Running);
+                let now = format!("{paused}{waiting} waiting ({available} available), {running} running");
+                Preview::new(question, now, after)
+            }
+            Named::Absent { warning } => Preview {
+                hints: Vec::from_iter(warning.clone()),
+                ..Preview::new(question, "it has never had a job", after)
+            },
+            Named::Unknown => Preview::new(question, "not known, because not all queues could be read", ""),
+        }
+    }
+}
+
+fn outcome(queue: &str, paused: bool, reply: PauseQueueReply, what: &str) -> Outcome {
+    let json = json!({ "queue": queue, "paused": paused, "changed": reply.changed, "index": reply.index });
+    Outcome::new(&json, format!("queue {queue} {what}"))
+}
+
+impl Change for Pause {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Named;
+    type Plan = ();
+
+    async fn read(&self, context: &Context) -> Result<Named, Failure> {
+        let name = &self.queue;
+        let reader = Reader::of(&context.target()?)?;
+        let is_node = reader.routes().await?.nodes.iter().any(|node| node.name == *name);
+        // Nearly always, the operator means the node.
+        if is_node && rows::read(&reader, usize::MAX).await?.found.iter().all(|queue| queue.name != *name) {
+            let freeze = format!("to freeze the node, use `raftdeck freeze {name}`");
+            return Err(format!("{name} is a node, and no queue has this name; {freeze}").into());
+        }
+        Named::read(name, &reader, context).await
+    }
+
+    fn plan(&self, _: &Cluster, named: &Named) -> Result<((), Preview), Failure> {
+        let question = format!("Pause queue {}? No new jobs will start.", self.queue);
+        let after = format!("{} running jobs finish; the others wait until you resume", named.count(JobState::Running));
+        let mut preview = named.preview(question, after);
+        preview.note = "The queue still accepts submits.".into();
+        let is_running = match named {
+            Named::Exists(queue) => !queue.has_paused_part(),
+            Named::Absent { .. } => true,
+            Named::Unknown => false,
+        };
+        if is_running {
+            preview = preview.with_undo(&undo::on_name("resume", &self.queue, &[]));
+        }
+        Ok(((), preview))
+    }
+
+    async fn apply(&self, (): (), context: &Context) -> Result<Outcome, Failure> {
+        let reply = context.target()?.client_of_caller()?.pause_queue(&self.queue, CALL_TIMEOUT).await?;
+        let what = if reply.changed { "paused; running jobs finish" } else { "is already paused" };
+        Ok(outcome(&self.queue, true, reply, what))
+    }
+}
+
+impl ForRows for Pause {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Pause { queue: chosen.queue()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.queue], &[])
+    }
+}
+
+impl Change for Resume {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Named;
+    type Plan = ();
+
+    async fn read(&self, context: &Context) -> Result<Named, Failure> {
+        Named::read(&self.queue, &Reader::of(&context.target()?)?, context).await
+    }
+
+    fn plan(&self, _: &Cluster, named: &Named) -> Result<((), Preview), Failure> {
+        let available = named.count(JobState::Available);
+        let mut preview =
+            named.preview(format!("Resume queue {}?", self.queue), format!("{} can start", count_jobs(available)));
+        preview.note = "They start by priority, then by time.".into();
+        // Another pause does not take back the jobs that have started.
+        if available == 0 && matches!(named, Named::Exists(queue) if queue.sum().paused) {
+            preview = preview.with_undo(&undo::on_name("pause", &self.queue, &[]));
+        }
+        Ok(((), preview))
+    }
+
+    async fn apply(&self, (): (), context: &Context) -> Result<Outcome, Failure> {
+        let reply = context.target()?.client_of_caller()?.resume_queue(&self.queue, CALL_TIMEOUT).await?;
+        Ok(outcome(&self.queue, false, reply, if reply.changed { "resumed" } else { "is not paused" }))
+    }
+}
+
+impl ForRows for Resume {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Resume { queue: chosen.queue()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.queue], &[])
+    }
+}

@@ -1,0 +1,318 @@
+//! `schedule add`: adds a schedule, replaces it, or changes some of its settings.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use raftdeck_jobs::{CatchUp, ClockChange, Cron, Overlap, ScheduleRefusal, Timing};
+use raftdeck_shared::{
+    client::Client,
+    plain::shown,
+    wire::{self, SetScheduleRequest},
+};
+use raftdeck_text::{ms, values};
+
+use super::{
+    output::{describe, print},
+    stored::{Definition, Stored, checked_client, find},
+};
+use crate::{
+    command::{
+        ActionKind, Change, Cluster, Context, Difference, Impact, Merge, Outcome, Preview, Roles, Statuses, roles,
+    },
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+    jobs::{
+        moment::Moment,
+        named::Named,
+        options::{JobArgs, merge_job},
+        submit::{payload, refuse_stdin},
+    },
+    list::row::Values,
+    out::Out,
+};
+
+#[derive(Clone, Debug, Args)]
+// A schedule cannot wait for single jobs. The option still parses, so that the refusal can say why.
+#[command(mut_arg("after", |option| option.hide(true)))]
+pub struct Add {
+    // This field comes first, because each of the others takes its argument out of the matches.
+    #[command(flatten)]
+    named: Named,
+    /// Name of the schedule
+    name: String,
+    /// Handler that runs the jobs
+    #[arg(required_unless_present = "merge")]
+    handler: Option<String>,
+    /// Input of each job; `-` reads stdin
+    #[arg(allow_negative_numbers = true)]
+    payload: Option<std::ffi::OsString>,
+    /// Minute, hour, day, month and weekday, optionally preceded by seconds; or @daily, @hourly, @every 90m, ..
+    #[arg(long, value_name = "EXPRESSION", required_unless_present = "merge")]
+    cron: Option<String>,
+    /// Time zone of the expression, such as Europe/Berlin [default: UTC]
+    #[arg(long, visible_alias = "tz", value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// If the previous run has not finished: skip the new run, allow both, or cancel the previous one
+    #[arg(long, value_name = "POLICY", default_value = "skip")]
+    overlap: Overlap,
+    /// Which runs to make up after downtime: last, none, or all (one at a time, unless they may overlap)
+    #[arg(long, value_name = "POLICY", default_value = "last")]
+    catch_up: CatchUp,
+    /// Skip missed runs that are older than this
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = values::duration)]
+    catch_up_within: Duration,
+    /// How to run a time that daylight saving skips or repeats: once, skip, or twice
+    #[arg(long, value_name = "POLICY", default_value = "once")]
+    clock_change: ClockChange,
+    /// Delay each job by a random time up to this long
+    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    jitter: Option<Duration>,
+    /// Begin at this time: RFC 3339 or unix milliseconds
+    #[arg(long, value_name = "TIME")]
+    start: Option<Moment>,
+    /// End at this time
+    #[arg(long, value_name = "TIME")]
+    end: Option<Moment>,
+    /// Replace the schedule of that name, if there is one
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    merge: Merge,
+    #[command(flatten)]
+    job: JobArgs,
+}
+
+impl Add {
+    fn replaces(&self) -> bool {
+        self.replace || self.merge.is_set
+    }
+
+    /// Returns the definition that the schedule has afterwards.
+    fn applied_to(&self, old: Option<wire::Schedule>, payload: Bytes) -> Result<wire::Schedule, Failure> {
+        let job = self.job.job(self.handler.as_deref().unwrap_or_default(), None)?;
+        let new = self.schedule(wire::NewJob { payload, ..job });
+        match old {
+            Some(old) if self.merge.is_set => merge(&self.named, new, old),
+            _ if self.handler.is_some() && self.cron.is_some() => Ok(new),
+            _ => {
+                Err(format!("there is no schedule {}; to add it, name its handler and --cron", shown(&self.name))
+                    .into())
+            }
+        }
+    }
+
+    fn preview(&self, stored: &Stored, new: &wire::Schedule) -> Result<Preview, Failure> {
+        let job = new.job.clone().unwrap_or_default();
+        let after = format!("{} at {}, queue {}", job.handler, new.cron, job.queue);
+        let Stored::Schedule(status) = stored else {
+            return Ok(Preview::new(format!("Add schedule {}?", self.name), "there is no such schedule", after));
+        };
+        let old = stored.definition().unwrap_or_default();
+        let verb = if self.merge.is_set {
+            "Change"
+        } else if self.replace {
+            "Replace"
+        } else {
+            "Add"
+        };
+        let mut preview = Preview::new(format!("{verb} schedule {}?", self.name), describe(status), after);
+        if self.replaces() {
+            preview.changes = Difference::between(settings(&old), settings(new));
+        } else if surely_differ(&old, new) {
+            return Err(ScheduleRefusal::Exists { name: self.name.as_str().into() }.into());
+        }
+        if !self.merge.is_set {
+            preview.warnings = preview.changes.iter().filter_map(omission).collect();
+        }
+        Ok(preview)
+    }
+
+    fn schedule(&self, job: wire::NewJob) -> wire::Schedule {
+        wire::Schedule {
+            name: self.name.clone(),
+            cron: self.cron.clone().unwrap_or_default(),
+            time_zone: self.time_zone.clone().unwrap_or_default(),
+            job: Some(job),
+            overlap: self.overlap.as_str().into(),
+            catch_up: self.catch_up.as_str().into(),
+            catch_up_ms: Some(ms(self.catch_up_within)),
+            jitter_ms: self.jitter.map_or(0, ms),
+            clock_change: self.clock_change.as_str().into(),
+            start_ms: self.start.map(|start| start.unix_ms),
+            end_ms: self.end.map(|end| end.unix_ms),
+        }
+    }
+}
+
+/// Returns the old definition with the named settings of the new one.
+fn merge(named: &Named, new: wire::Schedule, old: wire::Schedule) -> Result<wire::Schedule, Failure> {
+    let names_zone = named.has("time_zone") || Timing::parse(&new.cron).is_ok_and(|timing| timing.zone.is_some());
+    Ok(wire::Schedule {
+        name: new.name,
+        time_zone: if names_zone { new.time_zone } else { old.time_zone },
+        job: Some(merge_job(named, new.job.unwrap_or_default(), old.job.unwrap_or_default())?),
+        cron: named.pick("cron", new.cron, old.cron),
+        overlap: named.pick("overlap", new.overlap, old.overlap),
+        catch_up: named.pick("catch_up", new.catch_up, old.catch_up),
+        catch_up_ms: named.pick("catch_up_within", new.catch_up_ms, old.catch_up_ms),
+        jitter_ms: named.pick("jitter", new.jitter_ms, old.jitter_ms),
+        clock_change: named.pick("clock_change", new.clock_change, old.clock_change),
+        start_ms: named.pick("start", new.start_ms, old.start_ms),
+        end_ms: named.pick("end", new.end_ms, old.end_ms),
+    })
+}
+
+#[derive(Debug)]
+pub struct AddFacts {
+    payload: Bytes,
+    stored: Option<Stored>,
+}
+
+#[derive(Debug)]
+pub struct AddPlan {
+    schedule: wire::Schedule,
+    is_merged: bool,
+    shown: Option<Definition>,
+}
+
+impl Change for Add {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = AddFacts;
+    type Plan = AddPlan;
+
+    fn subject(&self) -> Option<&str> {
+        Some(&self.name)
+    }
+
+    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
+        refuse_stdin(self.payload.as_deref())
+    }
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        let payload = payload(self.payload.as_deref(), &context.out.caller)?;
+        let lookup = find(&client, &self.name);
+        let stored = if self.merge.is_set {
+            Some(lookup.await?)
+        } else if self.replace {
+            context.for_warning(lookup).await?
+        } else {
+            context.for_preview(lookup).await?
+        };
+        Ok(AddFacts { payload, stored })
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let shown = facts.stored.as_ref().map(Stored::definition);
+        let old = shown.clone().flatten();
+        let is_merged = self.merge.is_set && old.is_some();
+        let schedule = self.applied_to(old, facts.payload.clone())?;
+        let timing = Timing::parse(&schedule.cron)?;
+        let mut preview = match &facts.stored {
+            Some(stored) => self.preview(stored, &schedule)?,
+            None => Preview::default(),
+        };
+        if Cron::has_unusual_question_mark(timing.expression) {
+            preview
+                .hints
+                .push("--cron: `?` is read as `*`; it is usual only for the day of the month or of the week".into());
+        }
+        preview.hints.extend(self.start.and_then(|start| start.warning("--start")));
+        preview.hints.extend(self.end.and_then(|end| end.warning("--end")));
+        Ok((AddPlan { schedule, is_merged, shown }, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let client = checked_client(context, &self.name, plan.shown.clone()).await?;
+        add(&client, self, plan, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// Compares two definitions, but leaves out the spellings that the node normalizes: only it can tell whether those are equal.
+fn surely_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
+    let times =
+        |schedule: &wire::Schedule| Timing::parse(&schedule.cron).ok().map(|timing| (timing.cron, timing.every_s));
+    let payload = |schedule: &wire::Schedule| schedule.job.as_ref().map(|job| job.payload.clone());
+    let is_verbatim = |change: &Difference| !matches!(&*change.name, "cron" | "time-zone" | "needs");
+    times(old) != times(new)
+        || payload(old) != payload(new)
+        || Difference::between(settings(old), settings(new)).iter().any(is_verbatim)
+}
+
+/// Warns of a change that leaving out an option would make.
+fn omission(change: &Difference) -> Option<String> {
+    let name = &change.name;
+    let Some(new) = &change.new else {
+        return Some(format!("{name} is left out, so the schedule loses it; --merge keeps it"));
+    };
+    let command = Add::augment_args(clap::Command::new("add"));
+    let option = command.get_arguments().find(|option| option.get_long() == Some(name))?;
+    let is_default = option.get_default_values().iter().any(|default| default == new);
+    (is_default && change.old.is_some()).then(|| format!("{name} returns to its default"))
+}
+
+/// Returns the settings of a schedule. A payload may be a secret, so only its presence is shown.
+fn settings(schedule: &wire::Schedule) -> Values<29> {
+    let job = schedule.job.clone().unwrap_or_default();
+    let unique = job.unique.unwrap_or_default();
+    let duration = |ms| values::format_duration(Duration::from_millis(ms));
+    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    [
+        ("cron", text(&schedule.cron)),
+        ("time-zone", text(&schedule.time_zone).filter(|zone| zone != "UTC")),
+        ("handler", text(&job.handler)),
+        ("queue", text(&job.queue)),
+        ("payload", (!job.payload.is_empty()).then(|| "set".to_owned())),
+        ("overlap", text(&schedule.overlap)),
+        ("catch-up", text(&schedule.catch_up)),
+        ("catch-up-within", schedule.catch_up_ms.map(duration)),
+        ("clock-change", text(&schedule.clock_change)),
+        ("jitter", (schedule.jitter_ms > 0).then(|| duration(schedule.jitter_ms))),
+        ("start", schedule.start_ms.map(values::date_time)),
+        ("end", schedule.end_ms.map(values::date_time)),
+        ("priority", job.priority.map(|priority| priority.to_string())),
+        ("max-attempts", job.max_attempts.map(|attempts| attempts.to_string())),
+        ("timeout", job.timeout_ms.map(duration)),
+        ("expires", job.expires_ms.map(duration)),
+        ("key", text(&job.key)),
+        ("weight", job.weight.map(|weight| weight.to_string())),
+        ("retry-delay", job.retry_delay_ms.map(duration)),
+        ("delay", (job.delay_ms > 0).then(|| duration(job.delay_ms))),
+        ("batch", text(&job.batch)),
+        ("after-batch", text(&Vec::from_iter(job.after.iter().map(|after| &*after.batch)).join(","))),
+        ("after-event", text(&job.events.join(","))),
+        ("suspended", job.suspended.then(|| "set".to_owned())),
+        ("unique", text(&unique.key)),
+        ("unique-until", text(&unique.until).filter(|until| until == "started")),
+        ("unique-for", (unique.period_ms > 0).then(|| duration(unique.period_ms))),
+        ("if-exists", text(&unique.if_exists)),
+        ("needs", text(&job.needs.join(","))),
+    ]
+}
+
+async fn add(client: &Client, args: &Add, plan: AddPlan, out: &Out) -> Result<(), Failure> {
+    let AddPlan { schedule, is_merged, .. } = plan;
+    let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
+    let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replaces(), session: None };
+    let reply = client.call(request, CALL_TIMEOUT).await?;
+    let what = match (is_merged, reply.changed) {
+        (true, true) => "changed",
+        (true, false) => "has these settings already",
+        (false, true) => "added",
+        (false, false) => "exists already",
+    };
+    let what = format!("{what}{}", if is_over { "; its end has passed" } else { "" });
+    // The schedule is there, whether this read succeeds or not.
+    let read = client.schedules(&args.name, CALL_TIMEOUT).await.map(|reply| reply.schedules).unwrap_or_default();
+    let what = match read.first().filter(|status| status.last_superseded) {
+        Some(status) => format!("{what}; the next run cancels job {} of the old definition", status.last_job()),
+        None => what,
+    };
+    let upcoming = read.into_iter().next().map(|status| status.upcoming_ms).filter(|times| !times.is_empty());
+    print(&args.name, &reply, &what, &upcoming.unwrap_or_else(|| Vec::from_iter(reply.next_ms)), out)
+}

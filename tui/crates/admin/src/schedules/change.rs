@@ -1,0 +1,314 @@
+//! The commands that act on an existing schedule. Each sends one `ChangeSchedule` request.
+
+use clap::Args;
+use raftdeck_shared::{
+    client::ClientError,
+    states,
+    wire::{self, ChangeScheduleRequest, ScheduleReply, TimeRange, change_schedule_request::Change as ScheduleChange},
+};
+use raftdeck_text::values;
+use tonic::Code;
+
+use super::{
+    output::{describe, print},
+    stored::{Definition, checked_client, existing, no_such_schedule},
+};
+use crate::{
+    command::{
+        ActionKind, Change, Chosen, Cluster, Context, ForRows, Impact, Outcome, Preview, Risk, Roles, Statuses, roles,
+        words,
+    },
+    connect::{CALL_TIMEOUT, releases},
+    failure::Failure,
+    jobs::{moment::Moment, text::count_jobs},
+    out::Out,
+};
+
+#[derive(Clone, Debug, Args)]
+pub struct Pause {
+    /// Name of the schedule
+    name: String,
+    /// Reason for the pause
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    note: String,
+}
+
+impl Change for Pause {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<wire::ScheduleStatus>;
+    type Plan = Option<Definition>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(existing(context, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(status) = status else { return Ok((None, Preview::default())) };
+        let after = "its times are left out until it is resumed";
+        let preview = Preview::new(format!("Pause schedule {}?", self.name), describe(status), after);
+        Ok((Some(status.schedule.clone()), preview))
+    }
+
+    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = change(context, &self.name, shown, ScheduleChange::Pause(self.note.clone())).await?;
+        done(&self.name, &reply, if reply.changed { "paused" } else { "is already paused" }, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+impl ForRows for Pause {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Pause { name: chosen.schedule()?, note: String::new() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Resume {
+    /// Name of the schedule
+    name: String,
+}
+
+impl Change for Resume {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<wire::ScheduleStatus>;
+    type Plan = Option<Definition>;
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(existing(context, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(status) = status else { return Ok((None, Preview::default())) };
+        let after = "its next times get jobs again";
+        let preview = Preview::new(format!("Resume schedule {}?", self.name), describe(status), after);
+        Ok((Some(status.schedule.clone()), preview))
+    }
+
+    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = change(context, &self.name, shown, ScheduleChange::Resume(true)).await?;
+        done(&self.name, &reply, if reply.changed { "resumed" } else { "is not paused" }, &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+impl ForRows for Resume {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Resume { name: chosen.schedule()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Remove {
+    /// Name of the schedule
+    name: String,
+}
+
+impl Change for Remove {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<wire::ScheduleStatus>;
+    type Plan = Option<Definition>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        context.for_preview(existing(context, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(status) = status else { return Ok((None, Preview::default())) };
+        let after = "the schedule and its history are gone; its jobs stay";
+        let preview = Preview::new(format!("Remove schedule {}?", self.name), describe(status), after);
+        Ok((Some(status.schedule.clone()), preview))
+    }
+
+    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = change(context, &self.name, shown, ScheduleChange::Remove(true)).await?;
+        done(&self.name, &reply, "removed", &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+impl ForRows for Remove {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Remove { name: chosen.schedule()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Run {
+    /// Name of the schedule
+    name: String,
+}
+
+impl Change for Run {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<wire::ScheduleStatus>;
+    type Plan = Option<Definition>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let request = ChangeScheduleRequest { run: true, ..Default::default() };
+        context.for_preview(releases::check(&context.target()?, wire::call::Request::ChangeSchedule(request))).await?;
+        context.for_preview(existing(context, &self.name)).await
+    }
+
+    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(status) = status else { return Ok((None, Preview::default())) };
+        let after = effect_of_run(status);
+        let preview = Preview::new(format!("Run schedule {} now?", self.name), describe(status), after);
+        Ok((Some(status.schedule.clone()), preview))
+    }
+
+    async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let request = ChangeScheduleRequest { name: self.name.clone(), run: true, ..Default::default() };
+        let reply = send(context, shown, request).await?;
+        let verb = if reply.submitted == 0 { "retried" } else { "submitted" };
+        done(&self.name, &reply, &format!("{verb} job {}", reply.job()), &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+impl ForRows for Run {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Run { name: chosen.schedule()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
+    }
+}
+
+fn effect_of_run(status: &wire::ScheduleStatus) -> String {
+    let overlap = status.schedule.as_ref().map_or("", |schedule| &schedule.overlap);
+    let last = status.last_job();
+    match states::from_number(status.last_state).filter(|state| !state.is_final()) {
+        Some(_) if status.last_superseded => format!("job {last} is cancelled, and a new one is submitted"),
+        Some(_) if status.run_retries_last => format!("job {last} is retried now, and no new one is submitted"),
+        Some(state) => format!("job {last} is still {state}, so --overlap {overlap} applies to the new run"),
+        None => "one job is submitted; the next times stay".into(),
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Backfill {
+    /// Name of the schedule
+    name: String,
+    /// First time: RFC 3339 or unix milliseconds
+    #[arg(long, value_name = "TIME")]
+    from: Moment,
+    /// Last time [default: now]
+    #[arg(long, value_name = "TIME")]
+    to: Option<Moment>,
+}
+
+#[derive(Debug)]
+pub struct BackfillFacts {
+    status: Option<wire::ScheduleStatus>,
+    read_at_ms: u64,
+}
+
+#[derive(Debug)]
+pub struct BackfillPlan {
+    range: TimeRange,
+    shown: Option<Definition>,
+    shown_until_ms: u64,
+}
+
+impl Change for Backfill {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = BackfillFacts;
+    type Plan = BackfillPlan;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let status = context.for_preview(existing(context, &self.name)).await?;
+        Ok(BackfillFacts { status, read_at_ms: values::now_ms() })
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let range = TimeRange { from_ms: self.from.unix_ms, until_ms: self.to.map_or(u64::MAX, |to| to.unix_ms) };
+        if range.from_ms > range.until_ms {
+            return Err("the start of the backfill is after its end".into());
+        }
+        let shown_until_ms = range.until_ms.min(facts.read_at_ms);
+        let mut preview = Preview::default();
+        if let Some(status) = &facts.status {
+            let [from, until] = [range.from_ms, shown_until_ms].map(values::date_time);
+            let after = format!("each of its times from {from} to {until} UTC has a job");
+            preview = Preview::new(format!("Backfill schedule {}?", self.name), describe(status), after);
+        }
+        preview.hints.extend(self.from.warning("--from"));
+        preview.hints.extend(self.to.and_then(|to| to.warning("--to")));
+        let shown = facts.status.as_ref().map(|status| status.schedule.clone());
+        Ok((BackfillPlan { range, shown, shown_until_ms }, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let mut range = plan.range;
+        // Times that have come while the confirmation was open get no job.
+        if context.is_confirmed() {
+            range.until_ms = plan.shown_until_ms;
+        }
+        let reply = change(context, &self.name, plan.shown, ScheduleChange::Backfill(range)).await?;
+        done(&self.name, &reply, &format!("submitted {}", count_jobs(reply.submitted)), &context.out)?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn change(
+    context: &Context,
+    name: &str,
+    shown: Option<Definition>,
+    change: ScheduleChange,
+) -> Result<ScheduleReply, Failure> {
+    let request = ChangeScheduleRequest { name: name.to_owned(), change: Some(change), ..Default::default() };
+    send(context, shown, request).await
+}
+
+async fn send(
+    context: &Context,
+    shown: Option<Definition>,
+    request: ChangeScheduleRequest,
+) -> Result<ScheduleReply, Failure> {
+    let name = request.name.clone();
+    let client = checked_client(context, &name, shown).await?;
+    match client.call(request, CALL_TIMEOUT).await {
+        // A node drops a change that its release does not have.
+        Err(error) if error.to_string().ends_with("the request has no change") => {
+            Err("the leader runs a release without this command; upgrade all nodes".into())
+        }
+        Err(ClientError::Refused { code: Code::NotFound, .. }) => Err(no_such_schedule(context, &client, &name).await),
+        reply => Ok(reply?),
+    }
+}
+
+fn done(name: &str, reply: &ScheduleReply, what: &str, out: &Out) -> Result<(), Failure> {
+    print(name, reply, what, reply.next_ms.as_slice(), out)
+}

@@ -1,0 +1,14 @@
+//! `raftdeck schedule`: jobs that are submitted at the times of a cron expression.
+
+mod add;
+mod change;
+mod list;
+mod output;
+pub mod rows;
+mod stored;
+
+pub use self::{
+    add::Add,
+    change::{Backfill, Pause, Remove, Resume, Run},
+    list::{History, List},
+};

@@ -1,0 +1,72 @@
+//! Looks up the schedule that a command is about to change.
+
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    plain::shown,
+    wire,
+};
+use raftdeck_text::nearest::nearest;
+use tonic::Code;
+
+use crate::{
+    command::{Condition, Context},
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+};
+
+/// What the cluster has under a name.
+#[derive(Debug)]
+pub(super) enum Stored {
+    Schedule(Box<wire::ScheduleStatus>),
+    Nothing,
+}
+
+/// What a confirmation vouches for, or `None` for a name without a schedule. The history grows by itself, and is no part of it.
+pub(super) type Definition = Option<wire::Schedule>;
+
+impl Stored {
+    pub(super) fn definition(&self) -> Definition {
+        match self {
+            Stored::Schedule(status) => status.schedule.clone(),
+            Stored::Nothing => None,
+        }
+    }
+}
+
+pub(super) async fn find(client: &Client, name: &str) -> Result<Stored, Failure> {
+    let all = match client.schedules(name, CALL_TIMEOUT).await {
+        Ok(reply) => reply.schedules,
+        Err(ClientError::Refused { code: Code::NotFound, .. }) => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
+    let found = all.into_iter().find(|status| status.schedule.as_ref().is_some_and(|found| found.name == name));
+    Ok(found.map_or(Stored::Nothing, |status| Stored::Schedule(Box::new(status))))
+}
+
+/// Reads a schedule that has to exist.
+pub(super) async fn existing(context: &Context, name: &str) -> Result<wire::ScheduleStatus, Failure> {
+    let client = context.target()?.client_of_caller()?;
+    match find(&client, name).await? {
+        Stored::Schedule(status) => Ok(*status),
+        Stored::Nothing => Err(no_such_schedule(context, &client, name).await),
+    }
+}
+
+pub(super) async fn no_such_schedule(context: &Context, client: &Client, name: &str) -> Failure {
+    let all = context.for_hint(client.schedules("", CALL_TIMEOUT)).await.unwrap_or_default().schedules;
+    let names = all.into_iter().filter_map(|status| Some(status.schedule?.name));
+    let hint = nearest(name, names).map(|nearest| format!("; did you mean {nearest:?}?")).unwrap_or_default();
+    format!("there is no schedule {}{hint}", shown(name)).into()
+}
+
+/// Returns a client, unless the schedule differs from the confirmed one.
+pub(super) async fn checked_client(
+    context: &Context,
+    name: &str,
+    shown: Option<Definition>,
+) -> Result<Client, Failure> {
+    let client = context.target()?.client_of_caller()?;
+    let current = async { Ok(find(&client, name).await?.definition()) };
+    Condition::if_confirmed(shown, context).check(&format!("schedule {name}"), current).await?;
+    Ok(client)
+}

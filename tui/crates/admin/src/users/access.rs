@@ -1,0 +1,232 @@
+//! The list of who has access: each name that is a user or has a certificate, with the rights in force.
+//!
+//! The cluster records the certificates that were issued or presented while it ran. The local certificate directory adds those
+//! that were issued while it did not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_shared::{
+    identity::Role,
+    task,
+    wire::{CertificateRecording, ClientCertificate, Grant, User, UsersReply},
+};
+use raftdeck_text::{count, day};
+use serde_json::{Value, json};
+
+use super::rows::{describe_grant, user_json, user_row};
+use crate::{
+    certificates,
+    connect::Target,
+    failure::Failure,
+    list::{reader::Reader, row::Row},
+};
+
+#[derive(Clone, Debug, Default)]
+pub struct AccessList {
+    accounts: BTreeMap<String, Account>,
+    recording: CertificateRecording,
+}
+
+/// A name, with its user, its certificates, or both.
+#[derive(Clone, Debug, Default)]
+pub struct Account {
+    pub name: String,
+    pub user: Option<User>,
+    /// By the role in the certificate. One for the etcd port has none.
+    certificates: BTreeMap<Option<Role>, Validity>,
+}
+
+/// Of two certificates with the same role, the greater one is listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Validity {
+    is_trusted: bool,
+    expires_ms: u64,
+}
+
+impl AccessList {
+    pub async fn read(reader: &Reader) -> Result<AccessList, Failure> {
+        let mut reply = reader.client.users(reader.timeout).await?;
+        reply.certificates.extend(issued_here(&reader.target).await?);
+        Ok(AccessList::of(reply))
+    }
+
+    pub fn of(reply: UsersReply) -> AccessList {
+        let mut list = AccessList { accounts: BTreeMap::new(), recording: reply.recording() };
+        for user in reply.users {
+            let account = list.get_or_add(&user.name);
+            account.user = Some(user);
+        }
+        for certificate in reply.certificates {
+            let role = certificate.role.parse::<Role>().ok();
+            // If nothing is known about the CA, the list errs on the side of showing access.
+            let is_unknown = role.is_none() || reply.trusted_issuers.is_empty();
+            let is_trusted = is_unknown || reply.trusted_issuers.contains(&certificate.issuer);
+            let validity = Validity { is_trusted, expires_ms: certificate.expires_ms };
+            let listed = list.get_or_add(&certificate.name).certificates.entry(role).or_insert(validity);
+            *listed = validity.max(*listed);
+        }
+        list
+    }
+
+    fn get_or_add(&mut self, name: &str) -> &mut Account {
+        self.accounts.entry(name.to_owned()).or_insert_with(|| Account { name: name.to_owned(), ..Account::default() })
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Account> {
+        self.accounts.get(name)
+    }
+
+    pub fn user(&self, name: &str) -> Option<&User> {
+        self.get(name)?.user.as_ref()
+    }
+
+    pub fn accounts(&self) -> impl Iterator<Item = &Account> {
+        self.accounts.values()
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.accounts.keys().map(String::as_str)
+    }
+
+    /// Says why certificates that are in use may be missing, if they may.
+    pub fn warning(&self) -> Option<&'static str> {
+        match self.recording {
+            CertificateRecording::Active => None,
+            CertificateRecording::AwaitsUpgrade => {
+                Some("certificates may be missing: the cluster records them once all its nodes are upgraded")
+            }
+            CertificateRecording::Full => {
+                Some("certificates may be missing: the cluster has reached the limit of names that it records")
+            }
+        }
+    }
+
+    /// Scripts pass the elements of `users` to commands that need a user, so certificates have an array of their own.
+    pub fn json(&self) -> Value {
+        let mut users = Vec::new();
+        let mut certificates = Vec::new();
+        for account in self.accounts() {
+            users.extend(account.user.as_ref().map(user_json));
+            for (role, validity) in &account.certificates {
+                certificates.push(json!({
+                    "name": account.name,
+                    "role": role.map(Role::as_str),
+                    "roles_in_force": account.roles_in_force(*role, *validity),
+                    "trusted": validity.is_trusted,
+                    "expires_ms": validity.expires_ms,
+                }));
+            }
+        }
+        json!({ "users": users, "certificates": certificates })
+    }
+}
+
+impl Account {
+    /// Returns the roles in the certificates that the cluster trusts. They are in force unless there is a user.
+    pub fn certified_roles(&self) -> BTreeSet<Role> {
+        let mut roles = BTreeSet::new();
+        for (role, validity) in &self.certificates {
+            if validity.is_trusted {
+                roles.extend(*role);
+            }
+        }
+        roles
+    }
+
+    /// Describes the rights in force, and the credentials that have them.
+    pub fn summary(&self) -> String {
+        let mut parts = Vec::new();
+        match &self.user {
+            Some(user) if user.disabled => parts.push("disabled".to_owned()),
+            Some(user) => {
+                parts.push(describe_grant(&user.grant.clone().unwrap_or_default()));
+                parts.push(count(user.tokens.len(), "token"));
+            }
+            None => {}
+        }
+        parts.extend(self.certificate_list().map(|list| format!("certificates: {list}")));
+        parts.join("; ")
+    }
+
+    pub fn row(&self) -> Row {
+        let row = match &self.user {
+            Some(user) => user_row(user),
+            None => self.row_without_user(),
+        };
+        row.field("certificates", self.certificate_list())
+    }
+
+    fn row_without_user(&self) -> Row {
+        let roles = self.certified_roles();
+        let grant = Grant { roles: roles.iter().map(Role::to_string).collect(), ..Grant::default() };
+        let mut row = user_row(&User { name: self.name.clone(), grant: Some(grant), ..User::default() });
+        if roles.is_empty() {
+            let keys = if self.certificates.contains_key(&None) { "as etcd permits" } else { "none" };
+            row.set("role", "none".into());
+            row.set("queues", "none".into());
+            row.set("keys", keys.into());
+        }
+        row
+    }
+
+    fn roles_in_force(&self, certified: Option<Role>, validity: Validity) -> Vec<String> {
+        let Some(role) = certified else { return Vec::new() };
+        if !validity.is_trusted {
+            return Vec::new();
+        }
+        match &self.user {
+            Some(user) if user.disabled => Vec::new(),
+            Some(user) => user.grant.clone().unwrap_or_default().all_roles().to_vec(),
+            None => vec![role.to_string()],
+        }
+    }
+
+    /// Such as `admin until 2030-01-31, viewer until 2030-06-30`.
+    fn certificate_list(&self) -> Option<String> {
+        if self.certificates.is_empty() {
+            return None;
+        }
+        let mut parts = Vec::new();
+        for (role, validity) in self.certificates.iter().rev() {
+            let remark = match &self.user {
+                _ if !validity.is_trusted => " (untrusted CA)",
+                Some(user) if user.disabled => " (refused)",
+                Some(_) if role.is_some() => " (overridden)",
+                Some(_) | None => "",
+            };
+            let role = role.map_or("etcd port", Role::as_str);
+            parts.push(format!("{role} until {}{remark}", day(validity.expires_ms)));
+        }
+        Some(parts.join(", "))
+    }
+}
+
+/// Returns the valid client certificates in the directory that the cluster file names.
+pub async fn issued_here(target: &Target) -> Result<Vec<ClientCertificate>, Failure> {
+    let Some(file) = &target.file else { return Ok(Vec::new()) };
+    let Some(tls) = &file.tls else { return Ok(Vec::new()) };
+    let directory = tls.folder(&target.location.cluster_file("certificates")?);
+    let cluster_id = file.cluster_id.clone();
+    Ok(task::spawn_blocking(move || certificates::rows::issued(&directory, &cluster_id)).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_of_a_forgotten_ca_gives_no_role() {
+        let certificate = |role: &str, issuer, expires_ms| ClientCertificate {
+            name: "ann".into(),
+            role: role.into(),
+            expires_ms,
+            issuer,
+        };
+        let certificates = vec![certificate("admin", 1, 0), certificate("viewer", 2, 0), certificate("viewer", 1, 9)];
+        let list = AccessList::of(UsersReply { certificates, trusted_issuers: vec![2], ..UsersReply::default() });
+        let row = list.get("ann").unwrap().row();
+        assert_eq!(row.cell("role"), "viewer");
+        assert!(row.cell("certificates").contains("(untrusted CA), viewer"));
+        assert_eq!(list.json()["certificates"][1]["roles_in_force"], json!([]));
+    }
+}

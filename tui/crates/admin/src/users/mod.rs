@@ -1,0 +1,461 @@
+//! `user` and `token`: manage the users of a cluster with TLS.
+
+pub mod access;
+mod request;
+pub mod rows;
+pub mod share;
+
+use std::time::Duration;
+
+use clap::Args;
+use raftdeck_shared::{
+    cluster::check_name,
+    identity::Role,
+    plain::plain,
+    wire::{self, change_user_request::Change as Asked},
+};
+use raftdeck_text::{
+    day, duration, ms,
+    nearest::{nearest, unknown_name},
+    now_ms,
+};
+use raftdeck_users::celery_prefix;
+use serde_json::json;
+
+use self::{
+    access::{AccessList, Account},
+    request::{Facts, Plan, check_user_name, no_user, read_list},
+    rows::{describe_grant, grant_values, role_list},
+};
+use crate::{
+    command::{
+        ActionKind, Change, Chosen, Cluster, Context, Difference, Execute, ForRows, Impact, Merge, Outcome, Preview,
+        Risk, Roles, Shown, Statuses, roles, words,
+    },
+    failure::Failure,
+    list::{Table, object::ObjectId, row::Row},
+};
+
+#[derive(Clone, Debug, Args)]
+pub struct Set {
+    /// Name of the user
+    name: String,
+    /// Roles of the user: viewer, submitter, worker, operator or admin
+    #[arg(long, value_name = "ROLE,..", value_delimiter = ',', required_unless_present = "merge")]
+    role: Vec<Role>,
+    /// Limit the user to these queues [default: all]
+    #[arg(long, value_name = "QUEUE,..", value_delimiter = ',')]
+    queue: Vec<String>,
+    /// Limit the user to the keys with these prefixes [default: all keys; with --queue, only Celery's keys of those queues]
+    #[arg(long, value_name = "PREFIX,..", value_delimiter = ',')]
+    key_prefix: Vec<String>,
+    #[command(flatten)]
+    merge: Merge,
+}
+
+impl Set {
+    /// Returns the rights that the user has afterwards.
+    fn applied_to(&self, list: Option<&AccessList>) -> Result<wire::Grant, Failure> {
+        let kept = match list {
+            Some(list) if self.merge.is_set => self.merged_with(list)?,
+            Some(_) | None => wire::Grant::default(),
+        };
+        let named_or = |named: &[String], kept: &[String]| if named.is_empty() { kept } else { named }.to_vec();
+        let roles = named_or(&Vec::from_iter(self.role.iter().map(Role::to_string)), kept.all_roles());
+        let mut grant = wire::Grant {
+            queues: named_or(&self.queue, &kept.queues),
+            key_prefixes: named_or(&self.key_prefix, &kept.key_prefixes),
+            ..Default::default()
+        };
+        match &roles[..] {
+            [role] if grant.key_prefixes.is_empty() => grant.role.clone_from(role),
+            // An older leader refuses a grant without `role`. With it, that leader would ignore the prefixes.
+            _ => grant.roles = roles,
+        }
+        Ok(grant)
+    }
+
+    /// Returns the rights that `--merge` starts from.
+    fn merged_with(&self, list: &AccessList) -> Result<wire::Grant, Failure> {
+        let name = &self.name;
+        match list.user(name) {
+            Some(user) if user.disabled => {
+                Err(format!("user {name} is disabled; to enable it, name all its rights without --merge").into())
+            }
+            Some(user) => Ok(user.grant.clone().unwrap_or_default()),
+            None if self.role.is_empty() => Err(no_user(list, name)),
+            None => Ok(wire::Grant::default()),
+        }
+    }
+}
+
+/// A new name is no mistake in itself, so it gets a warning only if it resembles a known one.
+pub(crate) fn similar_name<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {
+    let similar = nearest(name, known)?;
+    (similar != name).then(|| format!("the name {name:?} is new; did you mean {similar:?}?"))
+}
+
+/// Names what a user loses despite `--merge`, under which an option still replaces its whole list.
+fn dropped_by_merge(name: &str, old: &wire::Grant, new: &wire::Grant) -> Vec<String> {
+    let mut lists = vec![
+        ("--queue", &old.queues[..], &new.queues[..]),
+        ("--key-prefix", &old.key_prefixes[..], &new.key_prefixes[..]),
+    ];
+    // Replacing the only role is the usual way to change it.
+    if old.all_roles().len() > 1 {
+        lists.push(("--role", old.all_roles(), new.all_roles()));
+    }
+    let mut warnings = Vec::new();
+    for (option, before, after) in lists {
+        let mut lost = before.to_vec();
+        lost.retain(|item| !after.contains(item));
+        if !lost.is_empty() {
+            warnings.push(format!(
+                "user {name} loses {}: {option} replaces the whole list, also with --merge",
+                lost.join(", ")
+            ));
+        }
+    }
+    if old.queues.is_empty() && !new.queues.is_empty() {
+        warnings.push(format!("user {name} loses all other queues"));
+    }
+    if !is_limited(old) && is_limited(new) {
+        warnings.push(format!("user {name} may no longer use all keys"));
+    }
+    warnings
+}
+
+/// Names the rights that a user gains because an option was left out.
+fn widened(user: &wire::User, new: &wire::Grant) -> Vec<String> {
+    let name = &user.name;
+    if user.disabled {
+        return vec![format!("user {name} was disabled, and its certificates work again")];
+    }
+    let old = user.grant.clone().unwrap_or_default();
+    let mut warnings = Vec::new();
+    if !old.queues.is_empty() && new.queues.is_empty() {
+        warnings.push(format!("without --queue, user {name} may use all queues; --merge keeps its limits"));
+    }
+    if is_limited(&old) && !is_limited(new) {
+        warnings.push(format!("without --key-prefix, user {name} may use all keys"));
+    } else if !old.key_prefixes.is_empty() && new.key_prefixes.is_empty() {
+        warnings.push(format!(
+            "without --key-prefix, user {name} gets Celery's keys of its queues instead of its prefixes"
+        ));
+    }
+    warnings
+}
+
+/// A user with queues has Celery's keys of those only while it names no prefixes.
+fn lost_celery_keys(name: &str, old: &wire::Grant, new: &wire::Grant) -> Option<String> {
+    if !old.key_prefixes.is_empty() || new.key_prefixes.is_empty() {
+        return None;
+    }
+    let mut lost = Vec::from_iter(old.queues.iter().map(|queue| celery_prefix(queue)));
+    lost.retain(|prefix| !new.key_prefixes.iter().any(|kept| prefix.starts_with(kept)));
+    if lost.is_empty() {
+        return None;
+    }
+    Some(format!("user {name} loses Celery's keys; to keep them, add --key-prefix {}", lost.join(",")))
+}
+
+fn is_limited(grant: &wire::Grant) -> bool {
+    !grant.queues.is_empty() || !grant.key_prefixes.is_empty()
+}
+
+impl Change for Set {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        check_user_name(&self.name)?;
+        let list = if self.merge.is_set {
+            Some(read_list(context).await?)
+        } else {
+            context.for_warning(read_list(context)).await?
+        };
+        let grant = self.applied_to(list.as_ref())?;
+        Facts::with_list(context, &self.name, Asked::Set(grant), list).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let name = &self.name;
+        let new = self.applied_to(facts.list.as_ref())?;
+        let after = format!("{}; also on open connections", describe_grant(&new));
+        let (plan, mut preview) = facts.plan(format!("Set the rights of user {name}?"), &after)?;
+        if let Some(user) = facts.user() {
+            let old = user.grant.clone().unwrap_or_default();
+            if !user.disabled {
+                preview.changes = Difference::between(grant_values(&old), grant_values(&new));
+            }
+            preview.warnings = if self.merge.is_set { dropped_by_merge(name, &old, &new) } else { widened(user, &new) };
+            if !user.disabled {
+                preview.warnings.extend(lost_celery_keys(name, &old, &new));
+            }
+        }
+        if let Some(list) = &facts.list {
+            preview.hints.extend(similar_name(name, list.names()));
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        plan.change_rights(context).await
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct List {}
+
+impl Execute for List {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let out = &context.out;
+        let list = read_list(context).await?;
+        out.print(&list.json(), || TABLE.text(out.columns, &Vec::from_iter(list.accounts().map(table_row))))?;
+        if let Some(warning) = list.warning() {
+            out.warn(warning);
+        }
+        Ok(Outcome::PRINTED)
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Disable {
+    /// Name of the user or the certificate
+    name: String,
+}
+
+impl Change for Disable {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Facts::read(context, &self.name, Asked::Disable(true)).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let name = &self.name;
+        let (plan, mut preview) =
+            facts.plan(format!("Disable user {name}?"), "its tokens are revoked, and its certificates are refused")?;
+        // An unknown name is not refused, because a certificate from another CA may not have been presented yet.
+        if let Some(list) = &facts.list {
+            preview.hints.extend(unknown_name("user or certificate", name, list.names()));
+        }
+        // The first attempt with a typo has made that name known.
+        if facts.user().is_some_and(|user| user.disabled) {
+            preview.hints.push(format!("user {name} was disabled already"));
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        plan.change_rights(context).await
+    }
+}
+
+impl ForRows for Disable {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Disable { name: chosen.user()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Remove {
+    /// Name of the user
+    name: String,
+}
+
+impl Change for Remove {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Facts::read(context, &self.name, Asked::Remove(true)).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        facts.require_user()?;
+        let after = "its tokens are revoked, and its certificates have their own role";
+        let (plan, mut preview) = facts.plan(format!("Remove user {}?", self.name), after)?;
+        preview.warnings.extend(facts.account().and_then(gained_by_removal));
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        plan.change_rights(context).await
+    }
+}
+
+impl ForRows for Remove {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Remove { name: chosen.user()? })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.name], &[])
+    }
+}
+
+/// Names the rights that certificates get back when the user with their name is removed.
+fn gained_by_removal(account: &Account) -> Option<String> {
+    let user = account.user.as_ref()?;
+    let grant = user.grant.clone().unwrap_or_default();
+    if !user.disabled && !is_limited(&grant) && grant.all_roles().contains(&Role::Admin.to_string()) {
+        return None;
+    }
+    // Even if none is listed, there may be a certificate that has not been presented yet.
+    let roles = Vec::from_iter(account.certified_roles());
+    let role = if roles.is_empty() { "its own role".to_owned() } else { format!("the role {}", role_list(&roles)) };
+    Some(format!(
+        "a certificate named {} gets {role} for all queues and keys; `user disable` refuses it instead",
+        account.name
+    ))
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct CreateToken {
+    /// Name of the user
+    user: String,
+    /// How long the token is valid
+    #[arg(long = "for", value_name = "DURATION", default_value = "365d", value_parser = duration)]
+    valid_for: Duration,
+}
+
+impl Change for CreateToken {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    const SHOWN: Shown = Shown::Page;
+    type Facts = Facts;
+    type Plan = Plan;
+
+    fn risk(&self) -> Risk {
+        Risk::Harmless
+    }
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Facts::read(context, &self.user, Asked::CreateTokenMs(ms(self.valid_for))).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        facts.require_user()?;
+        let last_day = day(now_ms().saturating_add(ms(self.valid_for)));
+        facts.plan(
+            format!("Create a token for user {}?", self.user),
+            &format!("a further token has these rights until {last_day}"),
+        )
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let reply = plan.send(context).await?;
+        let wire::TokenInfo { id, expires_ms } = reply.created.unwrap_or_default();
+        let json = json!({ "user": self.user, "id": id, "token": reply.token, "expires_ms": expires_ms });
+        Ok(Outcome::new(&json, plain(&reply.token)))
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct RevokeToken {
+    /// Name of the user
+    user: String,
+    /// Id of the token, as `user list` shows it
+    id: String,
+}
+
+impl Change for RevokeToken {
+    const ROLES: Roles = roles::ADMINS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+    type Facts = Facts;
+    type Plan = Plan;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        // The error does not repeat a wrong id, which may be the token itself.
+        check_name("token", &self.id).map_err(|_| "expected the id of a token, as `user list` shows it")?;
+        Facts::read(context, &self.user, Asked::RevokeToken(self.id.clone())).await
+    }
+
+    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        facts.require_user()?;
+        let token = facts.user().map(|user| self.find_token(user)).transpose()?;
+        let question = format!("Revoke token {} of user {}?", self.id, self.user);
+        let (plan, mut preview) = facts.plan(question, "calls with this token are refused")?;
+        if let Some(token) = token {
+            preview.now = format!("it is valid until {}", day(token.expires_ms));
+        }
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let RevokeToken { user, id } = self;
+        // A token never changes, so its id is all the condition that is needed.
+        plan.send(context).await?;
+        Ok(Outcome::new(&json!({ "user": user, "id": id }), format!("token {id} of user {user} is revoked")))
+    }
+}
+
+impl ForRows for RevokeToken {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        let [ObjectId::Token { user, id }] = &chosen.objects[..] else { return Err(chosen.expected("one token")) };
+        Ok(RevokeToken { user: user.clone(), id: id.clone() })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.user, &self.id], &[])
+    }
+}
+
+impl RevokeToken {
+    fn find_token<'a>(&self, user: &'a wire::User) -> Result<&'a wire::TokenInfo, Failure> {
+        if let Some(token) = user.tokens.iter().find(|token| token.id == self.id) {
+            return Ok(token);
+        }
+        let similar = nearest(&self.id, user.tokens.iter().map(|token| &token.id));
+        let advice = similar.map(|id| format!("; did you mean {id:?}?")).unwrap_or_default();
+        Err(format!("user {} has no token {}{advice}", self.user, self.id).into())
+    }
+}
+
+const TABLE: Table<7> = Table {
+    columns: [
+        ("USER", "user"),
+        ("ROLE", "role"),
+        ("DISABLED", "disabled"),
+        ("QUEUES", "queues"),
+        ("KEYS", "keys"),
+        ("TOKENS", "tokens"),
+        ("CERTIFICATES", "certificates"),
+    ],
+    short: None,
+    optional: &[6],
+};
+
+fn table_row(account: &Account) -> Row {
+    let mut row = account.row();
+    let mut tokens = Vec::new();
+    if let Some(user) = &account.user {
+        tokens.extend(user.tokens.iter().map(|token| format!("{} until {}", token.id, day(token.expires_ms))));
+        if user.disabled {
+            row = row.field("disabled", "yes");
+        }
+    }
+    // The console counts the tokens, because it has a list of its own for them.
+    row.set("tokens", if tokens.is_empty() { "-".into() } else { tokens.join(", ") });
+    row
+}

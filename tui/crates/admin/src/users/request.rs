@@ -1,0 +1,176 @@
+//! The steps that all changes of a user share: read the list, let the leader check the request, send it, and read the result.
+
+use raftdeck_shared::{
+    client::ClientError,
+    cluster::check_name,
+    plain::plain,
+    wire::{self, change_user_request::Change},
+};
+use raftdeck_text::nearest::nearest;
+use raftdeck_types::ordered::Order as _;
+use serde_json::json;
+use tonic::Code;
+
+use super::{
+    access::{AccessList, Account},
+    rows::describe_grant,
+};
+use crate::{
+    command::{Condition, Context, Outcome, Preview},
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+    list::Reader,
+};
+
+/// A request, and what the cluster says about it.
+#[derive(Debug)]
+pub struct Facts {
+    request: wire::ChangeUserRequest,
+    /// A script goes on without the list if that cannot be read in time.
+    pub(super) list: Option<AccessList>,
+    /// Why the leader would refuse the request, if it was asked.
+    refusal: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct Plan {
+    request: wire::ChangeUserRequest,
+    /// The user as the preview shows it.
+    shown: Condition<Option<wire::User>>,
+}
+
+pub(super) async fn read_list(context: &Context) -> Result<AccessList, Failure> {
+    AccessList::read(&Reader::of(&context.target()?)?).await
+}
+
+/// The error does not repeat a wrong name, which may be a token in the wrong place.
+pub(super) fn check_user_name(name: &str) -> Result<(), Failure> {
+    Ok(check_name("user", name).map_err(|_| "expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -")?)
+}
+
+/// Returns the refusal of a command that needs a user.
+pub(super) fn no_user(list: &AccessList, name: &str) -> Failure {
+    let advice = match nearest(name, list.names()) {
+        Some(known) if known == name => {
+            ", only a certificate with that name; `user set` adds the user, and `user disable` locks it out".to_owned()
+        }
+        Some(known) => format!("; did you mean {known:?}?"),
+        None => "; `user set` with --role adds one".to_owned(),
+    };
+    format!("there is no user {name}{advice}").into()
+}
+
+impl Facts {
+    pub(super) async fn read(context: &Context, name: &str, change: Change) -> Result<Facts, Failure> {
+        check_user_name(name)?;
+        let list = context.for_warning(read_list(context)).await?;
+        Facts::with_list(context, name, change, list).await
+    }
+
+    pub(super) async fn with_list(
+        context: &Context,
+        name: &str,
+        change: Change,
+        list: Option<AccessList>,
+    ) -> Result<Facts, Failure> {
+        let request = wire::ChangeUserRequest { name: name.to_owned(), change: Some(change) };
+        let refusal = context.for_preview(ask_leader(context, &request)).await?.flatten();
+        Ok(Facts { request, list, refusal })
+    }
+
+    pub(super) fn account(&self) -> Option<&Account> {
+        self.list.as_ref()?.get(&self.request.name)
+    }
+
+    pub(super) fn user(&self) -> Option<&wire::User> {
+        self.account()?.user.as_ref()
+    }
+
+    pub(super) fn require_user(&self) -> Result<(), Failure> {
+        match &self.list {
+            Some(list) if self.user().is_none() => Err(no_user(list, &self.request.name)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(super) fn plan(&self, question: String, after: &str) -> Result<(Plan, Preview), Failure> {
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.into());
+        }
+        let request = self.request.clone();
+        if self.list.is_none() {
+            return Ok((Plan { request, shown: Condition::Always }, Preview::default()));
+        }
+        let now = self.account().map_or_else(|| "there is no such user".to_owned(), Account::summary);
+        Ok((Plan { request, shown: Condition::Unchanged(self.user().cloned()) }, Preview::new(question, now, after)))
+    }
+}
+
+/// Returns why the leader would refuse a request.
+async fn ask_leader(context: &Context, request: &wire::ChangeUserRequest) -> Result<Option<String>, Failure> {
+    match context.target()?.client_of_caller()?.check_user_change(request.clone(), CALL_TIMEOUT).await {
+        // An older node checks only the change itself.
+        Ok(()) | Err(ClientError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
+        Err(refusal @ ClientError::Refused { .. }) => Ok(Some(refusal.to_string())),
+        Err(error) => Err(error.into()),
+    }
+}
+
+impl Plan {
+    /// Changes the rights of the user, and replies with what the cluster has stored.
+    pub(super) async fn change_rights(self, context: &Context) -> Result<Outcome, Failure> {
+        let name = self.request.name.clone();
+        if context.is_confirmed() {
+            let current = async { Ok(read_list(context).await?.user(&name).cloned()) };
+            self.shown.check(&format!("user {name}"), current).await?;
+        }
+        let typed = match &self.request.change {
+            Some(Change::Set(grant)) => grant.clone(),
+            _ => wire::Grant::default(),
+        };
+        let reply = self.send(context).await?;
+        let stored = match read_list(context).await {
+            Ok(list) => describe_stored(list.get(&name), &typed),
+            // The change is committed, so the command must not fail.
+            Err(why) => format!("is changed, but could not be read back: {}", why.message()),
+        };
+        Ok(Outcome::new(&json!({ "user": name, "index": reply.index }), plain(&format!("user {name} {stored}"))))
+    }
+
+    pub(super) async fn send(self, context: &Context) -> Result<wire::ChangeUserReply, Failure> {
+        let target = context.target()?;
+        let reply = target.client_of_caller()?.change_user(self.request, CALL_TIMEOUT).await?;
+        if !reply.unconfirmed_nodes.is_empty() && reply.created.is_none() {
+            let nodes = plain(&reply.unconfirmed_nodes.join(", "));
+            target
+                .caller
+                .tell(&format!("not confirmed by {nodes}: the old rights apply there until it hears the leader"));
+        }
+        Ok(reply)
+    }
+}
+
+fn describe_stored(account: Option<&Account>, typed: &wire::Grant) -> String {
+    let Some(account) = account else { return "is removed".to_owned() };
+    match &account.user {
+        Some(user) if user.disabled => "is disabled".to_owned(),
+        Some(user) => {
+            let grant = in_typed_order(user.grant.clone().unwrap_or_default(), typed);
+            format!("has the {}", describe_grant(&grant))
+        }
+        None => format!("is removed, but still has {}; `user disable` refuses them", account.summary()),
+    }
+}
+
+/// The cluster sorts the lists of a grant. Scripts expect them in the reply as they have named them.
+fn in_typed_order(mut stored: wire::Grant, typed: &wire::Grant) -> wire::Grant {
+    let lists = [
+        (&mut stored.roles, &typed.roles),
+        (&mut stored.queues, &typed.queues),
+        (&mut stored.key_prefixes, &typed.key_prefixes),
+    ];
+    for (list, order) in lists {
+        list.order_by_key(|item| order.iter().position(|named| named == item));
+    }
+    stored
+}

@@ -1,0 +1,5 @@
+//! Workers: their list, and the command that keeps new jobs from one.
+
+pub mod list;
+pub mod quiet;
+pub mod rows;

@@ -1,0 +1,103 @@
+//! `quiet`: a worker gets no new jobs.
+
+use clap::Args;
+use raftdeck_jobs::WorkerRefusal;
+use raftdeck_shared::wire::{QuietRequest, WorkersReply};
+use raftdeck_text::nearest::nearest;
+use serde_json::json;
+
+use crate::{
+    command::{
+        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        execute::{ActionKind, Impact, Outcome, Roles, roles},
+        words,
+    },
+    connect::CALL_TIMEOUT,
+    failure::Failure,
+    queues::undo,
+};
+
+/// A list with this many workers may have left out others.
+const LISTED_MAX: usize = 1000;
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub struct Quiet {
+    /// Name of the worker, as `workers` lists it
+    worker: String,
+    /// Give it jobs again
+    #[arg(long)]
+    off: bool,
+}
+
+impl Change for Quiet {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Option<WorkersReply>;
+    type Plan = QuietRequest;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        let client = context.target()?.client_of_caller()?;
+        match context.for_preview(client.workers(CALL_TIMEOUT)).await? {
+            Some(listed) => Ok(Some(listed)),
+            None => Ok(context.for_hint(client.workers(CALL_TIMEOUT)).await),
+        }
+    }
+
+    fn plan(&self, _: &Cluster, listed: &Self::Facts) -> Result<(QuietRequest, Preview), Failure> {
+        let quiet = !self.off;
+        let request = QuietRequest { worker: self.worker.clone(), quiet, session: None };
+        let Some(listed) = listed else { return Ok((request, Preview::default())) };
+
+        let question = format!("Give worker {} {}?", self.worker, gets(quiet));
+        let mut preview = Preview::new(question, "it is not listed", format!("it gets {}", gets(quiet)));
+        preview.note = "Running jobs continue.".into();
+        let worker = match listed.workers.iter().find(|worker| worker.name == self.worker) {
+            Some(worker) if !worker.stopping => worker,
+            None if listed.workers.len() >= LISTED_MAX => return Ok((request, preview)),
+            _ => return Err(self.unregistered(listed)),
+        };
+        preview.now =
+            format!("it runs {}, and gets {}", worker.running, if worker.quiet { "no new jobs" } else { "jobs" });
+        if worker.quiet != quiet {
+            let options = if quiet { vec!["--off".to_owned()] } else { Vec::new() };
+            preview = preview.with_undo(&undo::on_name("quiet", &self.worker, &options));
+        }
+        Ok((request, preview))
+    }
+
+    async fn apply(&self, request: QuietRequest, context: &Context) -> Result<Outcome, Failure> {
+        let reply = context.target()?.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
+        let json = json!({ "worker": self.worker, "quiet": reply.quiet, "index": reply.index });
+        Ok(Outcome::new(&json, format!("worker {} gets {}", self.worker, gets(reply.quiet))))
+    }
+}
+
+impl ForRows for Quiet {
+    fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
+        Ok(Quiet { worker: chosen.worker()?, off: chosen.are_held })
+    }
+
+    fn arguments(&self) -> Vec<String> {
+        words::arguments(&[&self.worker], if self.off { &["--off"] } else { &[] })
+    }
+}
+
+impl Quiet {
+    fn unregistered(&self, listed: &WorkersReply) -> Failure {
+        let refusal = WorkerRefusal::Unknown(self.worker.as_str().into());
+        let names = Vec::from_iter(listed.workers.iter().filter(|worker| !worker.stopping).map(|worker| &worker.name));
+        // With TLS, a worker is named `USER/WORKER`, and the user is easily left out.
+        let suffix = format!("/{}", self.worker);
+        let with_user = names.iter().copied().find(|name| name.ends_with(&suffix)).cloned();
+        match with_user.or_else(|| nearest(&self.worker, names)) {
+            Some(meant) => format!("{refusal}; did you mean {meant:?}?").into(),
+            None => refusal.into(),
+        }
+    }
+}
+
+fn gets(is_quiet: bool) -> &'static str {
+    if is_quiet { "no new jobs" } else { "jobs again" }
+}

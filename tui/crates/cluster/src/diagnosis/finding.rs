@@ -1,0 +1,220 @@
+//! One problem of a cluster, as text and as JSON.
+
+use std::{collections::BTreeSet, fmt};
+
+use raftdeck_diagnosis::{Command, Kind, Remedy, Severity};
+use raftdeck_shared::wire::{Problem, ProblemCause};
+use raftdeck_text::{cells::clean, span_ms};
+use raftdeck_types::ordered::Collect as _;
+use serde_json::{Value, json};
+
+/// What has a problem.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Object {
+    Cluster,
+    Node(String),
+    Queue(String),
+    Schedule(String),
+    Worker(String),
+    User(String),
+}
+
+impl Object {
+    pub fn name(&self) -> &str {
+        match self {
+            Object::Cluster => "cluster",
+            Object::Node(name)
+            | Object::Queue(name)
+            | Object::Schedule(name)
+            | Object::Worker(name)
+            | Object::User(name) => name,
+        }
+    }
+}
+
+impl fmt::Display for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Object::Cluster | Object::Node(_) => f.write_str(self.name()),
+            Object::Queue(name) => write!(f, "queue {name}"),
+            Object::Schedule(name) => write!(f, "schedule {name}"),
+            Object::Worker(name) => write!(f, "worker {name}"),
+            Object::User(name) => write!(f, "user {name}"),
+        }
+    }
+}
+
+/// Its texts are safe to print.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub kind: Kind,
+    pub object: Object,
+    /// The node that it concerns or, for another object, one that reports it.
+    pub node: String,
+    pub queue: String,
+    pub handler: String,
+    /// The worker that it names, if any.
+    pub(super) worker: String,
+    /// The capacity that is near its limit, if any.
+    pub(super) resource: String,
+    /// Empty if it concerns a whole node, or if there is only one group.
+    pub groups: BTreeSet<u64>,
+    pub detail: String,
+    pub since_ms: Option<u64>,
+    /// Without its effects.
+    pub(super) own_severity: Severity,
+    pub(super) remedy: Remedy,
+    /// Who has seen it, other than the node itself.
+    pub seen_from: Vec<String>,
+    /// The problems that follow from this one. They have no effects of their own.
+    pub effects: Vec<Finding>,
+}
+
+impl Finding {
+    pub fn remedy(&self) -> String {
+        self.remedy.to_string()
+    }
+
+    /// The command of its remedy, if that has one.
+    pub fn command(&self) -> Option<&Command> {
+        self.remedy.command.as_ref()
+    }
+
+    /// Whether the two are one problem, seen by other nodes or in other groups.
+    pub(super) fn is_same(&self, other: &Finding) -> bool {
+        self.kind == other.kind
+            && self.object == other.object
+            && self.resource == other.resource
+            && (self.handler == other.handler || self.detail == other.detail)
+    }
+
+    pub(super) fn absorb(&mut self, other: Finding) {
+        self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
+        self.own_severity = self.own_severity.max(other.own_severity);
+        self.groups.extend(other.groups);
+        for witness in other.seen_from {
+            if !self.seen_from.contains(&witness) {
+                self.seen_from.push(witness);
+            }
+        }
+    }
+
+    pub(super) fn of(problem: &Problem, node: String, witness: &str) -> Finding {
+        let kind = Kind::of(problem);
+        let object = match kind {
+            Kind::WorkerFailing => Object::Worker(clean(&problem.worker)),
+            _ if !problem.user.is_empty() => Object::User(clean(&problem.user)),
+            _ if !problem.schedule.is_empty() => Object::Schedule(clean(&problem.schedule)),
+            _ if !problem.queue.is_empty() => Object::Queue(clean(&problem.queue)),
+            Kind::NoQuorum
+            | Kind::NoLeader
+            | Kind::GroupLost
+            | Kind::CommitsStalled
+            | Kind::BackupOverdue
+            | Kind::FrequentElections
+            | Kind::UnknownOutcomes
+            | Kind::SlowCommits
+            | Kind::FaultInjected => Object::Cluster,
+            _ => Object::Node(node.clone()),
+        };
+        // The leader only passes on what a member has said about its memory and its disk.
+        let is_own = witness == node || matches!(kind, Kind::Cause(ProblemCause::Memory) | Kind::WritesRefused);
+        Finding {
+            kind,
+            object,
+            own_severity: Severity::of(problem),
+            remedy: Remedy::of(problem, &node),
+            node,
+            queue: clean(&problem.queue),
+            handler: clean(&problem.handler),
+            worker: clean(&problem.worker),
+            resource: clean(&problem.resource),
+            groups: (problem.group > 0).then_some(problem.group).into_iter().collect_set(),
+            detail: clean(&problem.detail),
+            since_ms: (problem.since_ms > 0).then_some(problem.since_ms),
+            seen_from: if is_own { Vec::new() } else { vec![witness.to_owned()] },
+            effects: Vec::new(),
+        }
+    }
+
+    pub fn with_effects(&self) -> impl Iterator<Item = &Finding> {
+        std::iter::once(self).chain(&self.effects)
+    }
+
+    /// A cause is as severe as its worst effect.
+    pub fn severity(&self) -> Severity {
+        self.effects.iter().map(Finding::severity).fold(self.own_severity, Severity::max)
+    }
+
+    /// What is wrong, with the essential words first, for a line that may be cut.
+    pub fn headline(&self) -> String {
+        match self.kind {
+            Kind::Cause(ProblemCause::ClosedPort) => "down: connection refused".to_owned(),
+            Kind::Cause(ProblemCause::NoAnswer) => "unreachable: connections time out".to_owned(),
+            Kind::Cause(ProblemCause::Memory) if !self.effects.is_empty() => "memory is at its limit".to_owned(),
+            Kind::Cause(ProblemCause::SetAside) => "has set corrupt files aside".to_owned(),
+            Kind::FaultInjected if self.effects.iter().any(|effect| effect.kind == Kind::NoQuorum) => {
+                format!("no quorum; {}", self.detail)
+            }
+            kind if kind.is_connection_failure() => format!("unreachable ({}): {}", kind.name(), self.detail),
+            _ => self.summary(),
+        }
+    }
+
+    /// The detail, for a place without room for the effects. Refused writes matter more than their cause.
+    pub fn summary(&self) -> String {
+        if self.effects.iter().any(|effect| effect.kind == Kind::WritesRefused) {
+            format!("writes are refused; {}", self.detail)
+        } else {
+            self.detail.clone()
+        }
+    }
+
+    /// The lines that `status` and `doctor` print.
+    pub fn text(&self, now_ms: u64) -> String {
+        let age = self.since_ms.map(|since_ms| format!(", for {}", span_ms(now_ms.saturating_sub(since_ms))));
+        let mut text =
+            format!("{}\n  {} ({}{})", self.line(), self.remedy(), self.severity().name(), age.unwrap_or_default());
+        for effect in &self.effects {
+            text += &format!("\n  as a result, {}", effect.line());
+        }
+        text
+    }
+
+    fn line(&self) -> String {
+        let mut line = format!("{}: {}", self.object, self.detail);
+        if !self.seen_from.is_empty() {
+            line += &format!(" (seen from {})", self.seen_from.join(", "));
+        }
+        line
+    }
+
+    pub(super) fn to_json(&self, effect_of: Option<usize>) -> Value {
+        json!({
+            "cause": self.kind.name(),
+            "node": self.node,
+            "detail": self.detail,
+            "seen_from": self.seen_from,
+            "remedy": self.remedy(),
+            "command": self.command().map(Command::words),
+            "severity": self.severity().name(),
+            "object": self.object.to_string(),
+            "queue": (!self.queue.is_empty()).then_some(&self.queue),
+            "handler": (!self.handler.is_empty()).then_some(&self.handler),
+            "groups": self.groups,
+            "since_ms": self.since_ms,
+            "effect_of": effect_of,
+        })
+    }
+}
+
+/// Returns a flat list, so that a script that looks for a cause also finds it among the effects.
+pub fn to_json(findings: &[Finding]) -> Vec<Value> {
+    let mut all = Vec::new();
+    for finding in findings {
+        let position = all.len();
+        all.push(finding.to_json(None));
+        all.extend(finding.effects.iter().map(|effect| effect.to_json(Some(position))));
+    }
+    all
+}

@@ -1,0 +1,473 @@
+//! An incident is a problem with a start and an end. This merges them from the journals of whichever nodes answer.
+//!
+//! Two problems have nobody to record them: that a node is down, and that a group has no leader. For these, each node records its own
+//! downtimes and the times in which it had no leader. All times are those of the nodes' clocks.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use raftdeck_diagnosis::{Identity, Kind, Rank, Severity};
+use raftdeck_shared::wire::{Downtime, JournalRecord, NodeStatus, Problem, ProblemCause};
+use raftdeck_types::ordered::{Collect as _, Order as _};
+use serde_json::Value;
+
+use super::{effects, finding::Finding};
+use crate::health::Health;
+
+/// The maximum of problems, of downtimes and of leader gaps that are kept.
+const KEPT_MAX: usize = 5_000;
+
+/// A shorter time without a leader is a transfer of leadership, and a shorter planned stop is a restart.
+const TRANSFER_MS_MAX: u64 = 250;
+const RESTART_MS_MAX: u64 = 3_000;
+
+/// A cause and its effect are noticed at most so far apart.
+const RELATED_MS: u64 = 30_000;
+
+const ONGOING: u64 = u64::MAX;
+
+#[derive(Clone, Debug)]
+pub struct Incident {
+    pub finding: Finding,
+    until_ms: u64,
+    /// The node has recorded it itself, so it did not only seem down to an isolated peer.
+    is_downtime: bool,
+}
+
+impl Incident {
+    pub fn since_ms(&self) -> u64 {
+        self.finding.since_ms.unwrap_or(0)
+    }
+
+    /// `None` while it lasts.
+    pub fn until_ms(&self) -> Option<u64> {
+        (self.until_ms != ONGOING).then_some(self.until_ms)
+    }
+
+    pub fn to_json(&self) -> Value {
+        let mut json = self.finding.to_json(None);
+        json["until_ms"] = self.until_ms().into();
+        json["effects"] = self.finding.effects.iter().map(|effect| effect.kind.name()).collect();
+        json
+    }
+
+    /// Late or lost work is one incident, whatever explains it. A problem without a handler is one of all handlers of its queue.
+    fn is_continued_by(&self, next: &Incident) -> bool {
+        let own = &self.finding;
+        let other = &next.finding;
+        let are_schedules = own.kind == Kind::ScheduleFailing && other.kind == Kind::ScheduleFailing;
+        // Jobs that wait behind their keys are an effect of late work, and no explanation of it.
+        let is_explanation = |kind: Kind| kind.is_of_work() && kind != Kind::HeldByKeys;
+        if is_explanation(own.kind) && is_explanation(other.kind) && !are_schedules {
+            return own.queue == other.queue
+                && (own.handler == other.handler || own.handler.is_empty() || other.handler.is_empty());
+        }
+        own.is_same(other) && own.handler == other.handler
+    }
+
+    fn accounts_for(&self, other: &Incident) -> bool {
+        // An outage keeps its own times, whatever has caused it.
+        if other.finding.kind == Kind::NoLeader || other.is_downtime {
+            return false;
+        }
+        let is_leaderless = matches!(self.finding.kind, Kind::NoLeader | Kind::NoQuorum);
+        let is_related = effects::repeats(&other.finding, &self.finding)
+            || effects::explains(&self.finding, &other.finding)
+            || (is_leaderless
+                && other.finding.kind == Kind::CutOff
+                && other.until_ms <= self.until_ms.saturating_add(RESTART_MS_MAX));
+        let overlaps = other.since_ms() <= self.until_ms && self.since_ms() <= other.until_ms;
+        is_related
+            && !effects::repeats(&self.finding, &other.finding)
+            && overlaps
+            && other.until_ms <= self.until_ms.saturating_add(RELATED_MS)
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Recorded {
+    /// Its worst explanation, in the words of the first record that had it.
+    problem: Problem,
+    /// The rank and the time of that record. `None` while only the end is known, which may describe the recovery.
+    explained: Option<(Rank, Reverse<u64>)>,
+    severity: Severity,
+    reporters: BTreeMap<u64, Account>,
+}
+
+/// What one node has last recorded about a problem.
+#[derive(Clone, Copy, Debug, Default)]
+struct Account {
+    begun_ms: u64,
+    is_copy: bool,
+    ended_ms: Option<u64>,
+}
+
+impl Recorded {
+    /// A follower learns of the end later than its leader, so the first end counts, unless another node has found the problem since.
+    fn until_ms(&self) -> u64 {
+        let is_found_after = |node: u64, ms: u64| {
+            self.reporters.iter().any(|(other, account)| *other != node && !account.is_copy && account.begun_ms > ms)
+        };
+        let ends = self
+            .reporters
+            .iter()
+            .filter_map(|(node, account)| account.ended_ms.filter(|ms| !is_found_after(*node, *ms)));
+        ends.min().unwrap_or(ONGOING)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct GapId {
+    since_ms: u64,
+    node: u64,
+    group: u64,
+}
+
+/// A time in which a node has counted toward no majority.
+#[derive(Clone, Copy)]
+struct Absence {
+    node: u64,
+    since_ms: u64,
+    until_ms: u64,
+}
+
+/// The cluster now.
+#[derive(Clone, Copy)]
+pub struct Present<'a> {
+    pub statuses: &'a [&'a NodeStatus],
+    pub findings: &'a [Finding],
+    pub name_of: &'a dyn Fn(u64) -> String,
+}
+
+impl std::fmt::Debug for Present<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Present").field("findings", &self.findings).finish_non_exhaustive()
+    }
+}
+
+/// The records from which incidents follow. A record may be added more than once.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    /// By their start.
+    problems: BTreeMap<(u64, Identity), Recorded>,
+    /// By their end and their node.
+    downtimes: BTreeMap<(u64, u64), Downtime>,
+    gaps: BTreeMap<GapId, Option<u64>>,
+}
+
+impl History {
+    pub fn add(&mut self, node: u64, record: &JournalRecord) {
+        if let Some(change) = &record.problem
+            && let Some(problem) = &change.problem
+            // The absence of the voter is the incident.
+            && Kind::of(problem) != Kind::QuorumAtRisk
+        {
+            let new = || Recorded {
+                problem: problem.clone(),
+                explained: None,
+                severity: Severity::Warning,
+                reporters: BTreeMap::new(),
+            };
+            let recorded = self.problems.entry((problem.since_ms, Identity::of(problem))).or_insert_with(new);
+            recorded.severity = recorded.severity.max(Severity::of(problem));
+            let explained = Some((Rank::of(problem), Reverse(record.at_ms)));
+            if !change.ended && explained > recorded.explained {
+                recorded.problem = problem.clone();
+                recorded.explained = explained;
+            }
+            let account = recorded.reporters.entry(node).or_default();
+            if change.ended {
+                account.ended_ms = Some(record.at_ms);
+            } else {
+                *account = Account { begun_ms: record.at_ms, is_copy: problem.node != node, ended_ms: None };
+            }
+        }
+        if let Some(downtime) = record.downtime {
+            self.downtimes.insert((downtime.until_ms, node), downtime);
+        }
+        if let Some(gap) = record.gap {
+            let until_ms = self.gaps.entry(GapId { since_ms: gap.since_ms, node, group: gap.group }).or_default();
+            *until_ms = gap.until_ms.or(*until_ms);
+        }
+        evict_oldest(&mut self.problems);
+        evict_oldest(&mut self.downtimes);
+        evict_oldest(&mut self.gaps);
+    }
+
+    /// The newest first.
+    pub fn incidents(&self, present: Present<'_>) -> Vec<Incident> {
+        let mut all = Vec::from_iter(self.problems.values().map(|recorded| self.of_problem(recorded, present)));
+        for ((_, node), downtime) in &self.downtimes {
+            if downtime.crashed || downtime.until_ms.saturating_sub(downtime.since_ms) >= RESTART_MS_MAX {
+                let detail = if downtime.crashed { "was down after a crash" } else { "was down" };
+                let problem = Problem {
+                    since_ms: downtime.since_ms,
+                    ..Kind::Cause(ProblemCause::ClosedPort).problem(*node, detail)
+                };
+                all.push(Incident { is_downtime: true, ..own_incident(&problem, downtime.until_ms, present) });
+            }
+        }
+        all.extend(self.leaderless(present));
+        all.order_by_key(Incident::since_ms);
+        let mut all = without_effects(joined(all));
+        all.order_by_key(|incident| Reverse(incident.since_ms()));
+        all
+    }
+
+    fn of_problem(&self, recorded: &Recorded, present: Present<'_>) -> Incident {
+        let mut incident = own_incident(&recorded.problem, recorded.until_ms(), present);
+        let finding = &mut incident.finding;
+        finding.own_severity = recorded.severity;
+        if finding.queue.is_empty() {
+            finding.seen_from = recorded
+                .reporters
+                .keys()
+                .filter(|node| **node != recorded.problem.node)
+                .map(|node| (present.name_of)(*node))
+                .collect();
+        }
+        if incident.until_ms != ONGOING {
+            return incident;
+        }
+        let mut current = present.findings.iter().flat_map(Finding::with_effects);
+        let is_reported = present
+            .statuses
+            .iter()
+            .flat_map(|status| &status.problems)
+            .any(|problem| problem.since_ms == recorded.problem.since_ms && problem.kind == recorded.problem.kind);
+        // Without a leader, nobody reports the problems of queues, and nobody knows that they have ended.
+        let is_unknown = !finding.queue.is_empty() && recorded.problem.critical.is_some();
+        let is_current = current.any(|now| now.is_same(finding) && now.since_ms <= finding.since_ms);
+        if !is_current && !is_reported && !is_unknown {
+            // Its reporters have ended without recording its end.
+            let ends = recorded
+                .reporters
+                .iter()
+                .map(|(node, account)| self.next_stop_ms(*node, account.begun_ms).unwrap_or(account.begun_ms));
+            incident.until_ms = ends.max().unwrap_or(ONGOING);
+        }
+        incident
+    }
+
+    fn next_stop_ms(&self, node: u64, after_ms: u64) -> Option<u64> {
+        let mut later = self.downtimes.range((after_ms.saturating_add(1), 0)..);
+        later.find(|((_, of), _)| *of == node).map(|(_, downtime)| downtime.since_ms)
+    }
+
+    /// A group has no leader while no majority of its voters has one.
+    fn leaderless(&self, present: Present<'_>) -> Vec<Incident> {
+        let mut down = Vec::from_iter(self.downtimes.iter().map(|((_, node), downtime)| Absence {
+            node: *node,
+            since_ms: downtime.since_ms,
+            until_ms: downtime.until_ms,
+        }));
+        // A node that is still down has not recorded that.
+        let answers = |node: u64| present.statuses.iter().any(|status| status.node == node);
+        let reported = present.statuses.iter().flat_map(|status| &status.problems);
+        for problem in reported.filter(|problem| Kind::of(problem).is_connection_failure() && !answers(problem.node)) {
+            down.push(Absence { node: problem.node, since_ms: problem.since_ms, until_ms: ONGOING });
+        }
+
+        let mut incidents = Vec::new();
+        for (group, voters) in voters_by_group(present.statuses) {
+            let gaps = self.gaps.iter().filter(|(gap, _)| gap.group == group.max(1)).map(|(gap, until_ms)| Absence {
+                node: gap.node,
+                since_ms: gap.since_ms,
+                until_ms: until_ms.or_else(|| self.next_stop_ms(gap.node, gap.since_ms)).unwrap_or(ONGOING),
+            });
+            let without_quorum = without_majority(&voters, down.iter().copied());
+            for span in without_majority(&voters, gaps.chain(down.iter().copied())) {
+                let lacks_quorum = without_quorum.iter().any(|part| span.contains(&part.start));
+                let (kind, detail) =
+                    if lacks_quorum { (Kind::NoQuorum, "no quorum") } else { (Kind::NoLeader, "no leader") };
+                let problem = Problem {
+                    since_ms: span.start,
+                    group,
+                    ..kind.problem(voters.first().copied().unwrap_or(0), detail)
+                };
+                incidents.push(own_incident(&problem, span.end, present));
+            }
+        }
+        incidents
+    }
+}
+
+fn own_incident(problem: &Problem, until_ms: u64, present: Present<'_>) -> Incident {
+    let node = (present.name_of)(problem.node);
+    Incident { finding: Finding::of(problem, node.clone(), &node), until_ms, is_downtime: false }
+}
+
+/// The only group of a cluster has the number 0, as in its problems.
+fn voters_by_group(statuses: &[&NodeStatus]) -> BTreeMap<u64, BTreeSet<u64>> {
+    let health = Health::of_statuses(statuses.iter().copied());
+    let mut voters = BTreeMap::new();
+    for group in health.groups() {
+        let number = if health.has_several_groups() { group.id.0 } else { 0 };
+        voters.insert(number, group.replicas.iter().map(|node| node.0).collect_set());
+    }
+    voters
+}
+
+fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absence>) -> Vec<std::ops::Range<u64>> {
+    let mut changes: BTreeMap<u64, Vec<(u64, i64)>> = BTreeMap::new();
+    for absence in absences.filter(|absence| voters.contains(&absence.node) && absence.since_ms < absence.until_ms) {
+        changes.entry(absence.since_ms).or_default().push((absence.node, 1));
+        changes.entry(absence.until_ms).or_default().push((absence.node, -1));
+    }
+    let mut open: BTreeMap<u64, i64> = BTreeMap::new();
+    let mut spans = Vec::new();
+    let mut since_ms = None;
+    for (at_ms, changes) in changes {
+        for (node, change) in changes {
+            *open.entry(node).or_default() += change;
+        }
+        if 2 * open.values().filter(|count| **count > 0).count() >= voters.len() {
+            since_ms.get_or_insert(at_ms);
+        } else if let Some(since_ms) = since_ms.take()
+            && at_ms - since_ms >= TRANSFER_MS_MAX
+        {
+            spans.push(since_ms..at_ms);
+        }
+    }
+    spans
+}
+
+/// Joins the reports of one problem that overlap. Takes and returns them in the order of their starts.
+fn joined(all: Vec<Incident>) -> Vec<Incident> {
+    let mut joined: Vec<Incident> = Vec::new();
+    let mut open: Vec<usize> = Vec::new();
+    for mut next in all {
+        open.retain(|position| next.since_ms() <= joined[*position].until_ms);
+        if let Some(&position) = open.iter().find(|position| joined[**position].is_continued_by(&next)) {
+            let first = &mut joined[position];
+            first.until_ms = first.until_ms.max(next.until_ms);
+            first.is_downtime |= next.is_downtime;
+            let rank = |finding: &Finding| Rank::new(finding.own_severity, finding.kind);
+            if rank(&next.finding) > rank(&first.finding) {
+                std::mem::swap(&mut first.finding, &mut next.finding);
+            }
+            first.finding.absorb(next.finding);
+        } else {
+            open.push(joined.len());
+            joined.push(next);
+        }
+    }
+    joined
+}
+
+/// Puts each incident under one that accounts for it. They must be in the order of their starts.
+fn without_effects(mut all: Vec<Incident>) -> Vec<Incident> {
+    let starts = Vec::from_iter(all.iter().map(Incident::since_ms));
+    let causes = Vec::from_iter(all.iter().map(|effect| {
+        let first = starts.partition_point(|ms| ms.saturating_add(RELATED_MS) < effect.since_ms());
+        let end = starts.partition_point(|ms| *ms <= effect.since_ms().saturating_add(RELATED_MS));
+        (first..end).find(|cause| all[*cause].accounts_for(effect))
+    }));
+    let roots = Vec::from_iter((0..all.len()).map(|position| effects::root(&causes, position)));
+    for (position, root) in roots.iter().enumerate().filter(|(position, root)| position != *root) {
+        let effect = all[position].finding.clone();
+        let cause = &mut all[*root].finding;
+        // A node misses its heartbeats before connections to it time out.
+        if effect.object == cause.object {
+            cause.since_ms = cause.since_ms.min(effect.since_ms);
+        }
+        cause.effects.push(effect);
+    }
+    all.into_iter()
+        .enumerate()
+        .filter(|(position, _)| roots[*position] == *position)
+        .map(|(_, incident)| incident)
+        .collect()
+}
+
+fn evict_oldest<K: Ord, V>(records: &mut BTreeMap<K, V>) {
+    if records.len() > KEPT_MAX {
+        records.pop_first();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::ProblemChange;
+
+    use super::*;
+
+    fn add(history: &mut History, node: u64, kind: Kind) {
+        for (at_ms, ended) in [(1_000, false), (20_000, true)] {
+            let problem = Some(Problem { since_ms: 1_000, ..kind.problem(node, "seen") });
+            history.add(
+                1,
+                &JournalRecord { at_ms, problem: Some(ProblemChange { problem, ended }), ..Default::default() },
+            );
+        }
+    }
+
+    fn summaries(history: &History) -> Vec<String> {
+        let incidents = history.incidents(Present { statuses: &[], findings: &[], name_of: &|id| format!("n{id}") });
+        incidents.iter().map(|incident| incident.finding.summary()).collect()
+    }
+
+    #[test]
+    fn a_crash_is_no_effect_of_the_isolation_that_it_causes() {
+        let mut history = History::default();
+        add(&mut history, 1, Kind::CutOff);
+        add(&mut history, 3, Kind::Cause(ProblemCause::ClosedPort));
+        assert_eq!(summaries(&history), ["seen"]);
+        let downtime = Some(Downtime { since_ms: 900, until_ms: 19_000, crashed: true });
+        history.add(3, &JournalRecord { downtime, ..Default::default() });
+        assert_eq!(summaries(&history), ["seen", "was down after a crash"]);
+    }
+
+    #[test]
+    fn an_incident_keeps_its_worst_explanation_in_any_order_of_records() {
+        let explanations = [
+            (1_000, Kind::NoWorker, false, "a deploy"),
+            (2_000, Kind::HandlerFailing, true, "one job fails"),
+            (3_000, Kind::NoWorker, true, "all workers are gone"),
+            (4_000, Kind::NoWorker, true, "as a follower has copied it"),
+            (5_000, Kind::Backlog, true, "catching up"),
+        ];
+        // With a start for each, they are separate problems that overlap.
+        for has_own_starts in [false, true] {
+            let mut records = explanations.map(|(at_ms, kind, is_critical, detail)| {
+                let since_ms = if has_own_starts { at_ms } else { 1_000 };
+                let problem = Problem { queue: "mail".into(), critical: Some(is_critical), ..kind.problem(1, detail) };
+                let change = ProblemChange { problem: Some(Problem { since_ms, ..problem }), ended: false };
+                JournalRecord { at_ms, problem: Some(change), ..Default::default() }
+            });
+            for _ in 0..records.len() {
+                records.rotate_left(1);
+                let mut history = History::default();
+                records.iter().for_each(|record| history.add(1, record));
+                assert_eq!(summaries(&history), ["all workers are gone"]);
+            }
+        }
+    }
+
+    #[test]
+    fn jobs_behind_their_keys_do_not_replace_the_run_that_holds_them_up() {
+        let mut history = History::default();
+        for (kind, handler, is_critical) in [(Kind::JobStuck, "send", false), (Kind::HeldByKeys, "", true)] {
+            let problem = Problem {
+                queue: "mail".into(),
+                handler: handler.into(),
+                since_ms: 1_000,
+                critical: Some(is_critical),
+                ..kind.problem(1, kind.name())
+            };
+            let change = ProblemChange { problem: Some(problem), ended: false };
+            history.add(1, &JournalRecord { at_ms: 1_000, problem: Some(change), ..Default::default() });
+        }
+        assert_eq!(summaries(&history), ["job_stuck"]);
+    }
+
+    #[test]
+    fn refused_writes_are_named_with_their_cause() {
+        let mut history = History::default();
+        add(&mut history, 1, Kind::LowDisk);
+        add(&mut history, 1, Kind::WritesRefused);
+        assert_eq!(summaries(&history), ["writes are refused; seen"]);
+    }
+}

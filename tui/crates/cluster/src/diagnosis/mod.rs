@@ -1,0 +1,80 @@
+//! The problems of a cluster, for `status`, `doctor` and the console: a pure function of the statuses of whichever nodes answer.
+//!
+//! The nodes report what they have measured (`raftdeck_diagnosis`). This merges their reports, adds what only several statuses show
+//! (`quorum`), and puts effects under their causes (`effects`).
+
+mod effects;
+mod finding;
+pub mod incidents;
+pub mod injected;
+mod quorum;
+
+use raftdeck_diagnosis::node::NodeSample;
+pub use raftdeck_diagnosis::node::expired_certificate;
+pub use raftdeck_diagnosis::{Kind, Severity};
+use raftdeck_shared::{
+    plain::plain,
+    wire::{NodeStatus, Problem},
+};
+
+pub use self::finding::{Finding, Object, to_json};
+
+/// How this program appears among those that have seen a problem.
+const HERE: &str = "here";
+
+/// A node, as this program has met it.
+#[derive(Clone, Debug)]
+pub struct Witness<'a> {
+    pub id: Option<u64>,
+    pub name: String,
+    /// The error is why this program has no status of it.
+    pub status: Result<&'a NodeStatus, Problem>,
+}
+
+/// Returns the problems, the worst first.
+pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
+    let statuses: Vec<&NodeStatus> = nodes.iter().filter_map(|node| node.status.as_ref().ok().copied()).collect();
+    let members = || statuses.iter().flat_map(|status| &status.known);
+    let name_of = |id: u64| {
+        let met = nodes.iter().find(|node| node.id == Some(id)).map(|node| node.name.clone());
+        let listed = || members().find(|member| member.node == id).map(|member| plain(&member.name));
+        met.or_else(listed).unwrap_or_else(|| format!("n{id}"))
+    };
+    let mut findings = Vec::new();
+    for node in nodes {
+        match &node.status {
+            Err(problem) => {
+                // A node that has never answered goes by its address.
+                let member = members().find(|member| member.api == node.name);
+                let name = member.map_or_else(|| node.name.clone(), |member| name_of(member.node));
+                merge(&mut findings, Finding::of(problem, name, HERE));
+            }
+            Ok(status) => {
+                // Nodes of earlier releases do not apply these rules themselves.
+                let evident = NodeSample::of_status(status).problems();
+                // A leader's view of its quorum is for the alerts. All statuses together tell more, and sooner.
+                let reported = status.problems.iter().filter(|problem| Kind::of(problem) != Kind::QuorumAtRisk);
+                for problem in reported.chain(&evident) {
+                    merge(&mut findings, Finding::of(problem, name_of(problem.node), &node.name));
+                }
+            }
+        }
+    }
+    quorum::add(&mut findings, &statuses, &name_of);
+    // A node's own report of its faults lags behind its list of them.
+    let faults = injected::describe(&statuses, &name_of);
+    findings.retain(|finding| finding.kind != Kind::FaultInjected || !faults.is_empty());
+    if let Some(finding) = findings.iter_mut().find(|finding| finding.kind == Kind::FaultInjected) {
+        finding.detail = format!("injected: {faults}");
+    }
+    let all_answer = statuses.len() == nodes.len();
+    effects::arrange(findings, |finding| injected::explains(&statuses, &name_of, all_answer, finding))
+}
+
+/// Keeps one finding for each object and kind, however many nodes and groups have it.
+fn merge(findings: &mut Vec<Finding>, new: Finding) {
+    match findings.iter_mut().find(|known| known.is_same(&new)) {
+        Some(known) => known.absorb(new),
+        None => findings.push(new),
+    }
+}

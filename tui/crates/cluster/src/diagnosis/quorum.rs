@@ -1,0 +1,117 @@
+//! The rules that need the statuses of several nodes: whether each group has a leader, a quorum, and a vote to spare.
+
+use std::collections::BTreeSet;
+
+use raftdeck_diagnosis::Kind;
+use raftdeck_shared::wire::{LinkState, NodeStatus, ProblemCause};
+use raftdeck_types::ordered::Collect as _;
+
+use super::{Finding, merge};
+use crate::health::{
+    Health,
+    groups::{Group, State},
+    quorum::Nodes,
+    reports::log_end,
+};
+
+const GROUPS_NAMED_MAX: usize = 3;
+
+pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of: &dyn Fn(u64) -> String) {
+    let with_voters = statuses.iter().filter(|status| !status.voters.is_empty());
+    let finding =
+        |kind: Kind, node: u64, detail: &str| Finding::of(&kind.problem(node, detail), name_of(node), &name_of(node));
+    let Some(newest) = with_voters.max_by_key(|status| log_end(status)) else {
+        let (kind, detail) = if all_answer(statuses) {
+            (Kind::GroupLost, "the nodes have no data: are their volumes mounted?")
+        } else {
+            (Kind::CutOff, "it has no data, and no node with data answers")
+        };
+        return findings.extend(statuses.first().map(|status| finding(kind, status.node, detail)));
+    };
+    if statuses.iter().all(|status| status.term == 0) {
+        for node in awaited_founders(statuses, newest) {
+            findings.push(finding(
+                Kind::Cause(ProblemCause::AwaitsFounder),
+                node,
+                "the first election waits for all first members",
+            ));
+        }
+        return;
+    }
+    let health = Health::of_statuses(statuses.iter().copied());
+    let groups = health.groups();
+    // A problem does not name the only group of a cluster.
+    let shown_id = |group: &Group| health.has_several_groups().then_some(group.id.0);
+    for (state, kind, words) in [
+        (State::Lost, Kind::GroupLost, "all replicas are lost"),
+        (State::NoQuorum, Kind::NoQuorum, "no quorum"),
+        (State::Stalled, Kind::CommitsStalled, "nothing commits"),
+        (State::Electing, Kind::NoLeader, "no leader"),
+    ] {
+        let affected: Vec<&Group> = groups.iter().filter(|group| group.state == state).collect();
+        if affected.is_empty() {
+            continue;
+        }
+        let ids: BTreeSet<u64> = affected.iter().copied().filter_map(shown_id).collect_set();
+        // An election is a problem only if a majority has lacked a leader for some time.
+        let reporters = findings.iter().filter(|finding| is_cut_off_in(finding, &ids)).count();
+        let stalled_ms = affected.iter().filter_map(|group| group.stalled_ms).max();
+        if state == State::Electing
+            && stalled_ms.is_none()
+            && affected.iter().all(|group| 2 * reporters <= group.network.voters.current.len())
+        {
+            continue;
+        }
+        let since_ms = absorb_cut_offs(findings, &ids).or(stalled_ms.map(|ms| newest.at_ms.saturating_sub(ms)));
+        let detail = format!("{words}{}: requests are refused", in_groups(&ids));
+        merge(findings, Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) });
+    }
+    for group in groups.iter().filter(|group| group.state.can_commit() && !group.network.has_spare_vote()) {
+        let missing: Nodes = &group.network.voters.all() - &group.network.strongest();
+        if let Some(node) = missing.first() {
+            let at_risk = finding(Kind::QuorumAtRisk, node.0, "one more failure loses the quorum");
+            merge(findings, Finding { groups: shown_id(group).into_iter().collect_set(), ..at_risk });
+        }
+    }
+}
+
+fn all_answer(statuses: &[&NodeStatus]) -> bool {
+    let mut known = statuses.iter().flat_map(|status| &status.known).peekable();
+    // The console keeps no addresses in its statuses, and a single empty node may only be waiting to join.
+    (known.peek().is_some() || statuses.len() > 1)
+        && known.all(|known| statuses.iter().any(|status| status.node == known.node))
+}
+
+fn is_cut_off_in(finding: &Finding, groups: &BTreeSet<u64>) -> bool {
+    finding.kind == Kind::CutOff && (groups.is_empty() || !finding.groups.is_disjoint(groups))
+}
+
+/// Where nobody has a leader, no single node is cut off. Removes those reports, and returns when the last node lost its leader.
+fn absorb_cut_offs(findings: &mut Vec<Finding>, groups: &BTreeSet<u64>) -> Option<u64> {
+    let mut since_ms = None;
+    findings.retain_mut(|finding| {
+        if !is_cut_off_in(finding, groups) {
+            return true;
+        }
+        since_ms = since_ms.max(finding.since_ms);
+        finding.groups = &finding.groups - groups;
+        !finding.groups.is_empty()
+    });
+    since_ms
+}
+
+fn in_groups(groups: &BTreeSet<u64>) -> String {
+    match groups.len() {
+        0 => String::new(),
+        1..=GROUPS_NAMED_MAX => format!(" in {}", Vec::from_iter(groups.iter().map(|id| format!("g{id}"))).join(", ")),
+        count => format!(" in {count} groups"),
+    }
+}
+
+/// The first members that no node reaches.
+fn awaited_founders(statuses: &[&NodeStatus], newest: &NodeStatus) -> Vec<u64> {
+    let links = || statuses.iter().flat_map(|status| &status.peers);
+    let is_reached = |node: &u64| links().any(|peer| peer.node == *node && peer.link() == LinkState::Up);
+    let is_alone = |node: &u64| statuses.iter().all(|status| status.node == *node);
+    newest.voters.iter().copied().filter(|node| !is_reached(node) && !is_alone(node)).collect()
+}

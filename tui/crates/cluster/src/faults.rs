@@ -1,0 +1,49 @@
+//! Reads and describes the faults that a status lists.
+
+use raftdeck_shared::{
+    faults,
+    ids::NodeId,
+    wire::{Fault, fault_spec},
+};
+use raftdeck_text::cells::clean;
+
+pub fn kind(fault: &Fault) -> Option<&fault_spec::Fault> {
+    fault.spec.as_ref()?.fault.as_ref()
+}
+
+/// The other end of the link, if it is a fault of a link.
+pub fn peer(fault: &Fault) -> Option<NodeId> {
+    kind(fault).and_then(faults::peer).map(NodeId)
+}
+
+/// The other end of the link, if it is cut.
+pub fn cut(fault: &Fault) -> Option<NodeId> {
+    peer(fault).filter(|_| matches!(kind(fault), Some(fault_spec::Fault::Cut(_))))
+}
+
+/// Whether the node takes no messages.
+pub fn freezes(fault: &Fault) -> bool {
+    matches!(kind(fault), Some(fault_spec::Fault::Pause(_)))
+}
+
+/// Describes a fault. If it has no text of its own, because it is simulated or of a newer release, its label describes it.
+pub fn describe(fault: &Fault) -> String {
+    let words = kind(fault).map(faults::words).filter(|words| !words.is_empty());
+    words.unwrap_or_else(|| if fault.label.is_empty() { format!("fault {}", fault.id) } else { clean(&fault.label) })
+}
+
+pub fn effect(fault: &Fault) -> String {
+    kind(fault).map(|kind| faults::effect(kind, &fault.effect.unwrap_or_default())).unwrap_or_default()
+}
+
+/// Describes a fault with the node or the link that has it.
+pub fn name(node: &str, fault: &Fault, names: &dyn Fn(NodeId) -> String) -> String {
+    let peer = peer(fault).map(|peer| format!(" -> {}", names(peer))).unwrap_or_default();
+    format!("{node}{peer}: {}", describe(fault))
+}
+
+/// Where a fault is: `n1`, `n1 -> n2`, or `n1 - n2` for both directions.
+pub fn place(node: &str, fault: &fault_spec::Fault, name: impl Fn(NodeId) -> String) -> String {
+    let arrow = if matches!(fault, fault_spec::Fault::Cut(_)) { "-" } else { "->" };
+    faults::peer(fault).map_or_else(|| node.to_owned(), |peer| format!("{node} {arrow} {}", name(NodeId(peer))))
+}

@@ -1,0 +1,324 @@
+//! One Raft group, as the nodes describe it: its replicas, which of them work, and whether it can commit.
+//!
+//! The placement comes from the newest copy of the table, and the voters from the newest log.
+
+use std::fmt;
+
+use raftdeck_diagnosis::commits;
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::GroupStatus,
+};
+use raftdeck_types::ordered::Collect as _;
+
+use super::{
+    leader,
+    quorum::{Network, Nodes, VoteCount, Voters, stalled},
+    reports::{Replica, Reports},
+};
+
+/// The state of a group, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    Ok,
+    /// All replicas work, and one is moving to another node.
+    Moving,
+    /// The group has a leader, but a replica is missing.
+    Degraded,
+    Electing,
+    /// The group has a leader and seems to have a quorum, but its commit index stands still.
+    Stalled,
+    NoQuorum,
+    /// All its replicas have lost their data. It serves nothing until an operator recovers it.
+    Lost,
+}
+
+impl State {
+    pub fn can_commit(self) -> bool {
+        self < State::Electing
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            State::Ok => "ok",
+            State::Moving => "moving",
+            State::Degraded => "degraded",
+            State::Electing => "electing",
+            State::Stalled => "stalled",
+            State::NoQuorum => "no quorum",
+            State::Lost => "lost",
+        })
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    pub id: GroupId,
+    /// It reaches a majority, but this program may not reach it.
+    pub leader: Option<NodeId>,
+    /// The leader that the placement table names; none until there is a table.
+    pub wanted_leader: Option<NodeId>,
+    /// The term of the leader, or else the highest.
+    pub term: u64,
+    pub commit: u64,
+    /// The committed entries that the slowest voter lacks, of the voters that answer.
+    pub behind: Option<u64>,
+    pub live_jobs: u64,
+    /// During a move, those before it.
+    pub replicas: Nodes,
+    /// The replicas that are down, empty, damaged, or cut off from the leader.
+    pub missing: Nodes,
+    /// From which node to which.
+    pub moving: Option<(NodeId, NodeId)>,
+    pub state: State,
+    /// For how long it has committed nothing although it should have.
+    pub stalled_ms: Option<u64>,
+    /// The voters of this group, and which of them reach each other.
+    pub network: Network,
+}
+
+impl Group {
+    /// Whether a node has a replica of this group, or is getting one.
+    pub fn uses(&self, node: NodeId) -> bool {
+        self.replicas.contains(&node) || self.moving.is_some_and(|(_, to)| to == node)
+    }
+
+    pub fn has_quorum(&self) -> bool {
+        self.state < State::NoQuorum
+    }
+
+    /// How many voters the leader reaches, or else the node that is closest to a quorum.
+    pub fn votes(&self) -> VoteCount {
+        let best = self.leader.or_else(|| self.network.best_of(&self.network.voters.all()));
+        best.map(|node| self.network.share_of(node)).unwrap_or_default()
+    }
+
+    /// `network` has the nodes and links, which all groups share.
+    pub(crate) fn of(id: GroupId, reports: &Reports<'_>, mut network: Network) -> Group {
+        let all = Replica::all(&reports.current, id);
+        let outdated = Replica::all(&reports.outdated, id);
+        let unknown = GroupStatus::default();
+        let log = newest_log(&all).or_else(|| newest_log(&outdated)).unwrap_or(&unknown);
+        let tables = all.iter().map(|replica| &*replica.own);
+        let table = tables.max_by_key(|own| (own.epoch, own.replicas.len())).unwrap_or(log);
+
+        let replicas = nodes(if table.replicas.is_empty() { &log.voters } else { &table.replicas });
+        let moving = table.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
+        // A group completes a move before the table shows that.
+        let has_moved = moving.is_some_and(|(_, to)| log.voters.contains(&to.0));
+        let expected = if has_moved { nodes(&log.voters) } else { replicas.clone() };
+
+        network.voters = voters(log, if expected.is_empty() { &reports.listed } else { &expected });
+        network.resyncing = resyncing(&all, log, &network);
+        for replica in &all {
+            network.stalled.extend(stalled(replica.report.status, &replica.own.stalled_nodes));
+        }
+
+        // A former member keeps its last term, which says nothing about the group. Learners, and a leader that is
+        // removing itself, are in touch.
+        let takes_part = |replica: &&Replica<'_>| expected.contains(&replica.node) || replica.own.in_touch;
+        let running = Vec::from_iter(all.iter().filter(|replica| !replica.is_frozen).filter(takes_part));
+        let leader = leader::find(reports, &running, &network);
+        let highest_term = running.iter().map(|replica| replica.own.term).max().unwrap_or(log.term);
+
+        let mut missing = expected.clone();
+        let mut answering = Vec::new();
+        for Replica { node, own, .. } in running.into_iter().filter(|replica| expected.contains(&replica.node)) {
+            answering.push(&**own);
+            let stores = !network.resyncing.contains(node) && !network.stalled.contains(node);
+            let follows = own.in_touch && log.voters.contains(&node.0);
+            if stores && (follows || leader.is_none()) {
+                missing.remove(node);
+            }
+        }
+
+        let mut group = Group {
+            id,
+            leader: leader.map(|leader| leader.node),
+            wanted_leader: (table.wanted_leader != 0).then_some(NodeId(table.wanted_leader)),
+            term: leader.map_or(highest_term, |leader| leader.term),
+            commit: log.commit,
+            behind: answering.iter().map(|own| log.commit.saturating_sub(own.last)).max(),
+            live_jobs: log.live_jobs,
+            state: if is_lost(&all, &replicas) { State::Lost } else { State::Ok },
+            replicas,
+            missing,
+            moving,
+            stalled_ms: commits::stalled_ms(&answering),
+            network,
+        };
+        group.update_state();
+        group
+    }
+
+    /// Draws the conclusions from a predicted change of the network.
+    pub(crate) fn follow_network(&mut self) {
+        self.leader.take_if(|leader| !self.network.can_lead(*leader));
+        self.missing.extend(self.network.down());
+        self.update_state();
+    }
+
+    fn update_state(&mut self) {
+        self.state = match self.leader {
+            _ if self.state == State::Lost => State::Lost,
+            None if self.network.has_quorum() => State::Electing,
+            None => State::NoQuorum,
+            Some(_) if self.stalled_ms.is_some() => State::Stalled,
+            Some(_) if !self.missing.is_empty() => State::Degraded,
+            Some(_) if self.moving.is_some() => State::Moving,
+            Some(_) => State::Ok,
+        };
+    }
+}
+
+fn nodes(ids: &[u64]) -> Nodes {
+    ids.iter().copied().map(NodeId).collect_set()
+}
+
+/// The replica that knows most about the members: a membership holds from the moment it is in the log.
+fn newest_log<'a>(replicas: &'a [Replica<'_>]) -> Option<&'a GroupStatus> {
+    let with_voters = replicas.iter().map(|replica| &*replica.own).filter(|own| !own.voters.is_empty());
+    with_voters.max_by_key(|own| (!own.second_copy, own.commit, own.last_term, own.last))
+}
+
+/// The log says who votes, unless it is empty. A replica that the table lists may be a learner, after the loss of its disk.
+fn voters(log: &GroupStatus, expected: &Nodes) -> Voters {
+    let all = if log.last == 0 { expected.clone() } else { nodes(&log.voters) };
+    if log.joining.is_empty() && log.leaving.is_empty() {
+        return Voters { current: all, outgoing: Nodes::new() };
+    }
+    Voters { current: &all - &nodes(&log.leaving), outgoing: &all - &nodes(&log.joining) }
+}
+
+/// The replicas whose vote does not count.
+fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes {
+    // Empty replicas elect a leader only if all of them take part.
+    let awaits_bootstrap =
+        log.last == 0 && all.iter().all(|replica| replica.own.leader == 0) && !network.down().is_empty();
+    let mut resyncing = Nodes::new();
+    for Replica { node, own, .. } in all {
+        // A new data directory stays empty until the group has taken its vote away and admitted it as a learner.
+        let knows_no_members = own.voters.is_empty() && own.replicas.is_empty();
+        let has_lost_log = own.last == 0 && (log.commit > 0 || knows_no_members);
+        if awaits_bootstrap || own.damaged || has_lost_log {
+            resyncing.insert(*node);
+        }
+    }
+    resyncing
+}
+
+/// Silence proves nothing, so every replica has to answer that it is empty.
+fn is_lost(all: &[Replica<'_>], replicas: &Nodes) -> bool {
+    all.iter().all(|replica| replica.own.last == 0)
+        && all.iter().any(|replica| replica.own.emptied && replicas.contains(&replica.node))
+        && replicas.iter().all(|node| all.iter().any(|replica| replica.node == *node))
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire::{LinkState, NodeStatus, PeerStatus, ReplicaMove};
+
+    use super::*;
+    use crate::health::Health;
+
+    /// Changes the statuses of four nodes, of which n1 leads n2 and n3, and returns the state and the leader.
+    fn after(change: impl FnOnce(&mut Vec<NodeStatus>)) -> (State, Option<u64>) {
+        let row = GroupStatus { id: 1, replicas: vec![1, 2, 3], ..GroupStatus::default() };
+        let member = GroupStatus { term: 2, leader: 1, in_touch: true, voters: vec![1, 2, 3], ..row.clone() };
+        let member = GroupStatus { commit: 5, last: 5, ..member };
+        let groups = [member.clone(), member.clone(), member, GroupStatus { term: 9, damaged: true, ..row }];
+        let status = |(group, node)| NodeStatus { node, groups: vec![group], ..NodeStatus::default() };
+        let mut statuses: Vec<NodeStatus> = groups.into_iter().zip(1..).map(status).collect();
+        change(&mut statuses);
+        let group = Health::of_statuses(&statuses).first().clone();
+        (group.state, group.leader.map(|node| node.0))
+    }
+
+    #[test]
+    fn a_leader_that_does_not_answer_leads_while_its_followers_hear_it() {
+        let heard = |ms| {
+            after(|nodes| {
+                nodes.drain(..2);
+                for node in nodes {
+                    node.peers = vec![PeerStatus {
+                        node: 1,
+                        link: LinkState::Up.into(),
+                        heard_ms: Some(ms),
+                        ..Default::default()
+                    }];
+                }
+            })
+        };
+        assert_eq!([heard(20), heard(2_000)], [(State::Degraded, Some(1)), (State::Electing, None)]);
+    }
+
+    #[test]
+    fn the_state_of_a_group_follows_from_its_replicas() {
+        assert_eq!(after(|_| {}), (State::Ok, Some(1)));
+        assert_eq!(after(|nodes| nodes.truncate(2)), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes[1].groups[0].damaged = true), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes.truncate(1)), (State::NoQuorum, None));
+        assert_eq!(after(|nodes| drop(nodes.remove(0))), (State::Electing, None));
+        assert_eq!(after(|nodes| nodes[1].groups[0].term = 3), (State::Electing, None));
+        let moving = Some(ReplicaMove { group: 1, from: 3, to: 4 });
+        let state = after(|nodes| (nodes[1].groups[0].epoch, nodes[1].groups[0].moving) = (1, moving));
+        assert_eq!(state, (State::Moving, Some(1)));
+    }
+
+    #[test]
+    fn a_voter_counts_only_while_it_stores_entries() {
+        assert_eq!(after(|nodes| nodes[1].groups[0].stalled_nodes = vec![2]), (State::Degraded, Some(1)));
+        let other_is_down = after(|nodes| {
+            nodes[1].groups[0].stalled_nodes = vec![2];
+            nodes.truncate(2);
+        });
+        assert_eq!(other_is_down, (State::NoQuorum, None));
+        let unexplained = after(|nodes| {
+            nodes[0].groups[0].last = 6;
+            nodes[0].groups[0].commit_stalled_ms = 5_000;
+        });
+        assert_eq!(unexplained, (State::Stalled, Some(1)));
+    }
+
+    #[test]
+    fn a_leader_goes_on_until_a_candidate_has_taken_its_majority() {
+        let campaign = |node: &mut NodeStatus| {
+            node.groups[0] = GroupStatus { term: 3, leader: 0, in_touch: false, ..node.groups[0].clone() };
+        };
+        assert_eq!(after(|nodes| campaign(&mut nodes[2])), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes[1..3].iter_mut().for_each(campaign)), (State::Electing, None));
+    }
+
+    fn empty(node: &mut NodeStatus) {
+        node.groups[0] = GroupStatus { id: 1, voters: vec![1, 2, 3], ..GroupStatus::default() };
+    }
+
+    #[test]
+    fn only_replicas_that_can_vote_make_a_quorum() {
+        assert_eq!(after(|nodes| empty(&mut nodes[2])), (State::Degraded, Some(1)));
+        assert_eq!(after(|nodes| nodes[..2].iter_mut().for_each(empty)), (State::NoQuorum, None));
+        let third_is_down = after(|nodes| {
+            nodes.remove(2);
+            nodes[..2].iter_mut().for_each(empty);
+        });
+        assert_eq!(third_is_down, (State::NoQuorum, None));
+        let third_is_learner = after(|nodes| {
+            nodes.remove(0);
+            nodes[..2].iter_mut().for_each(|node| node.groups[0].voters = vec![1, 2]);
+        });
+        assert_eq!(third_is_learner, (State::NoQuorum, None));
+    }
+
+    #[test]
+    fn two_voters_that_stay_are_a_quorum_during_a_move() {
+        let joint = after(|nodes| {
+            nodes.truncate(2);
+            for own in nodes.iter_mut().map(|node| &mut node.groups[0]) {
+                (own.voters, own.joining, own.leaving) = (vec![1, 2, 3, 4], vec![4], vec![3]);
+            }
+        });
+        assert_eq!(joint, (State::Degraded, Some(1)));
+    }
+}

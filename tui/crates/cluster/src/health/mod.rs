@@ -1,0 +1,182 @@
+//! The health of a cluster: who leads each group, whether it can commit, and what a disruption would change about that.
+//!
+//! It is a pure function of the nodes' [`Reports`]. `status`, the console, the diagnosis, previews and restarts all read it, so they
+//! agree. A cluster with one group has a list of one group.
+
+pub mod groups;
+mod leader;
+pub mod quorum;
+pub mod reports;
+
+use raftdeck_diagnosis::links::active_faults;
+use raftdeck_shared::{
+    faults::WHOLE_PPM,
+    ids::{GroupId, NodeId},
+    wire::{NodeStatus, fault_spec::Fault},
+};
+
+use self::{groups::Group, quorum::Network, reports::Reports};
+
+/// The election timeout that is assumed if no node states its own.
+const ELECTION_TIMEOUT_MS: u64 = 1_000;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Health {
+    /// Sorted by id, and never empty.
+    groups: Vec<Group>,
+    /// The injected faults that have not ended. Some of them have had no effect yet.
+    faults: Vec<(NodeId, Fault)>,
+    /// The longest of all nodes.
+    election_timeout_ms: Option<u64>,
+}
+
+/// Something that an operator is about to do to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Disruption {
+    /// The process of a node ends.
+    Stop(NodeId),
+    Fault(NodeId, Fault),
+    /// A running node becomes a voter of the first group.
+    AddVoter(NodeId),
+    /// A node leaves all groups, and nothing replaces it.
+    RemoveVoter(NodeId),
+}
+
+impl Default for Health {
+    /// The health of a cluster of which nothing is known: it has no quorum.
+    fn default() -> Health {
+        Health::of(&Reports::default())
+    }
+}
+
+impl Health {
+    pub fn of(reports: &Reports<'_>) -> Health {
+        let links = Network::of(reports.statuses());
+        let groups = GroupId::all(reports.group_count()).map(|id| Group::of(id, reports, links.clone()));
+        let mut faults = Vec::new();
+        for status in reports.statuses() {
+            faults.extend(active_faults(status).map(|fault| (NodeId(status.node), *fault)));
+        }
+        // A leader states no timeout, and it may be the only node that answers.
+        let timeouts = reports.current.iter().chain(&reports.outdated).map(|report| report.status.election_timeout_ms);
+        Health { groups: groups.collect(), faults, election_timeout_ms: timeouts.filter(|ms| *ms > 0).max() }
+    }
+
+    /// Takes the answers of nodes that were asked at the same time.
+    pub fn of_statuses<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Health {
+        Health::of(&Reports::of_statuses(statuses))
+    }
+
+    /// All groups by id. There is at least one.
+    pub fn groups(&self) -> &[Group] {
+        &self.groups
+    }
+
+    /// The group that holds the members, the users and the placement table.
+    pub fn first(&self) -> &Group {
+        &self.groups[0]
+    }
+
+    pub fn group(&self, id: GroupId) -> Option<&Group> {
+        self.groups.iter().find(|group| group.id == id)
+    }
+
+    /// The group that an operator names.
+    pub fn find_group(&self, id: GroupId) -> Result<&Group, String> {
+        self.group(id).ok_or_else(|| match self.groups.len() {
+            1 => format!("no group {}: the cluster has one group", id.0),
+            count => format!("no group {}: the cluster has groups 1 to {count}", id.0),
+        })
+    }
+
+    /// Whether texts name groups, and whether there is a placement table. No verdict depends on it.
+    pub fn has_several_groups(&self) -> bool {
+        self.groups.len() > 1
+    }
+
+    /// Whether every group has a quorum.
+    pub fn has_quorum(&self) -> bool {
+        self.groups.iter().all(Group::has_quorum)
+    }
+
+    /// Whether every group has a leader that commits.
+    pub fn can_commit(&self) -> bool {
+        self.groups.iter().all(|group| group.state.can_commit())
+    }
+
+    /// Whether a node runs, even if only its peers reach it.
+    pub fn is_up(&self, node: NodeId) -> bool {
+        self.first().network.up.contains(&node)
+    }
+
+    pub fn has_faults(&self) -> bool {
+        !self.faults.is_empty()
+    }
+
+    /// A fault that lasts longer than this costs a leader its followers.
+    pub fn election_timeout_ms(&self) -> u64 {
+        self.election_timeout_ms.unwrap_or(ELECTION_TIMEOUT_MS)
+    }
+
+    /// The health if the disruptions and the active faults do their worst, before any election.
+    pub fn after(&self, disruptions: &[Disruption]) -> Health {
+        let timeout_ms = self.election_timeout_ms();
+        let mut after = self.clone();
+        for group in &mut after.groups {
+            let network = &mut group.network;
+            for (node, fault) in &self.faults {
+                assume_worst(network, *node, fault, timeout_ms);
+            }
+            for disruption in disruptions {
+                match *disruption {
+                    Disruption::Stop(node) => *network = network.without(node),
+                    Disruption::Fault(node, fault) => assume_worst(network, node, &fault, timeout_ms),
+                    Disruption::AddVoter(node) if group.id == GroupId::FIRST => *network = network.with_member(node),
+                    Disruption::AddVoter(_) => {}
+                    Disruption::RemoveVoter(node) => *network = network.without_member(node),
+                }
+            }
+            group.follow_network();
+        }
+        after
+    }
+
+    /// Whether a group would lose its quorum if a node stopped.
+    pub fn needs(&self, node: NodeId) -> bool {
+        let after = self.after(&[Disruption::Stop(node)]);
+        let mut groups = self.groups.iter();
+        self.is_up(node) && groups.any(|group| group.network.voters.contains(node) && group.loses_quorum(&after))
+    }
+}
+
+impl Group {
+    /// Whether this group has a quorum now, and none after a disruption.
+    pub fn loses_quorum(&self, after: &Health) -> bool {
+        self.has_quorum() && !after.group(self.id).is_some_and(Group::has_quorum)
+    }
+
+    /// Whether this group has a leader now, and none after a disruption.
+    pub fn loses_leader(&self, after: &Health) -> bool {
+        self.leader.is_some() && after.group(self.id).is_none_or(|group| group.leader.is_none())
+    }
+}
+
+/// Changes a network as a fault can at its worst.
+fn assume_worst(network: &mut Network, at: NodeId, fault: &Fault, timeout_ms: u64) {
+    match fault {
+        Fault::Kill(_) | Fault::Pause(_) | Fault::DiskFull(_) | Fault::FailedFsync(_) => *network = network.without(at),
+        Fault::DiskStall(stall) if u64::from(stall.write_ms) >= timeout_ms => *network = network.without(at),
+        Fault::Cut(cut) => network.cut(at, NodeId(cut.peer)),
+        // A leader needs the answers: a link in one direction is none.
+        Fault::OneWayCut(cut) => network.cut(at, NodeId(cut.peer)),
+        Fault::Link(link) if link.loss_ppm >= WHOLE_PPM || link.flap_ms > 0 => network.cut(at, NodeId(link.peer)),
+        // No vote returns in time.
+        Fault::Link(link) if 2 * u64::from(link.delay_ms) + u64::from(link.jitter_ms) >= timeout_ms => {
+            network.cut(at, NodeId(link.peer));
+        }
+        Fault::Link(_) | Fault::DiskStall(_) | Fault::LowDisk(_) | Fault::Clock(_) | Fault::ElectionTimeout(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,415 @@
+//! Whether the cluster has a quorum: now, and after a fault or a change of members.
+//!
+//! A leader needs a *direct* link to a majority of the voters, itself included: nodes do not forward messages. So the question
+//! is not whether the largest connected group is a majority, but whether one node reaches a majority. In a chain of seven
+//! nodes all are connected, and none can lead.
+//!
+//! While members change, a leader needs two majorities: one of the old voters and one of the new ones.
+//!
+//! Invariants, for every network:
+//! - removing a node or a link never creates a quorum;
+//! - at most one of several disjoint sides has a quorum.
+
+use std::collections::BTreeSet;
+
+use raftdeck_diagnosis::links::{active_faults, broken_links};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{LinkState, NodeStatus, fault_spec::Fault},
+};
+use raftdeck_types::ordered::{Collect as _, Order as _};
+
+/// No client waits for so slow a write.
+const HANGING_WRITE_MS: u32 = 10_000;
+
+/// A leader states no election timeout, so this stands for it.
+const CONTACT_TIMEOUT_MS: u64 = 1_000;
+
+pub type Nodes = BTreeSet<NodeId>;
+
+/// The nodes that vote.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Voters {
+    /// The voters; during a change, the new ones.
+    pub current: Nodes,
+    /// The old voters during a change, else empty.
+    pub outgoing: Nodes,
+}
+
+/// How many of a set of voters agree or are reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct VoteCount {
+    pub have: usize,
+    pub of: usize,
+}
+
+impl VoteCount {
+    pub fn needed(self) -> usize {
+        self.of / 2 + 1
+    }
+
+    pub fn is_majority(self) -> bool {
+        self.have >= self.needed()
+    }
+
+    /// How far it is above what is needed, or below.
+    fn margin(self) -> isize {
+        self.have.cast_signed() - self.needed().cast_signed()
+    }
+}
+
+impl Voters {
+    /// The voters that a node names. Nodes of an early release name no membership, only its voters.
+    pub fn of_status(status: &NodeStatus) -> Voters {
+        let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect_set();
+        match &status.membership {
+            Some(membership) => Voters { current: nodes(&membership.voters), outgoing: nodes(&membership.outgoing) },
+            None => Voters { current: nodes(&status.voters), outgoing: Nodes::new() },
+        }
+    }
+
+    /// Old and new voters.
+    pub fn all(&self) -> Nodes {
+        &self.current | &self.outgoing
+    }
+
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.current.contains(&node) || self.outgoing.contains(&node)
+    }
+
+    /// How many voters are of a kind. During a change: of the old or of the new ones, whichever is further from a majority.
+    pub fn share(&self, is: impl Fn(NodeId) -> bool) -> VoteCount {
+        let share = |set: &Nodes| VoteCount { have: set.iter().filter(|node| is(**node)).count(), of: set.len() };
+        let current = share(&self.current);
+        match share(&self.outgoing) {
+            outgoing if outgoing.of > 0 && outgoing.margin() < current.margin() => outgoing,
+            _ => current,
+        }
+    }
+
+    /// Whether a majority is of a kind; during a change, a majority of the old voters and one of the new ones.
+    pub fn majority(&self, is: impl Fn(NodeId) -> bool) -> bool {
+        self.share(is).is_majority()
+    }
+
+    /// What a candidate needs: `3 of 5 votes`.
+    pub fn needed(&self) -> String {
+        let needed = |set: &Nodes| format!("{} of {}", set.len() / 2 + 1, set.len());
+        match self.outgoing.is_empty() {
+            true => format!("{} votes", needed(&self.current)),
+            false => {
+                let (new, old) = (needed(&self.current), needed(&self.outgoing));
+                format!("{new} votes of the new members and {old} of the old ones")
+            }
+        }
+    }
+}
+
+/// Whether a fault keeps a node from processing messages. It still answers an operator.
+pub fn is_frozen(status: &NodeStatus) -> bool {
+    active_faults(status).any(|fault| matches!(fault, Fault::Pause(_)))
+}
+
+/// Whether a node has just heard a peer. That peer runs, even if this client cannot reach it.
+pub fn hears(status: &NodeStatus, node: u64) -> bool {
+    let peer = status.peers.iter().find(|peer| peer.node == node && peer.link() == LinkState::Up);
+    peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(CONTACT_TIMEOUT_MS))
+}
+
+/// Of the nodes that one reports as stalled, those that no broken link explains. `reported` belongs to one group of that status.
+pub(crate) fn stalled(status: &NodeStatus, reported: &[u64]) -> impl Iterator<Item = NodeId> {
+    let is_connected = |node: u64| status.peers.iter().any(|peer| peer.node == node && peer.link() == LinkState::Up);
+    reported.iter().copied().filter(move |node| *node == status.node || is_connected(*node)).map(NodeId)
+}
+
+/// Whether a node can store the entries of no group.
+fn has_hanging_disk(status: &NodeStatus) -> bool {
+    // All groups of a node share one log, so an idle group would find it hanging too.
+    let hangs = status.groups.iter().any(|own| own.stalled_nodes.contains(&status.node));
+    // An idle node has not noticed such a fault yet.
+    let will_hang = |fault: &Fault| matches!(fault, Fault::DiskStall(stall) if stall.write_ms >= HANGING_WRITE_MS);
+    hangs || active_faults(status).any(will_hang)
+}
+
+/// Which nodes run and which links work, as far as the nodes tell.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Network {
+    pub voters: Voters,
+    pub up: Nodes,
+    /// Nodes that run, but whose replica has no vote until a leader has resynced it.
+    pub resyncing: Nodes,
+    /// Nodes that are connected, but store no entries. A leader among them can still commit with the others.
+    pub stalled: Nodes,
+    /// Broken links, the smaller id first.
+    cuts: BTreeSet<(NodeId, NodeId)>,
+}
+
+impl Network {
+    /// The network as nodes describe it. A node runs if it answers or if another node has a link to it, unless it is frozen; a link
+    /// is broken if either end says so. It has no voters yet, because those belong to a group.
+    pub(crate) fn of<'a>(statuses: impl Iterator<Item = &'a NodeStatus>) -> Network {
+        let mut network = Network::default();
+        let mut frozen = Nodes::new();
+        for status in statuses {
+            let node = NodeId(status.node);
+            network.up.insert(node);
+            frozen.extend(is_frozen(status).then_some(node));
+            network.stalled.extend(has_hanging_disk(status).then_some(node));
+            broken_links(status).for_each(|peer| network.cut(node, peer));
+            let connected = status.peers.iter().filter(|peer| peer.link() == LinkState::Up);
+            network.up.extend(connected.map(|peer| NodeId(peer.node)));
+        }
+        network.up.retain(|node| !frozen.contains(node));
+        network
+    }
+
+    pub fn cut(&mut self, a: NodeId, b: NodeId) {
+        self.cuts.insert((a.min(b), a.max(b)));
+    }
+
+    /// Whether two nodes run, can vote and have a link, and the second stores entries. Such a node reaches itself.
+    fn reaches(&self, from: NodeId, to: NodeId) -> bool {
+        let is_linked = from == to || !self.cuts.contains(&(from.min(to), from.max(to)));
+        [from, to].iter().all(|node| self.up.contains(node) && !self.resyncing.contains(node))
+            && !self.stalled.contains(&to)
+            && is_linked
+    }
+
+    /// How many voters a node reaches.
+    pub fn share_of(&self, node: NodeId) -> VoteCount {
+        self.voters.share(|voter| self.reaches(node, voter))
+    }
+
+    /// Whether a node reaches enough voters to lead.
+    pub fn can_lead(&self, node: NodeId) -> bool {
+        self.share_of(node).is_majority()
+    }
+
+    /// Of some nodes the one that is closest to a quorum; of equals, the one with the lowest id.
+    pub fn best_of(&self, nodes: &Nodes) -> Option<NodeId> {
+        nodes.iter().copied().min_by_key(|node| std::cmp::Reverse(self.share_of(*node).margin()))
+    }
+
+    /// The voters that the node reaches which is closest to a quorum.
+    pub fn strongest(&self) -> Nodes {
+        let voters = self.voters.all();
+        let best = self.best_of(&voters);
+        voters.into_iter().filter(|voter| best.is_some_and(|best| self.reaches(best, *voter))).collect_set()
+    }
+
+    pub fn has_quorum(&self) -> bool {
+        self.voters.all().into_iter().any(|node| self.can_lead(node))
+    }
+
+    /// The sets of running nodes between which no link works, the largest first. Empty unless there are several.
+    pub fn sides(&self) -> Vec<Nodes> {
+        let mut sides: Vec<Nodes> = Vec::new();
+        if self.cuts.is_empty() {
+            return sides;
+        }
+        for &node in &self.up {
+            let is_linked =
+                |side: &Nodes| side.iter().any(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))));
+            let (linked, apart): (Vec<Nodes>, _) = sides.into_iter().partition(is_linked);
+            sides = apart;
+            sides.push(linked.into_iter().flatten().chain([node]).collect_set());
+        }
+        sides.order_by_key(|side| (std::cmp::Reverse(side.len()), side.first().copied()));
+        if sides.len() > 1 { sides } else { Vec::new() }
+    }
+
+    /// Whether the quorum would outlast the loss of any one more node.
+    pub fn has_spare_vote(&self) -> bool {
+        self.has_quorum() && self.voters.all().into_iter().all(|node| self.without(node).has_quorum())
+    }
+
+    /// The voters that do not run.
+    pub fn down(&self) -> Nodes {
+        &self.voters.all() - &self.up
+    }
+
+    /// The same after a node has ended.
+    pub fn without(&self, node: NodeId) -> Network {
+        let mut after = self.clone();
+        after.up.remove(&node);
+        after
+    }
+
+    /// The same after a node has become a voter.
+    pub fn with_member(&self, node: NodeId) -> Network {
+        let mut after = self.clone();
+        after.voters.current.insert(node);
+        after.up.insert(node);
+        after
+    }
+
+    /// The same after a node has left.
+    pub fn without_member(&self, node: NodeId) -> Network {
+        let mut after = self.without(node);
+        after.voters.current.remove(&node);
+        after.voters.outgoing.remove(&node);
+        after
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use proptest::prelude::*;
+    use raftdeck_shared::wire::{self, FaultSpec, PauseFault, PeerStatus};
+
+    use super::*;
+
+    impl Network {
+        /// The partitions of the network, largest first. The nodes of a partition are connected directly or through others.
+        fn sides_of_voters(&self) -> Vec<Nodes> {
+            let mut rest: Nodes = self.voters.all().intersection(&self.up).copied().collect();
+            let mut sides = Vec::new();
+            while let Some(first) = rest.pop_first() {
+                let mut side = Nodes::from([first]);
+                let mut queue = VecDeque::from([first]);
+                while let Some(node) = queue.pop_front() {
+                    let found: Vec<NodeId> = rest
+                        .iter()
+                        .copied()
+                        .filter(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))))
+                        .collect();
+                    for other in found {
+                        rest.remove(&other);
+                        side.insert(other);
+                        queue.push_back(other);
+                    }
+                }
+                sides.push(side);
+            }
+            sides.sort_by_key(|side| std::cmp::Reverse(side.len()));
+            sides
+        }
+
+        /// Cuts every link between two sides.
+        fn split(&self, a: &Nodes, b: &Nodes) -> Network {
+            let mut after = self.clone();
+            for x in a {
+                for y in b.iter().filter(|y| *y != x) {
+                    after.cut(*x, *y);
+                }
+            }
+            after
+        }
+    }
+
+    fn nodes(ids: impl IntoIterator<Item = u64>) -> Nodes {
+        ids.into_iter().map(NodeId).collect()
+    }
+
+    /// Nodes 1 to `n`, all running and connected.
+    fn connected(n: u64) -> Network {
+        let voters = Voters { current: nodes(1..=n), outgoing: Nodes::new() };
+        Network { voters, up: nodes(1..=n), ..Network::default() }
+    }
+
+    /// Regression: n5 is being removed from {n1..n5} when n3 and n4 fail. Three of the five old voters are left, but only two of
+    /// the four new ones.
+    #[test]
+    fn a_membership_change_needs_both_majorities() {
+        let five = connected(5);
+        let voters = Voters { current: nodes(1..=4), outgoing: nodes(1..=5) };
+        let changing = Network { voters, ..five.clone() };
+        let two_dead = |network: &Network| network.without(NodeId(3)).without(NodeId(4));
+        assert!(changing.has_quorum() && two_dead(&five).has_quorum());
+        assert!(!two_dead(&changing).has_quorum());
+        assert_eq!(two_dead(&changing).share_of(NodeId(1)), VoteCount { have: 2, of: 4 });
+        assert_eq!(changing.voters.needed(), "3 of 4 votes of the new members and 3 of 5 of the old ones");
+        // The old voters need a majority, too: of n1, n2 and n3, only n1 is left.
+        let voters = Voters { current: nodes([1, 4, 5]), outgoing: nodes([1, 2, 3]) };
+        let replaced = Network { voters, ..five };
+        assert!(!replaced.without(NodeId(2)).without(NodeId(3)).has_quorum());
+    }
+
+    #[test]
+    fn five_nodes_tolerate_two_failures_and_not_three() {
+        let five = connected(5);
+        let two_lost = five.without(NodeId(1)).without(NodeId(2));
+        assert!(two_lost.has_quorum());
+        assert_eq!(two_lost.strongest(), nodes([3, 4, 5]));
+        assert!(!two_lost.without(NodeId(3)).has_quorum());
+    }
+
+    #[test]
+    fn a_frozen_node_does_not_count() {
+        let up = |node| PeerStatus { node, link: LinkState::Up.into(), ..Default::default() };
+        let status =
+            |node: u64, faults| NodeStatus { node, peers: (1..=3).map(up).collect(), faults, ..Default::default() };
+        let freeze = FaultSpec { fault: Some(Fault::Pause(PauseFault {})) };
+        let frozen = status(1, vec![wire::Fault { spec: Some(freeze), ..Default::default() }]);
+        let network = Network { voters: connected(3).voters, ..Network::of([status(2, Vec::new()), frozen].iter()) };
+        assert_eq!(
+            (network.up.clone(), network.has_quorum()),
+            (nodes([2, 3]), true),
+            "n3 is up, as the others have a link to it"
+        );
+        assert_eq!(network.share_of(NodeId(2)), VoteCount { have: 2, of: 3 });
+    }
+
+    #[test]
+    fn an_even_split_has_no_quorum() {
+        let split = connected(4).split(&nodes([1, 2]), &nodes([3, 4]));
+        assert!(!split.has_quorum());
+        assert_eq!(split.sides_of_voters(), [nodes([1, 2]), nodes([3, 4])]);
+        assert!(connected(5).split(&nodes([1, 2]), &nodes([3, 4, 5])).has_quorum());
+    }
+
+    #[test]
+    fn a_leader_needs_direct_links_to_a_majority() {
+        let mut chain = connected(7);
+        for a in 1..=7 {
+            for b in a + 2..=7 {
+                chain.cut(NodeId(a), NodeId(b));
+            }
+        }
+        assert_eq!(chain.sides_of_voters().len(), 1);
+        assert!(!chain.has_quorum(), "no node of the chain reaches four others directly");
+        let mut star = connected(3);
+        star.cut(NodeId(1), NodeId(3));
+        assert!(star.has_quorum());
+        assert!(connected(3).has_spare_vote() && !star.has_spare_vote(), "n1 and n3 cannot do without n2");
+        assert_eq!(star.strongest(), nodes([1, 2, 3]));
+    }
+
+    #[test]
+    fn without_information_there_is_no_quorum() {
+        assert!(!Network::default().has_quorum());
+        assert!(!Network { up: Nodes::new(), ..connected(3) }.has_quorum());
+    }
+
+    fn networks() -> impl Strategy<Value = Network> {
+        let cuts = proptest::collection::vec((1..8u64, 1..8u64), 0..12);
+        (1..8u64, any::<u8>(), any::<u8>(), cuts).prop_map(|(n, up, outgoing, cuts)| {
+            let mut net = connected(n);
+            net.voters.outgoing = nodes((0..8).filter(|id| outgoing & (1 << id) != 0));
+            net.up.retain(|id| up & (1 << id.0) != 0);
+            for (a, b) in cuts.into_iter().filter(|(a, b)| a != b) {
+                net.cut(NodeId(a), NodeId(b));
+            }
+            net
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_fault_never_creates_a_quorum(net in networks(), node in 1..8u64, side in any::<u8>()) {
+            let a: Nodes = net.voters.all().into_iter().filter(|id| side & (1 << id.0) != 0).collect();
+            let b: Nodes = &net.voters.all() - &a;
+            prop_assert!(net.has_quorum() || !net.without(NodeId(node)).has_quorum());
+            prop_assert!(net.has_quorum() || !net.split(&a, &b).has_quorum());
+        }
+
+        #[test]
+        fn at_most_one_side_has_a_majority(net in networks()) {
+            let enough = net.sides_of_voters().iter().filter(|side| net.voters.majority(|node| side.contains(&node))).count();
+            prop_assert!(enough <= 1);
+            prop_assert_eq!(net.sides_of_voters().iter().map(Nodes::len).sum::<usize>(), net.voters.all().intersection(&net.up).count());
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The statuses from which the health of a cluster is judged, in one shape for any number of groups.
+//!
+//! A status describes one group in detail, and has a summary of each group only if there are several. [`replica`] hides that.
+
+use std::borrow::Cow;
+
+use raftdeck_shared::{
+    ids::{GroupId, NodeId},
+    wire::{GroupStatus, NodeStatus, Role},
+};
+
+use super::quorum::{Nodes, Voters, is_frozen};
+
+/// A status, and when it arrived by the clock of this program.
+#[derive(Clone, Copy, Debug)]
+pub struct Report<'a> {
+    pub status: &'a NodeStatus,
+    pub received_ms: u64,
+}
+
+/// What this program has heard from the nodes.
+#[derive(Clone, Debug, Default)]
+pub struct Reports<'a> {
+    /// The reports of the nodes that answer.
+    pub current: Vec<Report<'a>>,
+    /// The last reports of the nodes that no longer answer.
+    pub outdated: Vec<Report<'a>>,
+    /// The nodes that this program was told of. They count as the voters while no report names any.
+    pub listed: Nodes,
+}
+
+impl<'a> Reports<'a> {
+    /// Takes the answers of nodes that were asked at the same time.
+    pub fn of_statuses(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Reports<'a> {
+        let current = statuses.into_iter().map(|status| Report { status, received_ms: 0 }).collect();
+        Reports { current, ..Reports::default() }
+    }
+
+    pub(crate) fn statuses(&self) -> impl Iterator<Item = &'a NodeStatus> {
+        self.current.iter().map(|report| report.status)
+    }
+
+    pub(crate) fn group_count(&self) -> usize {
+        self.current.iter().chain(&self.outdated).map(|report| report.status.groups.len()).fold(1, usize::max)
+    }
+}
+
+/// What one node reports of one group. The node need not be a member of that group.
+#[derive(Debug)]
+pub(crate) struct Replica<'a> {
+    pub node: NodeId,
+    pub report: Report<'a>,
+    pub own: Cow<'a, GroupStatus>,
+    pub is_frozen: bool,
+}
+
+impl<'a> Replica<'a> {
+    pub(crate) fn all(reports: &[Report<'a>], group: GroupId) -> Vec<Replica<'a>> {
+        let mut replicas = Vec::with_capacity(reports.len());
+        for &report in reports {
+            let status = report.status;
+            if let Some(own) = replica(status, group) {
+                replicas.push(Replica { node: NodeId(status.node), report, own, is_frozen: is_frozen(status) });
+            }
+        }
+        replicas
+    }
+
+    pub(crate) fn claims_to_lead(&self) -> bool {
+        self.own.leader == self.node.0 && self.own.in_touch
+    }
+}
+
+/// Returns what a node reports of its replica of a group, or `None` if the cluster has no such group.
+pub fn replica(status: &NodeStatus, group: GroupId) -> Option<Cow<'_, GroupStatus>> {
+    if status.groups.is_empty() && group == GroupId::FIRST {
+        return Some(Cow::Owned(selected_replica(status)));
+    }
+    let mut summary = Cow::Borrowed(status.groups.get(group.position())?);
+    let leader = named_leader(status);
+    // The console applies observations to the selected group, so it knows of an election before the next summary.
+    if status.group == group.0 && (status.term, leader) != (summary.term, summary.leader) {
+        let newer = summary.to_mut();
+        newer.term = status.term;
+        newer.leader = leader;
+        newer.in_touch = leader != 0;
+    }
+    Some(summary)
+}
+
+/// Summarizes the group that a status describes in detail.
+pub fn selected_replica(status: &NodeStatus) -> GroupStatus {
+    let ids = |nodes: Nodes| nodes.into_iter().map(|node| node.0).collect();
+    let voters = Voters::of_status(status);
+    let joining = if voters.outgoing.is_empty() { Nodes::new() } else { &voters.current - &voters.outgoing };
+    let leader = named_leader(status);
+    GroupStatus {
+        id: status.group.max(GroupId::FIRST.0),
+        term: status.term,
+        leader,
+        in_touch: leader != 0,
+        commit: status.commit,
+        last: status.last,
+        last_term: status.last_term,
+        voters: ids(voters.all()),
+        joining: ids(joining),
+        leaving: ids(&voters.outgoing - &voters.current),
+        damaged: status.damaged,
+        lacks_state: status.damaged && status.applied == 0 && status.commit > 0,
+        live_jobs: status.live_jobs,
+        generation: status.generation,
+        second_copy: status.second_copy,
+        stalled_nodes: status.stalled_nodes.clone(),
+        commit_stalled_ms: status.commit_stalled_ms,
+        ..GroupStatus::default()
+    }
+}
+
+/// Term and index of the last entry of a node. The greater of two is that of the newer log.
+pub fn log_end(status: &NodeStatus) -> (u64, u64) {
+    (status.log_tail.last().map_or(status.last_term, |entry| entry.term), status.last)
+}
+
+/// The role decides whether a node names itself, because an observation that it has stepped down changes only its role.
+fn named_leader(status: &NodeStatus) -> u64 {
+    match status.role() {
+        Role::Leader => status.node,
+        _ if status.leader == status.node => 0,
+        _ => status.leader,
+    }
+}

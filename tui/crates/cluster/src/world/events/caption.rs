@@ -1,0 +1,302 @@
+//! One sentence that says what has just happened in Raft, and why. With names of two letters, each fits into 76 cells.
+
+use raftdeck_shared::{
+    ids::{NodeId, Term},
+    wire::{Cause, Observation, Reason, Role, VoteCast, VoteRefusal, fault_spec::Fault, observation::What},
+};
+use raftdeck_text::tone::Tone;
+
+use super::event_text;
+use crate::{
+    faults,
+    world::{World, node::Node, overview::Overview},
+};
+
+/// After this time, an event gives way to the state of the cluster.
+const NEWS_MS: u64 = 12_000;
+
+/// A node that is cut off asks for pre-votes all the time. That does not replace another sentence within this time.
+const READING_MS: u64 = 2_500;
+
+/// One message may cause several events within this time. Of those, a step of a job says the least.
+const SAME_CAUSE_MS: u64 = 50;
+
+pub type Caption = (Tone, String);
+
+impl World {
+    pub fn caption(&self, overview: &Overview) -> Caption {
+        let missing = Vec::from_iter(self.missing_first_members(overview).into_iter().map(|node| self.name(node)));
+        if self.live() > 0 && !missing.is_empty() {
+            return (
+                Tone::Warn,
+                format!("Only the first election needs all members. It waits for {}.", missing.join(" ")),
+            );
+        }
+        if let Some(split) = self.split_vote(overview) {
+            return split;
+        }
+        let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_sign_ms(node));
+        let is_news = |at_ms| at_ms >= down.map_or(0, last_sign_ms) && self.age_ms(at_ms) <= NEWS_MS;
+        let recent = || self.events.rare().rev().take_while(|o| is_news(o.at_ms));
+        let is_read = |o: &Observation| self.age_ms(o.at_ms) > READING_MS;
+        let is_beyond_pre_votes =
+            overview.leader.is_some() || self.live_statuses().any(|status| status.role() == Role::Candidate);
+        let unread = recent().take_while(|o| !is_read(o)).filter(|o| !is_of_pre_vote(o) && is_beyond_pre_votes);
+        // While pre-votes fail again and again, the reason says more than the next try.
+        let is_try = |o: &Observation| is_of_pre_vote(o) || self.explain(overview, o).is_none();
+        let is_progress = |o: &Observation| match &o.what {
+            Some(What::VoteCast(vote)) => vote.refusal() == VoteRefusal::None && self.explain(overview, o).is_some(),
+            _ => false,
+        };
+        let refusals = recent().take_while(|o| is_try(o) && !is_progress(o)).filter(|o| refuses_stale_log(o));
+        let mut by_rank = unread.chain(refusals).chain(recent());
+        let event = by_rank.find_map(|o| Some((o.at_ms, self.explain(overview, o)?)));
+        let (event_ms, caption) = event.unwrap_or_else(|| (0, self.state(overview)));
+        self.log_caption(|at_ms| is_news(at_ms) && at_ms > event_ms.saturating_add(SAME_CAUSE_MS)).unwrap_or(caption)
+    }
+
+    /// Names the candidates of a term that none of them has won, until a node tries the next term.
+    fn split_vote(&self, overview: &Overview) -> Option<Caption> {
+        let term = self.live_statuses().map(|status| status.term).max()?;
+        let in_term = || self.live_statuses().filter(|status| status.term == term);
+        let candidates = Vec::from_iter(in_term().filter(|status| status.role() == Role::Candidate));
+        let is_over = in_term().any(|status| matches!(status.role(), Role::Leader | Role::PreCandidate));
+        if candidates.len() < 2 || is_over {
+            return None;
+        }
+        let votes_for = |node| in_term().filter(|status| status.voted_for == node).count();
+        let most = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
+        let undecided = self.live_statuses().filter(|status| status.term < term || status.voted_for == 0).count();
+        let needed = overview.network.voters.share(|_| true).needed();
+        if most >= needed {
+            None
+        } else if most + undecided >= needed {
+            let names = Vec::from_iter(candidates.iter().map(|candidate| &*candidate.name)).join(" and ");
+            Some((Tone::Warn, format!("{names} are candidates in term {term}, and each node has only one vote.")))
+        } else {
+            let tallies =
+                candidates.iter().map(|candidate| format!("{} has {}", candidate.name, votes_for(candidate.node)));
+            let tallies = Vec::from_iter(tallies).join(", ");
+            Some((Tone::Bad, format!("Split vote: {tallies}. Nobody gets {needed} votes in term {term}.")))
+        }
+    }
+
+    /// The first members that a new cluster still waits for.
+    fn missing_first_members(&self, overview: &Overview) -> Vec<NodeId> {
+        if self.live_statuses().any(|status| status.term > 0) {
+            return Vec::new();
+        }
+        overview.network.voters.all().into_iter().filter(|voter| !overview.up(*voter)).collect()
+    }
+
+    /// Whether neither the console nor another node has a connection to a member.
+    pub fn is_down(&self, overview: &Overview, node: &Node) -> bool {
+        node.failed && !self.gone(node) && !node.id.is_some_and(|id| overview.up(id))
+    }
+
+    fn state(&self, overview: &Overview) -> Caption {
+        if self.live() == 0 {
+            return (Tone::Warn, "No node reports to this console.".into());
+        }
+        let reached = overview.network.strongest().len();
+        let needed = overview.network.voters.share(|_| true).needed();
+        let names = |fits: &dyn Fn(&Node) -> bool| {
+            Vec::from_iter(self.nodes.iter().filter(|node| fits(node)).map(|node| &*node.name)).join(" ")
+        };
+        let down = names(&|node| self.is_down(overview, node));
+        let down = if down.is_empty() { down } else { format!("Down: {down}. ") };
+        let stale = overview.stale.iter().find_map(|slot| self.node(*slot));
+        let leader = overview.leader.and_then(|slot| self.node(slot));
+        match (leader, stale) {
+            _ if !overview.network.has_quorum() => {
+                (Tone::Bad, format!("{down}No quorum: a commit needs {needed} nodes, and can get only {reached}."))
+            }
+            (Some(leader), _) if !down.is_empty() => {
+                (Tone::Warn, format!("{down}{} leads term {}, and still has a majority.", leader.name, overview.term.0))
+            }
+            (Some(leader), _) if self.members() == 1 => (
+                Tone::Plain,
+                format!("{} leads term {}. As the only node, it commits alone.", leader.name, overview.term.0),
+            ),
+            (Some(leader), _) => {
+                let term = overview.term.0;
+                (
+                    Tone::Plain,
+                    format!(
+                        "{} leads term {term}. Its heartbeats restart the election timers of the others.",
+                        leader.name
+                    ),
+                )
+            }
+            (None, Some(stale)) => {
+                (Tone::Bad, format!("{} believes that it leads, but cannot commit without a majority.", stale.name))
+            }
+            (None, None) => (Tone::Warn, format!("{down}No leader sends heartbeats, so the election timers run down.")),
+        }
+    }
+
+    /// Returns `None` for what is not worth a sentence.
+    fn explain(&self, overview: &Overview, o: &Observation) -> Option<Caption> {
+        let node = self.name(NodeId(o.node));
+        Some(match o.what.as_ref()? {
+            What::RoleChanged(new) => self.explain_role(overview, o, new.role(), new.cause.unwrap_or_default())?,
+            What::VoteCast(vote) => self.explain_vote(overview, o, vote)?,
+            What::Discarded(old) => (
+                Tone::Bad,
+                format!("{node} overwrites its log from entry {} on: that part was never committed.", old.from),
+            ),
+            What::FaultStarted(started) => match faults::kind(started)? {
+                Fault::ElectionTimeout(_) | Fault::Kill(_) => return None,
+                Fault::Pause(_) => (Tone::Bad, format!("{node} is frozen. To the others it looks dead.")),
+                Fault::Cut(_) | Fault::OneWayCut(_) if overview.leader.is_none() => self.state(overview),
+                Fault::Cut(_) | Fault::OneWayCut(_) => {
+                    (Tone::Warn, "Messages are lost at the cut, but the leader still has a majority.".into())
+                }
+                _ => (Tone::Warn, event_text::text(o, &|id| self.name(id))),
+            },
+            What::FaultEnded(ended) if matches!(faults::kind(ended)?, Fault::ElectionTimeout(_)) => return None,
+            What::FaultEnded(_) if overview.leader.is_none() => self.state(overview),
+            What::FaultEnded(_) if self.faults() == (0, 0) => (Tone::Plain, "The last fault is healed.".into()),
+            What::NodeStarted(_) if overview.term == Term(0) => return None,
+            What::NodeStarted(_) => {
+                (Tone::Plain, format!("{node} starts as a follower, with the log that is on its disk."))
+            }
+            What::MembershipChanged(_) if !overview.network.voters.outgoing.is_empty() => {
+                (Tone::Warn, "The members change: a commit needs a majority of the old and of the new.".into())
+            }
+            What::SnapshotInstalled(snapshot) => (
+                Tone::Good,
+                format!("{node} takes the leader's snapshot in place of all entries up to {}.", snapshot.index),
+            ),
+            What::TransferStarted(_) | What::DiskDamaged(_) | What::DiskRepaired(_) => {
+                (Tone::Plain, event_text::text(o, &|id| self.name(id)))
+            }
+            _ => return None,
+        })
+    }
+
+    fn explain_role(&self, overview: &Overview, o: &Observation, role: Role, cause: Cause) -> Option<Caption> {
+        let node = self.name(NodeId(o.node));
+        let other = self.name(NodeId(cause.node));
+        let term = format!("term {}", o.term);
+        let needed = overview.network.voters.share(|_| true).needed();
+        let text = match (role, cause.reason()) {
+            (Role::Leader, _) if overview.leader.is_none() => return Some(self.state(overview)),
+            (Role::Leader, _) => {
+                let voters = Vec::from_iter(self.votes(NodeId(o.node)).into_iter().map(|voter| self.name(voter)));
+                let of = if voters.len() == cause.votes as usize {
+                    format!(": {}", voters.join(" "))
+                } else {
+                    String::new()
+                };
+                let all = overview.network.voters.all().len();
+                return Some((
+                    Tone::Good,
+                    format!("{node} wins {term} with a majority, {} of {all} votes{of}.", cause.votes),
+                ));
+            }
+            (Role::PreCandidate, _) if !overview.network.can_lead(NodeId(o.node)) => {
+                let reached = overview.network.share_of(NodeId(o.node)).have;
+                format!("{node} asks for pre-votes in vain: it needs {needed}, and can get only {reached}.")
+            }
+            (Role::PreCandidate, Reason::LeaderGone) => {
+                format!("The process of {other} has ended, so {node} asks for pre-votes.")
+            }
+            (Role::PreCandidate, _) => {
+                format!("The timer of {node} ran out. It asks who would vote for it: a pre-vote.")
+            }
+            (Role::Candidate, Reason::Transfer) => {
+                format!("{other} hands over, so {node} begins {term} and asks for votes.")
+            }
+            (Role::Candidate, _) => {
+                format!("{node} won the pre-vote. It begins {term}, votes for itself and asks for votes.")
+            }
+            (Role::Follower, Reason::MajoritySilent) => {
+                format!("{node} steps down, because no majority has answered it.")
+            }
+            (Role::Follower, Reason::HigherTerm) if let Some(winner) = self.checks.leaders.get(&Term(o.term)) => {
+                format!(
+                    "{} has won {term}. {node} learns of that newer term, and becomes a follower.",
+                    self.name(*winner)
+                )
+            }
+            (Role::Follower, Reason::HigherTerm) => {
+                format!("{node} learns of the newer {term} from {other}, and becomes a follower.")
+            }
+            (Role::Follower | Role::Unspecified, _) => return None,
+        };
+        Some((Tone::Warn, text))
+    }
+
+    fn explain_vote(&self, overview: &Overview, o: &Observation, vote: &VoteCast) -> Option<Caption> {
+        let is_decided = self.checks.leaders.contains_key(&Term(vote.asked_term));
+        let node = self.name(NodeId(o.node));
+        let candidate = self.name(NodeId(vote.candidate));
+        let other = self.name(NodeId(vote.refused_for));
+        let why = match vote.refusal() {
+            VoteRefusal::None if vote.pre && self.may_win_pre_vote(overview, NodeId(vote.candidate)) => {
+                return Some((Tone::Warn, format!("{node} hears no leader either, and would vote for {candidate}.")));
+            }
+            VoteRefusal::None | VoteRefusal::AlreadyVoted | VoteRefusal::StaleTerm if vote.pre || is_decided => {
+                return None;
+            }
+            VoteRefusal::None => {
+                let needed = overview.network.voters.share(|_| true).needed();
+                let text = format!(
+                    "{node} votes for {candidate}, whose log is at least as new. {candidate} needs {needed} votes."
+                );
+                return Some((Tone::Good, text));
+            }
+            VoteRefusal::AlreadyVoted if vote.refused_for == o.node => "it is a candidate itself".to_owned(),
+            VoteRefusal::AlreadyVoted => format!("it has voted for {other} in term {}", vote.asked_term),
+            VoteRefusal::LogBehind => format!("the log of {candidate} is behind its own"),
+            VoteRefusal::LeaderAlive if vote.refused_for == o.node => "it is the leader".to_owned(),
+            VoteRefusal::LeaderAlive => format!("it has just heard the leader {other}"),
+            VoteRefusal::StaleTerm => format!("it is in term {} already", o.term),
+            VoteRefusal::Damaged => "its own disk has lost data".to_owned(),
+        };
+        Some((Tone::Warn, format!("{node} refuses to vote for {candidate}: {why}.")))
+    }
+
+    fn may_win_pre_vote(&self, overview: &Overview, candidate: NodeId) -> bool {
+        let status = self.by_id(candidate).and_then(Node::live_status);
+        let is_asking = status.is_some_and(|status| status.role() == Role::PreCandidate);
+        is_asking && overview.leader.is_none() && overview.network.can_lead(candidate)
+    }
+
+    /// The votes that a node has counted in its last vote or pre-vote, beginning with its own.
+    pub fn votes(&self, candidate: NodeId) -> Vec<NodeId> {
+        let own = self.events.rare().rev().filter(|o| o.node == candidate.0);
+        let mut voters = Vec::new();
+        for o in own.take_while(|o| !matches!(o.new_role(), Some(Role::Candidate | Role::PreCandidate))) {
+            match &o.what {
+                // Later votes were not needed.
+                Some(What::RoleChanged(_)) => voters.clear(),
+                Some(What::VoteReceived(vote)) if vote.refusal() == VoteRefusal::None => voters.push(vote),
+                _ => {}
+            }
+        }
+        let status = self.by_id(candidate).and_then(Node::last_status);
+        let is_pre_vote = status.is_some_and(|status| status.role() == Role::PreCandidate);
+        let mut counted = vec![candidate];
+        for vote in voters.iter().rev().filter(|vote| vote.pre == is_pre_vote) {
+            if !counted.contains(&NodeId(vote.voter)) {
+                counted.push(NodeId(vote.voter));
+            }
+        }
+        counted
+    }
+}
+
+fn is_of_pre_vote(o: &Observation) -> bool {
+    o.new_role() == Some(Role::PreCandidate) || matches!(&o.what, Some(What::VoteCast(vote)) if vote.pre)
+}
+
+fn refuses_stale_log(o: &Observation) -> bool {
+    matches!(&o.what, Some(What::VoteCast(vote)) if vote.refusal() == VoteRefusal::LogBehind)
+}
+
+/// When a node last reported anything.
+fn last_sign_ms(node: &Node) -> u64 {
+    node.last_status().map_or(0, |status| status.at_ms).max(node.seen_at_ms)
+}

@@ -1,0 +1,289 @@
+//! An event: its text, its tone, and how much it matters.
+//!
+//! Of thousands of observations a second few are ever read. So the weight is found at once, and the text is made when it is
+//! first shown.
+
+use std::sync::{Arc, OnceLock};
+
+use raftdeck_shared::{
+    describe::{Names, describe, kind, refusal},
+    ids::{NodeId, Term},
+    wire::{
+        Observation, OperatorRequest, Reason, Role, Topic, VoteRefusal, fault_spec::Fault, jobs_changed,
+        observation::What, operator_request::Request,
+    },
+};
+use raftdeck_text::{cells::clean, tone::Tone};
+
+use crate::faults;
+
+/// How an event is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Weight {
+    /// Always, on a line of its own.
+    Headline,
+    /// On one line with its neighbours: the leader committed entries, or a job changed.
+    Work,
+    /// On one line with the same observation of other nodes and peers, and with its repetitions: both ends of a link report a
+    /// cut, and a node that is cut off asks for pre-votes again and again.
+    Echo,
+    /// Only when every observation is asked for.
+    Detail,
+}
+
+/// In an [`Weight::Echo`], these characters stand for the node and its peer.
+const NODE: char = '\u{e000}';
+const PEER: char = '\u{e001}';
+
+/// The brief texts for the beginning and the end of a cut. Both ends of a link report it, and one of their lines is enough.
+pub(crate) const CUT_TEMPLATES: [&str; 2] = ["\u{e000} cut off from \u{e001}", "\u{e000} reconnected to \u{e001}"];
+
+/// Copies share their text.
+#[derive(Clone, Debug)]
+pub struct Event {
+    pub tone: Tone,
+    pub weight: Weight,
+    /// Each frame counts thousands of these, which must not cost a look at their observations.
+    pub is_about_jobs: bool,
+    source: Arc<Source>,
+}
+
+#[derive(Debug)]
+enum Source {
+    Console(String),
+    Node(Arc<Observation>, OnceLock<String>),
+}
+
+impl Event {
+    pub fn own(tone: Tone, text: String) -> Event {
+        Event { tone, weight: Weight::Headline, is_about_jobs: false, source: Arc::new(Source::Console(text)) }
+    }
+
+    /// An observation, and whether the leader of its term made it.
+    pub fn of(o: &Arc<Observation>, by_leader: bool) -> Event {
+        let (tone, weight) = weigh(o, by_leader);
+        Event {
+            tone,
+            weight,
+            is_about_jobs: matches!(o.what, Some(What::Job(_))),
+            source: Arc::new(Source::Node(Arc::clone(o), OnceLock::new())),
+        }
+    }
+
+    pub fn observation(&self) -> Option<&Arc<Observation>> {
+        match &*self.source {
+            Source::Console(_) => None,
+            Source::Node(o, _) => Some(o),
+        }
+    }
+
+    pub(crate) fn is_same(&self, other: &Event) -> bool {
+        match (&*self.source, &*other.source) {
+            (Source::Console(a), Source::Console(b)) => a == b,
+            (Source::Node(a, _), Source::Node(b, _)) => a == b,
+            _ => false,
+        }
+    }
+
+    /// Whether a person would mention it: an outcome, and not a step of the protocol that led there.
+    pub(crate) fn is_notable(&self) -> bool {
+        let Some(observation) = self.observation() else { return true };
+        match &observation.what {
+            Some(What::RoleChanged(changed)) => changed.role() == Role::Leader,
+            // The fault that it causes is an event too.
+            Some(What::Operator(asked)) if matches!(asked.request, Some(Request::InjectFault(_))) => false,
+            // A change of members begins with a learner or a joint configuration. The other entries only confirm the members.
+            Some(What::MembershipChanged(changed)) => {
+                changed.membership.as_ref().is_some_and(|new| !new.outgoing.is_empty() || !new.learners.is_empty())
+            }
+            Some(What::VoteCast(_) | What::PeerConnected(_) | What::PeerDisconnected(_) | What::TransferStarted(_)) => {
+                false
+            }
+            _ => matches!(self.weight, Weight::Headline | Weight::Echo),
+        }
+    }
+
+    /// The same event among the notable ones, which get one short line each. Nodes that start together share a line.
+    pub(crate) fn in_brief(&self, names: Names<'_>) -> Event {
+        let Some(o) = self.observation() else { return self.clone() };
+        let node = || clean(&names(NodeId(o.node)));
+        let text = match &o.what {
+            Some(What::NodeStarted(_)) => return Event { weight: Weight::Echo, ..Event::of(o, false) },
+            Some(What::RoleChanged(won)) => match won.cause.map_or(0, |cause| cause.votes) {
+                0 | 1 => format!("{} wins term {}", node(), o.term),
+                votes => format!("{} wins term {} with {votes} votes", node(), o.term),
+            },
+            Some(What::FaultStarted(started)) if faults::cut(started).is_some() => CUT_TEMPLATES[0].to_owned(),
+            Some(What::FaultEnded(ended)) if faults::cut(ended).is_some() => CUT_TEMPLATES[1].to_owned(),
+            Some(What::Discarded(old)) => format!("{} overwrites its log from entry {}", node(), old.from),
+            _ => return self.clone(),
+        };
+        Event { source: Arc::new(Source::Node(Arc::clone(o), OnceLock::from(text))), ..self.clone() }
+    }
+
+    /// Whether there may be hundreds of its kind in a second.
+    pub fn is_frequent(&self) -> bool {
+        let topic = self.observation().and_then(|o| Some(kind(o.what.as_ref()?).1));
+        self.weight != Weight::Headline && matches!(topic, Some(Topic::Entries | Topic::Replication | Topic::Jobs))
+    }
+
+    /// Nodes have the names that they had when the text was first shown.
+    pub fn text(&self, names: Names<'_>) -> String {
+        match (self.weight, self.observation()) {
+            (Weight::Echo, Some(o)) if has_common_text(o) => text(o, names),
+            (Weight::Echo, Some(o)) => {
+                let peer = peer(o).map_or_else(String::new, names);
+                fill(self.template(names), &names(NodeId(o.node)), &peer)
+            }
+            _ => self.template(names).to_owned(),
+        }
+    }
+
+    /// The text; that of an echo without the names of the node and its peer, for [`fill`].
+    pub fn template(&self, names: Names<'_>) -> &str {
+        match &*self.source {
+            Source::Console(text) => text,
+            Source::Node(o, template) if self.weight == Weight::Echo => template.get_or_init(|| {
+                let peer = peer(o);
+                let marked = |id: NodeId| match id {
+                    id if id.0 == o.node => NODE.into(),
+                    id if Some(id) == peer => PEER.into(),
+                    id => names(id),
+                };
+                common_text(o, names).unwrap_or_else(|| text(o, &marked))
+            }),
+            Source::Node(o, template) => template.get_or_init(|| text(o, names)),
+        }
+    }
+}
+
+/// Whether [`common_text`] describes it.
+fn has_common_text(o: &Observation) -> bool {
+    matches!(o.what, Some(What::RoleChanged(_) | What::VoteCast(_) | What::MembershipChanged(_)))
+}
+
+/// Describes an observation so that the text is true for several nodes, and for all its repetitions. None if the usual text is.
+fn common_text(o: &Observation, names: Names<'_>) -> Option<String> {
+    let name = |node: u64| clean(&names(NodeId(node)));
+    let list = |nodes: &[u64]| nodes.iter().map(|node| name(*node)).collect::<Vec<_>>().join(" ");
+    Some(match o.what.as_ref()? {
+        What::RoleChanged(new) if new.role() == Role::PreCandidate => {
+            format!("{NODE} asked for pre-votes for {}", Term(o.term.saturating_add(1)))
+        }
+        What::RoleChanged(_) => format!("{NODE} lost the election in {}", Term(o.term)),
+        What::VoteCast(vote) => {
+            let why = refusal(vote.refusal(), vote.refused_for, names).unwrap_or_default();
+            format!("{NODE} declined the pre-vote of {} for {}: {why}", name(vote.candidate), Term(vote.asked_term))
+        }
+        What::MembershipChanged(changed) => {
+            let members = changed.membership.as_ref()?;
+            match (list(&members.voters), list(&members.outgoing)) {
+                (new, old) if old.is_empty() => format!("{NODE} switched to members {new}"),
+                (new, old) => format!("{NODE} switched from members {old} to {new}: each set needs a majority"),
+            }
+        }
+        _ => return None,
+    })
+}
+
+pub fn fill(template: &str, nodes: &str, peers: &str) -> String {
+    clean(&template.replace(NODE, nodes).replace(PEER, peers))
+}
+
+/// Describes an observation, safe to draw.
+pub fn text(o: &Observation, names: Names<'_>) -> String {
+    clean(&describe(o, names).unwrap_or_default())
+}
+
+/// The other end of the link that an observation is about.
+pub fn peer(o: &Observation) -> Option<NodeId> {
+    match o.what.as_ref()? {
+        What::PeerConnected(link) => Some(NodeId(link.peer)),
+        What::PeerDisconnected(link) => Some(NodeId(link.peer)),
+        What::FaultStarted(fault) | What::FaultEnded(fault) => faults::peer(fault),
+        _ => None,
+    }
+}
+
+fn sets_faults(asked: &OperatorRequest) -> bool {
+    match &asked.request {
+        Some(Request::InjectFault(spec)) => !matches!(spec.fault, Some(Fault::Kill(_))),
+        Some(Request::HealFaults(_)) => true,
+        _ => false,
+    }
+}
+
+/// Only the leader's commits and job changes are shown: the other nodes repeat them.
+pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
+    let Some(what) = &o.what else { return (Tone::Dim, Weight::Detail) };
+    match what {
+        What::RoleChanged(changed) => match changed.role() {
+            Role::Leader => (Tone::Good, Weight::Headline),
+            Role::Candidate => (Tone::Plain, Weight::Headline),
+            Role::PreCandidate => (Tone::Warn, Weight::Echo),
+            Role::Follower | Role::Unspecified => match &changed.cause {
+                Some(cause) if cause.reason() == Reason::ElectionLost => (Tone::Plain, Weight::Echo),
+                _ => (Tone::Plain, Weight::Headline),
+            },
+        },
+        // Many nodes grant a pre-vote, and it binds none of them.
+        What::VoteCast(vote) => match (vote.refusal() == VoteRefusal::None, vote.pre) {
+            (true, true) => (Tone::Plain, Weight::Detail),
+            (true, false) => (Tone::Good, Weight::Headline),
+            (false, true) => (Tone::Warn, Weight::Echo),
+            (false, false) => (Tone::Warn, Weight::Headline),
+        },
+        What::MembershipChanged(_) => (Tone::Plain, Weight::Echo),
+        // The nodes also report the fault, unless it ends their process.
+        What::Operator(asked) if sets_faults(asked) => (Tone::Plain, Weight::Detail),
+        What::DiskRepaired(_) | What::SnapshotInstalled(_) => (Tone::Good, Weight::Headline),
+        What::NodeStarted(_) => (Tone::Plain, Weight::Headline),
+        What::DiskDamaged(_) => (Tone::Bad, Weight::Headline),
+        What::Discarded(_) | What::TransferStarted(_) | What::TransferEnded(_) => (Tone::Warn, Weight::Headline),
+        What::PeerConnected(_) | What::FaultEnded(_) => (Tone::Good, Weight::Echo),
+        What::PeerDisconnected(_) => (Tone::Warn, Weight::Echo),
+        What::FaultStarted(_) => (Tone::Bad, Weight::Echo),
+        What::Job(changed) if matches!(changed.event, Some(jobs_changed::Event::Due(_))) => {
+            (Tone::Plain, Weight::Detail)
+        }
+        What::Committed(_) | What::Job(_) if by_leader => (Tone::Plain, Weight::Work),
+        _ => match kind(what).1 {
+            Topic::Membership | Topic::Node | Topic::Unspecified => (Tone::Warn, Weight::Headline),
+            _ => (Tone::Plain, Weight::Detail),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire;
+
+    use super::*;
+
+    fn event(what: What, by_leader: bool) -> Event {
+        Event::of(&Arc::new(wire::Observation { node: 2, term: 7, what: Some(what), ..Default::default() }), by_leader)
+    }
+
+    fn committed() -> What {
+        What::Committed(wire::EntriesCommitted { index: 9, on_disk: Vec::new() })
+    }
+
+    #[test]
+    fn an_unknown_observation_is_a_detail() {
+        let unknown = Event::of(&Arc::default(), true);
+        assert_eq!((unknown.weight, unknown.text(&|id| id.to_string())), (Weight::Detail, String::new()));
+    }
+
+    #[test]
+    fn commits_of_followers_are_details() {
+        assert_eq!(event(committed(), true).weight, Weight::Work);
+        assert_eq!(event(committed(), false).weight, Weight::Detail);
+    }
+
+    #[test]
+    fn control_characters_from_nodes_are_removed() {
+        let error = "star\u{200b}ted\u{1b}[31m".into();
+        let event = event(What::PeerDisconnected(wire::PeerDisconnected { peer: 3, error }), false);
+        assert_eq!(event.text(&|id| format!("{id}\u{1b}")), "n2 lost the connection to n3: started");
+    }
+}

@@ -1,0 +1,622 @@
+//! The events of all nodes in causal order, and the lines they make.
+//!
+//! Each node stamps its observations with a hybrid clock that is never behind a message it has received. So an effect never
+//! sorts before its cause, whichever stream brings it first. Events of the console itself are stamped after all that it has
+//! received.
+//!
+//! In the short form, the leader's commits and job changes between two headlines (events with a line of their own) make
+//! one line that grows, so that an election is still on the screen after a thousand jobs.
+//! The [`Weight`] of an event decides: a headline has its own line, echoes of several nodes are joined, work grows one line, and a
+//! detail shows only in the long form.
+
+pub mod caption;
+pub mod event_text;
+pub mod filter;
+pub mod hidden;
+pub mod timeline;
+
+use std::{collections::VecDeque, sync::Arc};
+
+use raftdeck_shared::{
+    describe::Names,
+    ids::{NodeId, Term},
+    job_events,
+    wire::{EntriesCommitted, Observation, observation::What},
+};
+use raftdeck_text::{
+    cells::{clean, natural},
+    tone::Tone,
+};
+use raftdeck_types::ordered::Order as _;
+
+use self::{
+    event_text::{CUT_TEMPLATES, Event, Weight, fill, peer},
+    filter::{Fields, Filter, Takes},
+};
+
+/// Most rare events kept, and most frequent ones.
+pub const KEPT_MAX: usize = 4000;
+
+/// The notable lines are made of this many events at most.
+const NOTABLE_MAX: usize = 400;
+
+/// More nodes with the same event are counted, and not named.
+const NAMES_MAX: usize = 9;
+
+/// The place of an event: hybrid time, order within it, node (0: this console), order in its stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stamp {
+    pub at_ms: u64,
+    pub logical: u32,
+    pub node: u64,
+    pub seq: u64,
+}
+
+impl Stamp {
+    pub fn of(o: &Observation) -> Stamp {
+        Stamp { at_ms: o.at_ms, logical: o.logical, node: o.node, seq: o.seq }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Events {
+    rare: VecDeque<(Stamp, Event)>,
+    /// Entries and jobs. Kept apart, because hundreds come in a second.
+    frequent: VecDeque<(Stamp, Event)>,
+    /// A summary of the events dropped from the oldest line, so that its text does not change.
+    dropped: Option<Work>,
+    /// The newest stamp of any event: this console's side of the hybrid clock.
+    clock: Stamp,
+    /// The number of events that the console itself has added.
+    own: u64,
+    /// The terms whose election the console has described in an event of its own.
+    announced: VecDeque<Term>,
+}
+
+impl Events {
+    pub fn is_empty(&self) -> bool {
+        self.rare.is_empty() && self.frequent.is_empty()
+    }
+
+    /// Adds an event, unless it is there already: both the stream of a node and its journal may bring it.
+    pub fn insert(&mut self, stamp: Stamp, event: Event) {
+        self.clock = self.clock.max(stamp);
+        let kept = if event.is_frequent() { &mut self.frequent } else { &mut self.rare };
+        let place = kept.partition_point(|(at, _)| *at <= stamp);
+        if kept.range(..place).rev().take_while(|(at, _)| *at == stamp).any(|(_, known)| known.is_same(&event)) {
+            return;
+        }
+        kept.insert(place, (stamp, event));
+        if self.rare.len() > KEPT_MAX {
+            self.rare.pop_front();
+        }
+        if self.frequent.len() > KEPT_MAX
+            && let Some(oldest) = self.frequent.pop_front().filter(|(_, event)| event.weight == Weight::Work)
+        {
+            let begun = self.dropped.take().filter(|work| !self.has_ended_before(work, oldest.0));
+            self.dropped.insert(begun.unwrap_or_else(|| Work::new(oldest.0, &oldest.1))).add(&[&oldest]);
+        }
+    }
+
+    /// Keeps only the events of processes and of this console.
+    pub fn forget_group(&mut self) {
+        self.rare.retain(|(_, event)| event.observation().is_none_or(|o| o.group == 0));
+        (self.frequent, self.dropped) = Default::default();
+        self.announced.clear();
+    }
+
+    /// Whether a line has ended before an event: another node leads, or there is a headline between.
+    fn has_ended_before(&self, work: &Work, next: Stamp) -> bool {
+        let from = self.rare.partition_point(|(at, _)| *at < work.last);
+        let mut between = self.rare.range(from..).take_while(|(at, _)| *at < next);
+        work.first.0.node != next.node || between.any(|(_, event)| event.weight == Weight::Headline)
+    }
+
+    /// Adds an event of this console, after all that it has received.
+    pub fn note(&mut self, unix_ms: u64, tone: Tone, text: String) {
+        self.own += 1;
+        let (at_ms, logical) = if unix_ms > self.clock.at_ms {
+            (unix_ms, 0)
+        } else {
+            (self.clock.at_ms, self.clock.logical.saturating_add(1))
+        };
+        let stamp = Stamp { at_ms, logical, node: 0, seq: self.own };
+        self.insert(stamp, Event::own(tone, text));
+    }
+
+    /// All events, oldest first.
+    fn all(&self) -> impl Iterator<Item = &(Stamp, Event)> {
+        merged(self.rare.iter(), self.frequent.iter())
+    }
+
+    /// The observations of nodes from a stamp on, oldest first.
+    pub fn since(&self, from: Stamp) -> impl Iterator<Item = &Arc<Observation>> {
+        let later = |kept: &VecDeque<(Stamp, Event)>| kept.partition_point(|(at, _)| *at < from)..;
+        let all = merged(self.rare.range(later(&self.rare)), self.frequent.range(later(&self.frequent)));
+        all.filter_map(|(_, event)| event.observation())
+    }
+
+    /// The observations that are not about entries and jobs, oldest first.
+    pub fn rare(&self) -> impl DoubleEndedIterator<Item = &Arc<Observation>> {
+        self.rare.iter().filter_map(|(_, event)| event.observation())
+    }
+
+    /// All observations of nodes, oldest first.
+    pub fn observations(&self) -> impl Iterator<Item = &Arc<Observation>> {
+        self.all().filter_map(|(_, event)| event.observation())
+    }
+
+    /// All lines, oldest first: one for each event if `every` is set, otherwise the short form.
+    fn lines(&self, every: bool, names: Names<'_>) -> Vec<Line> {
+        let mut lines = Vec::new();
+        let mut run = Run::default();
+        let mut dropped = self.dropped.as_ref().filter(|_| !every);
+        let is_shown = |(_, event): &&(Stamp, Event)| every || event.weight != Weight::Detail;
+        for kept @ (stamp, event) in merged(self.rare.iter().filter(is_shown), self.frequent.iter().filter(is_shown)) {
+            if let Some(work) = dropped.take_if(|work| work.last < *stamp) {
+                run.work = Some(work.clone());
+            }
+            match event.weight {
+                Weight::Work if !every => {
+                    if run.work.as_ref().is_some_and(|work| work.first.0.node != stamp.node) {
+                        lines.extend(std::mem::take(&mut run).lines(names));
+                    }
+                    run.work.get_or_insert_with(|| Work::new(*stamp, event));
+                    run.later_work.push(kept);
+                }
+                Weight::Echo if !every => run.echo(*stamp, event, names),
+                _ => {
+                    lines.extend(std::mem::take(&mut run).lines(names));
+                    lines.push(Line::of(*stamp, event, event.text(names)));
+                }
+            }
+        }
+        run.work = run.work.or(dropped.cloned());
+        lines.extend(run.lines(names));
+        if !every {
+            join_repeated(&mut lines);
+        }
+        lines
+    }
+
+    pub(super) fn announce(&mut self, term: Term) {
+        self.announced.push_back(term);
+        if self.announced.len() > NOTABLE_MAX {
+            self.announced.pop_front();
+        }
+    }
+
+    /// The lines of the newest notable events, oldest first. An election has one line.
+    pub(super) fn notable(&self, names: Names<'_>) -> Vec<Line> {
+        let is_announced = |o: &Arc<Observation>| o.new_role().is_some() && self.announced.contains(&Term(o.term));
+        let notable =
+            self.rare.iter().filter(|(_, event)| event.is_notable() && !event.observation().is_some_and(is_announced));
+        let mut newest = Events::default();
+        notable
+            .rev()
+            .take(NOTABLE_MAX)
+            .for_each(|(stamp, event)| newest.rare.push_front((*stamp, event.in_brief(names))));
+        newest.lines(false, names)
+    }
+
+    /// The lines that match a filter, oldest first.
+    pub fn wanted(&self, every: bool, filter: Option<&Filter>, names: Names<'_>) -> Vec<Line> {
+        let mut lines = self.lines(every, names);
+        if let Some(filter) = filter {
+            lines.retain(|line| {
+                filter.wants(&line.text, |field| match field {
+                    "node" => (line.stamp.node != 0).then(|| names(NodeId(line.stamp.node))),
+                    "term" => (line.term != 0).then(|| line.term.to_string()),
+                    _ => None,
+                })
+            });
+        }
+        lines
+    }
+}
+
+/// Merges events that are in order.
+fn merged<'a>(
+    rare: impl Iterator<Item = &'a (Stamp, Event)>,
+    frequent: impl Iterator<Item = &'a (Stamp, Event)>,
+) -> impl Iterator<Item = &'a (Stamp, Event)> {
+    let (mut rare, mut frequent) = (rare.peekable(), frequent.peekable());
+    std::iter::from_fn(move || match (rare.peek(), frequent.peek()) {
+        (Some((a, _)), Some((b, _))) if b < a => frequent.next(),
+        (Some(_), _) => rare.next(),
+        (None, _) => frequent.next(),
+    })
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Line {
+    /// The stamp of its first event, so that a line that grows stays in place.
+    pub stamp: Stamp,
+    pub tone: Tone,
+    pub text: String,
+    /// The term of its node; 0 if it has none.
+    pub term: u64,
+    /// How often it happened.
+    times: u32,
+}
+
+impl Line {
+    fn of(stamp: Stamp, event: &Event, text: String) -> Line {
+        Line { stamp, tone: event.tone, text, term: event.observation().map_or(0, |o| o.term), times: 1 }
+    }
+}
+
+/// Makes one line of equal lines that follow each other, with their number.
+fn join_repeated(lines: &mut Vec<Line>) {
+    lines.dedup_by(|next, line| {
+        let is_same = next.text == line.text;
+        line.times = line.times.saturating_add(if is_same { next.times } else { 0 });
+        is_same
+    });
+    for line in lines.iter_mut().filter(|line| line.times > 1) {
+        line.text += &format!(" ({} times)", line.times);
+    }
+}
+
+/// The fields of a line that a filter can name.
+pub const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number)];
+
+/// Counts the rows up to `held`, the row pinned to the bottom of a scrolled list; all rows if there is none.
+pub fn shown<T>(rows: &[T], held: Option<Stamp>, stamp: fn(&T) -> Stamp) -> usize {
+    held.map_or(rows.len(), |held| rows.partition_point(|row| stamp(row) <= held))
+}
+
+/// Scrolls a list by rows, up if negative, and returns the row to hold. At the newest row, nothing is held.
+pub fn scrolled<T>(rows: &[T], held: Option<Stamp>, by: isize, stamp: fn(&T) -> Stamp) -> Option<Stamp> {
+    let Some(last) = rows.len().checked_sub(1) else { return held.filter(|_| by < 0) };
+    let to = shown(rows, held, stamp).saturating_sub(1).saturating_add_signed(by).min(last);
+    (to < last || by < 0).then(|| stamp(&rows[to]))
+}
+
+/// Events since the last headline, which wait to become lines.
+#[derive(Default)]
+struct Run<'a> {
+    work: Option<Work>,
+    /// Not added to `work` yet.
+    later_work: Vec<&'a (Stamp, Event)>,
+    echoes: Vec<Echo<'a>>,
+}
+
+impl<'a> Run<'a> {
+    /// Joins an event with the same one of other nodes.
+    fn echo(&mut self, stamp: Stamp, event: &'a Event, names: Names<'_>) {
+        let Some(o) = event.observation() else { return };
+        let (node, template) = (names(NodeId(o.node)), event.template(names));
+        let peers = Vec::from_iter(peer(o).map(names));
+        match self.echoes.iter_mut().find(|e| e.peers == peers && e.template == template) {
+            Some(echo) => {
+                echo.times += u32::from(echo.stamp.node == stamp.node);
+                add(&mut echo.nodes, [node]);
+            }
+            None => self.echoes.push(Echo { stamp, event, template, nodes: vec![node], peers, times: 1 }),
+        }
+    }
+
+    fn lines(self, names: Names<'_>) -> Vec<Line> {
+        let mut echoes: Vec<Echo<'_>> = Vec::new();
+        for echo in self.echoes {
+            match echoes.iter_mut().find(|e| (&e.nodes, e.template) == (&echo.nodes, echo.template)) {
+                Some(same) => add(&mut same.peers, echo.peers),
+                None => echoes.push(echo),
+            }
+        }
+        let is_mirrored = |echo: &Echo<'_>, other: &Echo<'_>| {
+            let is_other_end =
+                (&echo.nodes, &echo.peers, echo.template) == (&other.peers, &other.nodes, other.template);
+            is_other_end && (other.nodes.len(), &other.nodes) < (echo.nodes.len(), &echo.nodes)
+        };
+        while let Some(larger_side) = echoes.iter().position(|echo| {
+            CUT_TEMPLATES.contains(&echo.template) && echoes.iter().any(|other| is_mirrored(echo, other))
+        }) {
+            echoes.remove(larger_side);
+        }
+        let work = self.work.map(|mut work| {
+            work.add(&self.later_work);
+            work.line(names)
+        });
+        let mut lines: Vec<Line> = echoes.into_iter().map(|echo| echo.line(names)).chain(work).collect();
+        lines.order_by_key(|line| line.stamp);
+        lines
+    }
+}
+
+fn add(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
+    names.extend(more);
+    names.order_by_key(|name| natural(name));
+    names.dedup();
+}
+
+/// The same observation of several nodes about one peer, or of the same nodes about several peers.
+struct Echo<'a> {
+    stamp: Stamp,
+    event: &'a Event,
+    template: &'a str,
+    nodes: Vec<String>,
+    peers: Vec<String>,
+    /// How often the first node made it.
+    times: u32,
+}
+
+impl Echo<'_> {
+    fn line(self, names: Names<'_>) -> Line {
+        let text = match (self.times, &self.nodes[..], &self.peers[..]) {
+            (1, [_], [] | [_]) => self.event.text(names),
+            (_, nodes, []) if nodes.len() > NAMES_MAX => fill(self.template, &format!("{} nodes", nodes.len()), ""),
+            (_, nodes, peers) => fill(self.template, &nodes.join(" "), &peers.join(" ")),
+        };
+        Line { times: self.times, ..Line::of(self.stamp, self.event, text) }
+    }
+}
+
+/// Commits and job changes of one leader, which make one line.
+#[derive(Clone, Debug)]
+struct Work {
+    first: (Stamp, Event),
+    last: Stamp,
+    events: u64,
+    /// The first and the last commit index.
+    commits: Option<(u64, u64)>,
+    last_job: Option<Event>,
+}
+
+impl Work {
+    fn new(stamp: Stamp, first: &Event) -> Work {
+        Work { first: (stamp, first.clone()), last: stamp, events: 0, commits: None, last_job: None }
+    }
+
+    fn add(&mut self, later: &[&(Stamp, Event)]) {
+        let events = || later.iter().map(|(_, event)| event);
+        let commit = |event: &Event| match event.observation()?.what {
+            Some(What::Committed(EntriesCommitted { index, .. })) => Some(index),
+            _ => None,
+        };
+        self.last = later.last().map_or(self.last, |(stamp, _)| *stamp);
+        self.events += later.len() as u64;
+        if let Some((first, last)) = events().find_map(commit).zip(events().rev().find_map(commit)) {
+            self.commits = Some((self.commits.map_or(first, |(first, _)| first), last));
+        }
+        self.last_job = events().rfind(|event| event.is_about_jobs).cloned().or(self.last_job.take());
+    }
+
+    fn line(self, names: Names<'_>) -> Line {
+        let (stamp, first) = &self.first;
+        if self.events == 1 {
+            return Line::of(*stamp, first, first.text(names));
+        }
+        let mut parts = Vec::new();
+        match self.commits {
+            Some((first, last)) if first == last => parts.push(format!("commits {last}")),
+            Some((first, last)) => parts.push(format!("commits {first}..{last}")),
+            None => {}
+        }
+        if let Some(What::Job(job)) = self.last_job.as_ref().and_then(|event| event.observation()?.what.as_ref()) {
+            let job = job_events::describe(job).unwrap_or_default();
+            parts.push(job);
+        }
+        Line::of(*stamp, first, clean(&format!("{} {}", names(NodeId(stamp.node)), parts.join("; "))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::wire;
+
+    use super::*;
+
+    fn stamp(at_ms: u64, logical: u32, node: u64) -> Stamp {
+        Stamp { at_ms, logical, node, seq: at_ms }
+    }
+
+    fn own(text: &str) -> Event {
+        Event::own(Tone::Plain, text.into())
+    }
+
+    /// An observation of the leader.
+    fn seen(node: u64, what: What) -> Event {
+        Event::of(&Arc::new(wire::Observation { node, term: 7, what: Some(what), ..Default::default() }), true)
+    }
+
+    fn leads(node: u64) -> Event {
+        seen(node, What::RoleChanged(wire::RoleChanged { role: wire::Role::Leader.into(), cause: None }))
+    }
+
+    fn commits(node: u64, index: u64) -> Event {
+        seen(node, What::Committed(wire::EntriesCommitted { index, on_disk: Vec::new() }))
+    }
+
+    fn appends(node: u64) -> Event {
+        seen(node, What::Appended(wire::EntriesAppended::default()))
+    }
+
+    fn connects(node: u64, peer: u64) -> Event {
+        seen(node, What::PeerConnected(wire::PeerConnected { peer }))
+    }
+
+    fn lines(events: &Events, every: bool) -> Vec<Line> {
+        events.lines(every, &|id| id.to_string())
+    }
+
+    fn scroll(events: &Events, held: Option<Stamp>, by: isize) -> Option<Stamp> {
+        scrolled(&lines(events, false), held, by, |line| line.stamp)
+    }
+
+    /// The number of lines below the selected one.
+    fn newer(events: &Events, held: Option<Stamp>) -> usize {
+        let lines = lines(events, false);
+        lines.len() - shown(&lines, held, |line| line.stamp)
+    }
+
+    fn texts(events: &Events) -> Vec<String> {
+        lines(events, false).into_iter().map(|l| l.text).collect()
+    }
+
+    #[test]
+    fn events_are_sorted_by_hybrid_time() {
+        let mut events = Events::default();
+        events.insert(stamp(10, 1, 2), own("n2 votes"));
+        events.insert(stamp(10, 0, 5), own("n5 asks"));
+        events.note(3, Tone::You, "YOU cut n5".into());
+        events.insert(stamp(9, 7, 1), own("n1 is silent"));
+        assert_eq!(texts(&events), ["n1 is silent", "n5 asks", "n2 votes", "YOU cut n5"]);
+    }
+
+    #[test]
+    fn routine_events_between_headlines_share_a_line() {
+        let mut events = Events::default();
+        events.insert(stamp(1, 0, 2), leads(2));
+        for i in 0..500 {
+            let jobs = wire::JobIds { first: i, last: i, count: 1 };
+            let done = wire::JobsChanged { index: i, event: Some(wire::jobs_changed::Event::Completed(jobs)) };
+            events.insert(stamp(2 + i, 0, 2), commits(2, 100 + i));
+            events.insert(stamp(2 + i, 1, 2), seen(2, What::Job(done)));
+            events.insert(stamp(2 + i, 2, 3), appends(3));
+        }
+        let work = "n2 commits 100..599; job 499 completed";
+        assert_eq!(texts(&events), ["n2 becomes leader of T7", work]);
+        assert_eq!(lines(&events, true).len(), 1501);
+    }
+
+    #[test]
+    fn equal_events_of_several_nodes_share_a_line() {
+        let mut events = Events::default();
+        for (at, node) in [3, 1, 2].into_iter().enumerate() {
+            events.insert(stamp(at as u64, 0, node), connects(node, 5));
+            events.insert(stamp(at as u64, 1, 2), commits(2, 9));
+        }
+        assert_eq!(texts(&events), ["n1 n2 n3 connected to n5", "n2 commits 9"]);
+        let held = scroll(&events, None, -1);
+        events.insert(stamp(8, 0, 4), connects(4, 5));
+        assert_eq!(newer(&events, held), 1, "the selected line includes the new event and does not move");
+        events.note(9, Tone::You, "YOU heal".into());
+        events.insert(stamp(10, 0, 1), connects(1, 5));
+        assert_eq!(texts(&events).len(), 4, "events on both sides of a headline have lines of their own");
+    }
+
+    #[test]
+    fn a_cut_has_a_line_for_each_side() {
+        let mut events = Events::default();
+        for (at, (node, peer)) in [(3, 5), (1, 3), (3, 1), (5, 3), (3, 2), (2, 3)].into_iter().enumerate() {
+            let fault = Some(wire::fault_spec::Fault::Cut(wire::CutFault { peer }));
+            let fault = wire::Fault { spec: Some(wire::FaultSpec { fault }), ..Default::default() };
+            events.insert(stamp(at as u64, 0, node), seen(node, What::FaultStarted(Box::new(fault))));
+        }
+        assert_eq!(texts(&events), ["fault on n3 → n1 n2 n5: link cut", "fault on n1 n2 n5 → n3: link cut"]);
+    }
+
+    #[test]
+    fn repeated_pre_votes_share_a_line() {
+        let mut events = Events::default();
+        let asks = |silent_ms| {
+            let cause = wire::Cause { reason: wire::Reason::ElectionTimeout.into(), silent_ms, ..Default::default() };
+            seen(4, What::RoleChanged(wire::RoleChanged { role: wire::Role::PreCandidate.into(), cause: Some(cause) }))
+        };
+        let refusal = wire::VoteRefusal::LeaderAlive.into();
+        let declined = wire::VoteCast { candidate: 4, asked_term: 8, pre: true, refusal, refused_for: 3 };
+        events.insert(stamp(1, 0, 4), asks(512));
+        assert_eq!(
+            texts(&events),
+            ["n4 checks if it could win an election (pre-vote for T8): no leader heard for 512 ms"]
+        );
+        for at in 2..=24 {
+            events.insert(stamp(10 * at, 0, 4), asks(500 + at));
+            events.insert(stamp(10 * at, 1, 1), seen(1, What::VoteCast(declined)));
+            events.insert(stamp(10 * at, 1, 3), seen(3, What::VoteCast(declined)));
+            events.insert(stamp(10 * at, 2, 3), commits(3, 100 + at));
+        }
+        let expected = [
+            "n4 asked for pre-votes for T8 (24 times)",
+            "n1 n3 declined the pre-vote of n4 for T8: leader n3 is alive (23 times)",
+            "n3 commits 102..124",
+        ];
+        assert_eq!(texts(&events), expected);
+        events.note(999, Tone::You, "YOU heal".into());
+        events.note(999, Tone::You, "YOU heal".into());
+        assert_eq!(texts(&events)[3..], ["YOU heal (2 times)"]);
+    }
+
+    #[test]
+    fn a_change_of_members_names_both_sets() {
+        let mut events = Events::default();
+        for (at, outgoing) in [(1, vec![1, 2, 3]), (9, Vec::new())] {
+            let members = wire::Membership { voters: vec![1, 2], outgoing, ..Default::default() };
+            let changed = wire::MembershipChanged { index: at, membership: Some(members) };
+            for node in 1..=3 {
+                events.insert(stamp(at, 0, node), seen(node, What::MembershipChanged(Box::new(changed.clone()))));
+            }
+        }
+        let expected = [
+            "n1 n2 n3 switched from members n1 n2 n3 to n1 n2: each set needs a majority",
+            "n1 n2 n3 switched to members n1 n2",
+        ];
+        assert_eq!(texts(&events), expected);
+    }
+
+    #[test]
+    fn headlines_are_kept_longer_than_routine_events() {
+        let mut events = Events::default();
+        events.insert(stamp(1, 0, 2), leads(2));
+        for at in 0..(2 * KEPT_MAX as u64) {
+            events.insert(stamp(2 + at, 0, 3), appends(3));
+        }
+        assert_eq!(texts(&events), ["n2 becomes leader of T7"]);
+        assert_eq!(lines(&events, true).len(), 1 + KEPT_MAX);
+    }
+
+    #[test]
+    fn a_line_keeps_its_first_index_when_its_oldest_events_are_dropped() {
+        let mut events = Events::default();
+        events.insert(stamp(1, 0, 2), leads(2));
+        let submitted = |index| {
+            let job = wire::JobIds { first: index, last: index, count: 1 };
+            seen(2, What::Job(wire::JobsChanged { index, event: Some(wire::jobs_changed::Event::Submitted(job)) }))
+        };
+        let half = KEPT_MAX as u64 / 2;
+        for index in 1..=half {
+            events.insert(stamp(index + 1, 0, 2), commits(2, index));
+            events.insert(stamp(index + 1, 1, 2), submitted(index));
+        }
+        events.note(0, Tone::You, "YOU heal".into());
+        let read = lines(&events, false);
+        assert_eq!(read[1].text, format!("n2 commits 1..{half}; job {half} submitted"));
+        for index in half + 1..half + 100 {
+            events.insert(stamp(index + 1, 0, 2), commits(2, index));
+        }
+        assert_eq!(lines(&events, false)[..3], read);
+        let last = half + 2 * KEPT_MAX as u64;
+        for index in half + 100..=last {
+            events.insert(stamp(index + 1, 0, 2), commits(2, index));
+        }
+        let newest = lines(&events, false).pop().expect("a line");
+        assert_eq!((newest.stamp.at_ms, newest.text), (half + 2, format!("n2 commits {}..{last}", half + 1)));
+    }
+
+    #[test]
+    fn a_scrolled_list_does_not_move_and_counts_newer_lines() {
+        let mut events = Events::default();
+        for at in 0..10 {
+            events.insert(stamp(at, 0, 1), own(&format!("e{at}")));
+        }
+        let held = scroll(&events, None, -3);
+        assert_eq!(held, Some(stamp(6, 0, 1)));
+        for at in 10..14 {
+            events.insert(stamp(at, 0, 1), own(&format!("e{at}")));
+        }
+        assert_eq!(newer(&events, held), 7);
+        assert_eq!(scroll(&events, held, 100), None);
+    }
+
+    #[test]
+    fn the_oldest_events_are_dropped_first() {
+        let mut events = Events::default();
+        for at in 0..(KEPT_MAX as u64 + 5) {
+            events.insert(stamp(at, 0, 1), own(&format!("e{at}")));
+        }
+        assert_eq!(lines(&events, false).len(), KEPT_MAX);
+        assert_eq!(lines(&events, false)[0].stamp.at_ms, 5);
+    }
+}

@@ -1,0 +1,166 @@
+//! What the newest log entries are for, and what became of one.
+
+use std::collections::BTreeMap;
+
+use raftdeck_shared::{
+    ids::{Index, Term},
+    wire::{EntryPurpose, EntrySummary, JobIds, JobsChanged, jobs_changed::Event},
+};
+
+use crate::world::{World, node::Node, overview::Overview};
+
+/// For each term, so that a busy leader does not push out the entries of the one that is cut off.
+const KEPT_PER_TERM: u64 = 128;
+const KEPT_MAX: usize = 512;
+
+/// Two logs with an entry of the same term and index have the same entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct EntryId {
+    pub term: Term,
+    pub index: Index,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Content {
+    purpose: EntryPurpose,
+    /// A job gets its id when its entry is applied.
+    jobs: Option<JobIds>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Entries(BTreeMap<EntryId, Content>);
+
+/// What became of an entry, with the number of voters that have it on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Stored(usize),
+    Committed(usize),
+    /// A later leader has committed another history, so it will be overwritten.
+    Superseded(usize),
+    Overwritten,
+}
+
+impl Entries {
+    /// Takes the summary of a node. Returns the entry if it has a job and was not known before.
+    pub(crate) fn add(&mut self, summary: &EntrySummary) -> Option<EntryId> {
+        let id = EntryId { term: Term(summary.term), index: Index(summary.index) };
+        self.learn(id, Content { purpose: summary.purpose(), jobs: None })
+    }
+
+    /// Takes what an entry did when it was applied. Returns as [`Entries::add`] does.
+    pub(crate) fn applied(&mut self, term: Term, changed: &JobsChanged) -> Option<EntryId> {
+        let (purpose, jobs) = match changed.event.as_ref()? {
+            Event::Submitted(jobs) => (EntryPurpose::Submit, *jobs),
+            Event::Completed(jobs) => (EntryPurpose::Complete, *jobs),
+            Event::Failed(jobs) => (EntryPurpose::Fail, *jobs),
+            Event::Claimed(claim) => (EntryPurpose::Claim, claim.jobs?),
+            _ => return None,
+        };
+        self.learn(EntryId { term, index: Index(changed.index) }, Content { purpose, jobs: Some(jobs) })
+    }
+
+    fn learn(&mut self, id: EntryId, content: Content) -> Option<EntryId> {
+        if let Some(known) = self.0.get_mut(&id) {
+            if content.purpose < known.purpose || (content.purpose == known.purpose && known.jobs.is_none()) {
+                *known = content;
+            }
+            return None;
+        }
+        self.0.insert(id, content);
+        let outdated =
+            EntryId { index: Index(0), ..id }..EntryId { index: Index(id.index.0.saturating_sub(KEPT_PER_TERM)), ..id };
+        while let Some((&old, _)) = self.0.range(outdated.clone()).next() {
+            self.0.remove(&old);
+        }
+        if self.0.len() > KEPT_MAX {
+            self.0.pop_first();
+        }
+        (content.purpose == EntryPurpose::Submit).then_some(id)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn has_job(&self, id: EntryId) -> bool {
+        self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Submit)
+    }
+
+    /// Whether an entry changes the key-value store.
+    pub fn has_write(&self, id: EntryId) -> bool {
+        self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Keys)
+    }
+
+    /// Returns what a sentence calls an entry that an audience follows.
+    pub fn noun(&self, id: EntryId) -> Option<&'static str> {
+        match self.0.get(&id)?.purpose {
+            EntryPurpose::Submit => Some("job"),
+            EntryPurpose::Keys => Some("write"),
+            _ => None,
+        }
+    }
+
+    /// The entry at an index whose jobs were seen to be applied.
+    pub(crate) fn applied_at(&self, index: Index) -> Option<EntryId> {
+        self.0.iter().find(|(id, content)| id.index == index && content.jobs.is_some()).map(|(id, _)| *id)
+    }
+
+    /// The entries with new jobs, by term and index.
+    pub fn with_jobs(&self) -> impl DoubleEndedIterator<Item = EntryId> {
+        self.0.iter().filter(|(_, content)| content.purpose == EntryPurpose::Submit).map(|(id, _)| *id)
+    }
+
+    /// A word for the entry, with its job if that fits into so many cells: `done 7`.
+    pub fn name(&self, id: EntryId, cells: usize) -> Option<String> {
+        let Content { purpose, jobs } = *self.0.get(&id)?;
+        let word = match purpose {
+            EntryPurpose::Submit if jobs.is_some_and(|jobs| jobs.count > 1) => "jobs",
+            EntryPurpose::Submit => "job",
+            EntryPurpose::Complete => "done",
+            EntryPurpose::Fail => "fail",
+            EntryPurpose::Claim => "claim",
+            EntryPurpose::Renew => "renew",
+            EntryPurpose::Keys => "write",
+            EntryPurpose::Session => "session",
+            EntryPurpose::Worker => "worker",
+            EntryPurpose::Audit => "audit",
+            EntryPurpose::Time => "time",
+            EntryPurpose::NewLeader => "no-op",
+            EntryPurpose::Membership => "members",
+            EntryPurpose::Other | EntryPurpose::Unspecified => "other",
+        };
+        let with_job = jobs.filter(|jobs| jobs.count == 1).map(|jobs| format!("{word} {}", jobs.first));
+        Some(with_job.filter(|name| name.len() <= cells).unwrap_or_else(|| word.to_owned()))
+    }
+}
+
+impl World {
+    /// Returns `None` if the known parts of the logs do not tell.
+    pub fn fate(&self, overview: &Overview, entry: EntryId) -> Option<Fate> {
+        let logs = || self.nodes.iter().filter_map(|node| Some((node, node.last_status()?)));
+        let has = |node: &Node| node.log.term_at(entry.index) == Some(entry.term);
+        // A snapshot has all committed entries before the first one of the log.
+        let is_committed = self.entries.0.get(&entry).is_some_and(|content| content.jobs.is_some())
+            || logs().any(|(node, status)| has(node) && status.commit >= entry.index.0);
+        let holders = || logs().filter(|(node, status)| has(node) || (is_committed && entry.index.0 < status.first));
+        let stored = holders()
+            .filter(|(_, status)| status.durable >= entry.index.0 && overview.network.voters.contains(status.id()))
+            .count();
+        if holders().any(|(_, status)| status.commit >= entry.index.0) {
+            return Some(Fate::Committed(stored));
+        }
+        // Terms never fall within a log, so a later term at an earlier index rules the entry out as well.
+        let is_ruled_out = logs().any(|(node, status)| {
+            let index = Index(status.commit).min(entry.index);
+            node.log
+                .term_at(index)
+                .is_some_and(|term| term > entry.term || (index == entry.index && term != entry.term))
+        });
+        match (is_ruled_out, holders().next().is_some()) {
+            (true, true) => Some(Fate::Superseded(stored)),
+            (true, false) => Some(Fate::Overwritten),
+            (false, true) => Some(Fate::Stored(stored)),
+            (false, false) => None,
+        }
+    }
+}

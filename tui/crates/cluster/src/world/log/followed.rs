@@ -1,0 +1,187 @@
+//! One job, followed from its submit through the logs to what its client was told.
+//!
+//! A node does not say whose job an entry has. An entry counts as that of a submit of this console if the reply names it, or if
+//! it is the only job that the node which was asked has appended meanwhile.
+
+use std::collections::VecDeque;
+
+use raftdeck_shared::ids::Index;
+use raftdeck_text::tone::Tone;
+
+use super::entries::{EntryId, Fate};
+use crate::world::{
+    World,
+    fact::Slot,
+    overview::Overview,
+    submit_step::{Step, Told},
+};
+
+const SUBMITS_MAX: usize = 16;
+
+/// It is longer than a cut lasts by default.
+const RECENT_MS: u64 = 90_000;
+
+/// A refusal describes the cluster of its moment, so it is shown only for this long.
+const REFUSAL_MS: u64 = 8_000;
+
+/// With more new jobs during a submit, the cluster is too busy to tell them apart.
+const CANDIDATES_MAX: usize = 8;
+
+#[derive(Clone, Debug, Default)]
+pub struct Followed {
+    /// The one to which something happened last is at the end.
+    submits: VecDeque<Submit>,
+    /// The job of another client, if it is newer than all submits.
+    other: Option<EntryId>,
+    last_step_ms: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Submit {
+    id: u64,
+    /// The addresses of the nodes, in the order in which they were first asked.
+    asked: Vec<String>,
+    is_retrying: bool,
+    /// The entries with jobs that appeared while it had no answer.
+    candidates: Vec<EntryId>,
+    told: Option<Told>,
+}
+
+/// A part of the line about the job.
+pub type Phrase = (Tone, String);
+
+impl Followed {
+    /// Whether the submit with this number is followed. One that has asked no node is not.
+    pub fn has(&self, id: u64) -> bool {
+        self.submits.iter().any(|submit| submit.id == id)
+    }
+
+    pub(crate) fn appeared(&mut self, entry: EntryId) {
+        let is_confirmed =
+            |submit: &Submit| matches!(submit.told, Some(Told::Done { index, .. }) if index == entry.index.0);
+        if self.submits.iter().any(is_confirmed) {
+            return;
+        }
+        match self.submits.iter_mut().filter(|submit| submit.told.is_none()).max_by_key(|submit| submit.id) {
+            Some(submit) if submit.candidates.len() < CANDIDATES_MAX => submit.candidates.push(entry),
+            Some(_) => {}
+            None => self.other = Some(entry),
+        }
+    }
+
+    fn turn_to(&mut self, submit: Submit) {
+        self.other = None;
+        self.submits.push_back(submit);
+        if self.submits.len() > SUBMITS_MAX {
+            self.submits.pop_front();
+        }
+    }
+
+    fn take(&mut self, fits: impl Fn(&Submit) -> bool) -> Option<Submit> {
+        self.submits.remove(self.submits.iter().position(fits)?)
+    }
+}
+
+impl World {
+    pub(crate) fn submit_step(&mut self, id: u64, step: &Step) {
+        let mut submit = self.followed.take(|submit| submit.id == id).unwrap_or(Submit { id, ..Submit::default() });
+        match step {
+            Step::Began => {}
+            Step::Sent { api } => {
+                submit.asked.push(api.clone());
+                submit.is_retrying = false;
+            }
+            Step::Failed { api, why } => {
+                submit.is_retrying = true;
+                self.note(Tone::Plain, format!("client retries; {}: {why}", self.name_at(api)));
+            }
+            Step::Ended(told) => submit.told = Some(told.clone()),
+            Step::Left if submit.asked.is_empty() => return,
+            Step::Left => drop(submit.told.get_or_insert_with(|| Told::Unknown("it stopped waiting".into()))),
+        }
+        self.followed.last_step_ms = self.now.unix_ms;
+        self.followed.turn_to(submit);
+    }
+
+    /// A node is about to discard its entries from an index on. A job among them is followed again.
+    pub(crate) fn follow_discarded(&mut self, slot: Slot, from: Index) {
+        let log = &self.nodes[slot.0].log;
+        let is_discarded = |entry: &EntryId| entry.index >= from && log.term_at(entry.index) == Some(entry.term);
+        let Some(entry) = self.entries.with_jobs().rfind(is_discarded) else { return };
+        match self.followed.take(|submit| submit.candidates.contains(&entry)) {
+            Some(submit) => self.followed.turn_to(submit),
+            None => self.followed.other = Some(entry),
+        }
+    }
+
+    fn name_at(&self, api: &str) -> String {
+        self.nodes.iter().find(|node| node.api == api).map_or(api, |node| &node.name).to_owned()
+    }
+
+    /// Describes the job to which something happened last: a recent one of this console or, `with_others`, of any client.
+    pub fn followed_job(&self, overview: &Overview, with_others: bool) -> Vec<Phrase> {
+        if let Some(entry) = self.followed.other.filter(|_| with_others) {
+            return Vec::from_iter(self.entry_phrase(overview, entry));
+        }
+        let is_recent = self.age_ms(self.followed.last_step_ms) < RECENT_MS;
+        let Some(submit) = self.followed.submits.back().filter(|_| with_others || is_recent) else { return Vec::new() };
+        let entry = self.entry_of(submit).and_then(|entry| self.entry_phrase(overview, entry));
+        let client = self.client_phrase(submit, entry.is_none());
+        entry.into_iter().chain(client).collect()
+    }
+
+    fn entry_of(&self, submit: &Submit) -> Option<EntryId> {
+        // The job may belong to another group than the one whose logs are shown.
+        if self.has_groups() {
+            return None;
+        }
+        if let Some(Told::Done { index, .. }) = submit.told {
+            let mut committed = self.nodes.iter().filter(|node| node.last_status().is_some_and(|s| s.commit >= index));
+            let index = Index(index);
+            let in_log = committed.find_map(|node| Some(EntryId { term: node.log.term_at(index)?, index }));
+            return in_log.or_else(|| self.entries.applied_at(index));
+        }
+        let was_asked = |entry: &&EntryId| {
+            let leader = self.checks.leaders.get(&entry.term).and_then(|leader| self.by_id(*leader));
+            leader.is_some_and(|leader| submit.asked.contains(&leader.api))
+        };
+        let newest = submit.candidates.iter().rfind(was_asked)?;
+        let of_term = submit.candidates.iter().filter(|entry| entry.term == newest.term).count();
+        (of_term == 1 && submit.candidates.len() < CANDIDATES_MAX).then_some(*newest)
+    }
+
+    fn entry_phrase(&self, overview: &Overview, entry: EntryId) -> Option<Phrase> {
+        let voters = overview.network.voters.all().len();
+        let (tone, fate) = match self.fate(overview, entry)? {
+            Fate::Stored(count) => (Tone::Warn, format!("stored on {count} of {voters}, not committed")),
+            Fate::Committed(count) if 2 * count > voters => (Tone::Good, format!("committed, on {count} of {voters}")),
+            // The statuses of the followers have not caught up with their acknowledgements.
+            Fate::Committed(_) => (Tone::Good, "committed".to_owned()),
+            Fate::Superseded(count) => (Tone::Bad, format!("on {count} of {voters}, will be overwritten")),
+            Fate::Overwritten => (Tone::Bad, "overwritten, never committed".to_owned()),
+        };
+        let name = self.entries.name(entry, usize::MAX).unwrap_or_else(|| "job".into());
+        Some((tone, format!("{name} in entry {}: {fate}.", entry.index)))
+    }
+
+    fn client_phrase(&self, submit: &Submit, with_reason: bool) -> Option<Phrase> {
+        let age_ms = self.age_ms(self.followed.last_step_ms);
+        if matches!(submit.told, Some(Told::Refused(_))) && age_ms >= REFUSAL_MS {
+            return None;
+        }
+        let last = self.name_at(submit.asked.last()?);
+        let asked = Vec::from_iter(submit.asked.iter().map(|api| self.name_at(api))).join(" ");
+        let tried = if with_reason && submit.asked.len() > 1 { format!(" (tried {asked})") } else { String::new() };
+        let reason = |why: &str| if with_reason { format!(" ({why})") } else { String::new() };
+        Some(match &submit.told {
+            None if submit.is_retrying => (Tone::You, format!("Client retries{tried}")),
+            None => (Tone::You, format!("Client waits for {last}{tried}")),
+            Some(Told::Done { job, .. }) if with_reason => {
+                (Tone::Good, format!("Client was told: job {job} is accepted{tried}"))
+            }
+            Some(Told::Done { .. }) => (Tone::Good, "Client was told: accepted".into()),
+            Some(Told::Refused(why)) => (Tone::Bad, format!("Client was told: refused{}", reason(why))),
+            Some(Told::Unknown(why)) => (Tone::Warn, format!("Client was told: unknown{}", reason(why))),
+        })
+    }
+}

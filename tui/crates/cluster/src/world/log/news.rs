@@ -1,0 +1,76 @@
+//! The sentences about a job or a write on its way through the logs, and about compaction. Only slow motion leaves the time to read them.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use raftdeck_shared::{
+    ids::{Index, NodeId, Term},
+    wire::{Observation, observation::What},
+};
+use raftdeck_text::tone::Tone;
+
+use super::entries::EntryId;
+use crate::world::{World, events::caption::Caption};
+
+/// Enough for the appends and commits of two entries on nine nodes.
+const KEPT_MAX: usize = 36;
+
+/// The last appends, commits and compactions, oldest first.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LogNews(VecDeque<Arc<Observation>>);
+
+impl LogNews {
+    pub(crate) fn add(&mut self, o: &Arc<Observation>) {
+        if matches!(o.what, Some(What::Appended(_) | What::Committed(_) | What::Compacted(_))) {
+            self.0.push_back(Arc::clone(o));
+        }
+        if self.0.len() > KEPT_MAX {
+            self.0.pop_front();
+        }
+    }
+}
+
+impl World {
+    /// The newest change of a log, if its wall time counts as news.
+    pub(crate) fn log_caption(&self, is_news: impl Fn(u64) -> bool) -> Option<Caption> {
+        let news = || self.log_news.0.iter().rev().filter(|o| is_news(o.at_ms));
+        // What followers do is news only together with its cause. One that catches up repeats an old story.
+        let is_by_leader = |o: &Observation| self.checks.leaders.get(&Term(o.term)) == Some(&NodeId(o.node));
+        let has_cause = news().any(|o| is_by_leader(o) && self.explain_log(o).is_some());
+        news().filter(|o| has_cause || matches!(o.what, Some(What::Compacted(_)))).find_map(|o| self.explain_log(o))
+    }
+
+    fn explain_log(&self, o: &Observation) -> Option<Caption> {
+        let node = self.by_id(NodeId(o.node))?;
+        let noun = |index| self.entries.noun(EntryId { term: node.log.term_at(Index(index))?, index: Index(index) });
+        let leader_id = *self.checks.leaders.get(&Term(o.term))?;
+        let leader = self.name(leader_id);
+        let is_leader = node.id == Some(leader_id);
+        Some(match o.what.as_ref()? {
+            What::Appended(new) if is_leader => {
+                (Tone::Plain, format!("{leader} adds a {} to its log, and sends it to the others.", noun(new.last)?))
+            }
+            What::Appended(new) => {
+                let noun = noun(new.last)?;
+                (
+                    Tone::Plain,
+                    format!("Whoever gets the {noun} from {leader} writes it to disk, and then acknowledges it."),
+                )
+            }
+            What::Committed(new) if is_leader => {
+                let noun = noun(new.index)?;
+                (
+                    Tone::Good,
+                    format!("A majority has the {noun} on disk, so {leader} commits it and answers the client."),
+                )
+            }
+            What::Committed(new) => {
+                (Tone::Good, format!("{leader} has told its followers that the {} is committed.", noun(new.index)?))
+            }
+            What::Compacted(log) => (
+                Tone::Plain,
+                format!("{} replaces its entries up to {} by a snapshot of their result.", node.name, log.index),
+            ),
+            _ => return None,
+        })
+    }
+}

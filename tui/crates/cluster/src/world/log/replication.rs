@@ -1,0 +1,79 @@
+//! How the log of a node compares with that of the leader.
+
+use raftdeck_shared::{ids::Index, wire::Problem};
+
+use crate::{
+    diagnosis::Kind,
+    faults,
+    world::{World, node::Node, overview::Overview, status::Status},
+};
+
+/// The entries by which a log differs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Difference {
+    /// The node lacks these.
+    pub behind: u64,
+    /// The node has these, and will have to discard them.
+    pub conflicting: u64,
+}
+
+/// Compares a log with that of the leader, or else with the newest. Entries in flight to a healthy follower are no difference.
+pub fn difference(world: &World, overview: &Overview, node: &Node) -> Option<Difference> {
+    let status = node.last_status()?;
+    if keeps_up(world, overview, node) {
+        return Some(Difference::default());
+    }
+    let reference = reference(world, overview)?;
+    let reference_last = reference.last_status()?.last;
+
+    // A conflict begins where the term changes in one of the logs, and only entries that are not committed can have one.
+    let starts = node.log.changes().chain(reference.log.changes()).chain([status.commit.saturating_add(1)]);
+    let is_conflict = |index: &u64| *index > status.commit && conflicts(node, reference, Index(*index));
+    let first_conflict = starts.filter(|_| overview.leader.is_some()).filter(is_conflict).min();
+    let agreed = first_conflict.map_or(status.last, |index| index - 1);
+    Some(Difference { behind: reference_last.saturating_sub(agreed), conflicting: status.last.saturating_sub(agreed) })
+}
+
+/// The node with which the others are compared: the leader, or else the one with the newest log.
+pub fn reference<'a>(world: &'a World, overview: &Overview) -> Option<&'a Node> {
+    let leader = overview.leader.and_then(|slot| world.node(slot));
+    leader.or_else(|| world.nodes.iter().max_by_key(|node| node.last_status().map(Status::log_end)))
+}
+
+/// Whether the leader will overwrite an entry of a node.
+pub fn conflicts(node: &Node, leader: &Node, index: Index) -> bool {
+    let Some(term) = node.log.term_at(index) else { return false };
+    let differs = leader.log.term_at(index).is_some_and(|there| there != term);
+    // An entry beyond the end of the leader's log conflicts too, if the leader has a later term.
+    let is_beyond = leader.last_status().is_some_and(|status| index.0 > status.last && status.term > term.0);
+    differs || is_beyond
+}
+
+/// Returns the last index and the commit index of a node.
+///
+/// The nodes report at different moments, so a follower's report may be ahead of the leader's. But whatever a follower has stored or
+/// committed came from the leader, which is therefore at least as far.
+pub fn log_ends(world: &World, overview: &Overview, node: &Node) -> Option<(u64, u64)> {
+    let status = node.last_status()?;
+    let is_leader = node.live() && overview.leader.and_then(|slot| world.node(slot)?.id) == Some(status.id());
+    let followers = world.nodes.iter().filter(|other| is_leader && keeps_up(world, overview, other));
+    let ends = followers.filter_map(Node::live_status).map(|other| (other.last, other.commit));
+    Some(ends.fold((status.last, status.commit), |own, other| (own.0.max(other.0), own.1.max(other.1))))
+}
+
+/// Whether a node is the leader, or follows it without an obstacle.
+pub fn keeps_up(world: &World, overview: &Overview, node: &Node) -> bool {
+    let leader = overview.leader.and_then(|slot| world.node(slot));
+    let Some((leader, status)) = leader.and_then(Node::last_status).zip(node.live_status()) else { return false };
+    let is_laggard = |problem: &Problem| {
+        problem.node == status.node && matches!(Kind::of(problem), Kind::FollowerBehind | Kind::Silent)
+    };
+    let is_on_its_side = overview.sides.iter().all(|side| side.contains(&leader.id()) == side.contains(&status.id()));
+    let is_hindered = status.faults.iter().any(|own| faults::peer(own).is_none_or(|peer| peer == leader.id()));
+    status.leader == leader.node
+        && status.term == leader.term
+        && status.log_end().0 == leader.log_end().0
+        && is_on_its_side
+        && !is_hindered
+        && !leader.problems.iter().any(is_laggard)
+}

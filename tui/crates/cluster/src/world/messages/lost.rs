@@ -1,0 +1,181 @@
+//! Messages that never arrived. Nodes observe only what they receive, so losses are derived from two facts:
+//!
+//! - a candidate asks every voter, and each voter observes its answer. The request to a voter that has no answer for a second
+//!   is lost. Voters that are up, but out of this console's reach, may have answered and do not count;
+//! - a fault counts the messages that it drops, and its node reports the number. A link that is cut at one end only is counted
+//!   at that end, in both directions.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use raftdeck_shared::{
+    ids::{NodeId, Term},
+    wire::{Fault, Observation, Role, VoteCast},
+};
+
+use crate::{
+    faults,
+    world::{
+        events::{Stamp, hidden::Hidden},
+        status::Status,
+    },
+};
+
+/// A vote request without an answer for this long is lost.
+const ANSWER_TIMEOUT_MS: u64 = 1_000;
+
+/// Messages that a fault drops within this time make one row.
+const TOGETHER_MS: u64 = 1_000;
+
+/// Most rows kept, and most pending requests.
+const KEPT_MAX: usize = 500;
+
+/// One or more messages that never arrived.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Lost {
+    pub stamp: Stamp,
+    pub from: NodeId,
+    pub to: NodeId,
+    pub what: Loss,
+    /// The fault that dropped them.
+    pub why: String,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Loss {
+    /// A request for a vote or pre-vote: the observation of the candidate.
+    Request(Arc<Observation>),
+    /// Messages that the fault with this id dropped at the sender.
+    Dropped { count: u64, fault: u64 },
+}
+
+impl Lost {
+    /// The short text in its lane.
+    pub fn word(&self) -> String {
+        match &self.what {
+            Loss::Request(request) => format!("{}? lost: {}", vote(request), self.why),
+            Loss::Dropped { count, .. } => format!("{count} lost: {}", self.why),
+        }
+    }
+
+    pub fn sentence(&self, name: &dyn Fn(NodeId) -> String) -> String {
+        let what = match &self.what {
+            Loss::Request(request) => format!("the {} request", vote(request)),
+            Loss::Dropped { count: 1, .. } => "1 message".into(),
+            Loss::Dropped { count, .. } => format!("{count} messages"),
+        };
+        let term = match &self.what {
+            Loss::Request(request) => format!(" in {}", Term(request.term)),
+            Loss::Dropped { .. } => String::new(),
+        };
+        format!("lost {what} from {} to {}{term}: {}", name(self.from), name(self.to), self.why)
+    }
+
+    /// The group that hides it.
+    pub fn group(&self) -> Hidden {
+        match self.what {
+            Loss::Request(_) => Hidden::Votes,
+            Loss::Dropped { .. } => Hidden::Appends,
+        }
+    }
+}
+
+fn vote(request: &Observation) -> &'static str {
+    if request.new_role() == Some(Role::PreCandidate) { "pre-vote" } else { "vote" }
+}
+
+#[derive(Clone, Debug)]
+pub struct Asked {
+    pub request: Arc<Observation>,
+    /// The voters without an answer, each with the known fault on its link.
+    pub silent: BTreeMap<NodeId, Option<String>>,
+    until_cluster_ms: u64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Losses {
+    pub kept: VecDeque<Lost>,
+    asked: VecDeque<Asked>,
+}
+
+impl Losses {
+    pub fn has_pending(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
+    /// A candidate asked these voters, which have not answered yet.
+    pub fn asked(&mut self, request: &Arc<Observation>, silent: BTreeMap<NodeId, Option<String>>, cluster_ms: u64) {
+        let until_cluster_ms = cluster_ms.saturating_add(ANSWER_TIMEOUT_MS);
+        push(&mut self.asked, Asked { request: Arc::clone(request), silent, until_cluster_ms });
+    }
+
+    /// A voter answered, perhaps when its request was already taken for lost.
+    pub fn answered(&mut self, answer: &Observation, vote: &VoteCast) {
+        let voter = NodeId(answer.node);
+        let fits = |request: &Observation| {
+            let pre = request.new_role() == Some(Role::PreCandidate);
+            (request.node, pre) == (vote.candidate, vote.pre) && Stamp::of(request) <= Stamp::of(answer)
+        };
+        for asked in self.asked.iter_mut().filter(|asked| fits(&asked.request)) {
+            asked.silent.remove(&voter);
+        }
+        self.kept.retain(|lost| !matches!(&lost.what, Loss::Request(request) if lost.to == voter && fits(request)));
+    }
+
+    /// The next request that has waited too long.
+    pub fn expired(&mut self, cluster_ms: u64) -> Option<Asked> {
+        self.asked.pop_front_if(|asked| asked.until_cluster_ms <= cluster_ms)
+    }
+
+    pub fn request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {
+        // Each row directly follows the request.
+        let stamp = Stamp { seq: (u64::MAX / 4 * 3).saturating_add(to.0), ..Stamp::of(&request) };
+        push(&mut self.kept, Lost { stamp, from: NodeId(request.node), to, what: Loss::Request(request), why });
+    }
+
+    /// Takes a new status, with the messages that the node's faults dropped since `before`.
+    pub fn counted(&mut self, before: Option<&Status>, after: &Status) {
+        let dropped = |fault: &Fault| fault.effect.map_or(0, |effect| effect.dropped);
+        for fault in &after.faults {
+            let Some(to) = faults::peer(fault) else { continue };
+            let old = before.and_then(|before| before.faults.iter().find(|old| old.id == fault.id));
+            let count = dropped(fault).saturating_sub(old.map_or(0, dropped));
+            if count == 0 {
+                continue;
+            }
+            let same = |lost: &&mut Lost| {
+                matches!(lost.what, Loss::Dropped { fault: id, .. } if id == fault.id)
+                    && lost.from == after.id()
+                    && after.at_ms.saturating_sub(lost.stamp.at_ms) < TOGETHER_MS
+            };
+            if let Some(Lost { what: Loss::Dropped { count: sum, .. }, .. }) = self.kept.iter_mut().rev().find(same) {
+                *sum = sum.saturating_add(count);
+                continue;
+            }
+            let seq = (u64::MAX / 2).saturating_add(fault.id); // Of no observation.
+            let stamp = Stamp { at_ms: after.at_ms, logical: 0, node: after.node, seq };
+            let what = Loss::Dropped { count, fault: fault.id };
+            push(&mut self.kept, Lost { stamp, from: after.id(), to, what, why: faults::describe(fault) });
+        }
+    }
+}
+
+fn push<T>(kept: &mut VecDeque<T>, new: T) {
+    kept.push_back(new);
+    if kept.len() > KEPT_MAX {
+        kept.pop_front();
+    }
+}
+
+/// The fault on the way from one node to another, as either of them reports it.
+pub fn on_the_way(from: Option<&Status>, to: Option<&Status>) -> Option<String> {
+    let (a, b) = (from.map(Status::id), to.map(Status::id));
+    let find = |status: Option<&Status>, fits: &dyn Fn(&Fault) -> bool| {
+        status?.faults.iter().find(|fault| fits(fault)).map(faults::describe)
+    };
+    find(from, &|fault| faults::peer(fault).is_some_and(|peer| Some(peer) == b))
+        .or_else(|| find(to, &|fault| faults::cut(fault).is_some_and(|peer| Some(peer) == a)))
+        .or_else(|| find(to, &faults::freezes))
+}

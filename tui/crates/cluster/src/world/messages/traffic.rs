@@ -1,0 +1,237 @@
+//! The messages that nodes have reported as sent, and where each is at a moment.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{MessageKind, SentMessage, fault_spec::Fault},
+};
+
+use crate::{
+    faults,
+    world::{World, events::Stamp, node::Node},
+};
+
+/// Enough for a second of nine busy nodes.
+const KEPT_MAX: usize = 256;
+
+/// A faster message arrives within a frame or two, so only a replay can show it on its way.
+const VISIBLE_DELAY_MS: u32 = 100;
+
+/// A message that has arrived stays for so long, so that it can be read.
+const LINGER_MS: u64 = 900;
+const HEARTBEAT_LINGER_MS: u64 = 100;
+
+/// At full speed, one message of each link stands for all that the link carries in this time. The nodes sample at the same interval.
+const SAMPLE_MS: u64 = 400;
+
+/// The fraction of its way at which a lost message ends.
+pub const CUT_AT: f32 = 0.5;
+
+/// The last messages, in the order in which they were sent.
+#[derive(Clone, Debug, Default)]
+pub struct Traffic(VecDeque<SentMessage>);
+
+/// A replay holds time still while the messages from `first` on travel.
+#[derive(Clone, Copy, Debug)]
+pub struct Stretched {
+    pub first: Stamp,
+    /// From 0 to 1.
+    pub progress: f32,
+}
+
+/// A message on its way.
+#[derive(Clone, Copy, Debug)]
+pub struct Flight {
+    pub message: SentMessage,
+    /// From 0 at the sender to 1 at the receiver.
+    pub progress: f32,
+    /// It gets no further than [`CUT_AT`].
+    pub is_lost: bool,
+}
+
+impl Flight {
+    pub fn can_be_dropped(&self) -> bool {
+        !self.is_lost && self.progress < 1.0
+    }
+}
+
+/// Of the messages in one direction of a link, the one with the greatest weight is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Weight {
+    Heartbeat,
+    Arrived,
+    Travelling,
+    Election,
+    Vote,
+}
+
+impl Traffic {
+    pub(crate) fn add(&mut self, message: SentMessage) {
+        // A message that an operator has dropped is reported a second time.
+        if message.lost {
+            self.0.retain(|kept| *kept != SentMessage { lost: false, ..message });
+        }
+        let place = self.0.partition_point(|kept| stamp(kept) <= stamp(&message));
+        self.0.insert(place, message);
+        if self.0.len() > KEPT_MAX {
+            self.0.pop_front();
+        }
+    }
+
+    /// A node has restarted, so the messages of its old connections never arrive.
+    pub(crate) fn forget(&mut self, node: NodeId, started_ms: u64) {
+        self.0.retain(|message| message.at_ms >= started_ms || ![message.from, message.to].contains(&node.0));
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether messages take long enough to be watched.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.0.iter().rfind(|message| !message.lost || is_slow(message)).is_some_and(is_slow)
+    }
+}
+
+pub fn stamp(message: &SentMessage) -> Stamp {
+    Stamp { at_ms: message.at_ms, logical: message.logical, node: message.from, seq: 0 }
+}
+
+pub fn is_slow(message: &SentMessage) -> bool {
+    message.delay_ms >= VISIBLE_DELAY_MS
+}
+
+pub fn is_heartbeat(message: &SentMessage) -> bool {
+    matches!(message.kind(), MessageKind::Heartbeat | MessageKind::HeartbeatReply)
+}
+
+pub fn is_of_election(message: &SentMessage) -> bool {
+    use MessageKind::{PreVote, PreVoteRequest, TimeoutNow, Vote, VoteRequest};
+    matches!(message.kind(), PreVoteRequest | PreVote | VoteRequest | Vote | TimeoutNow)
+}
+
+/// Whether it is one of many that are too fast to be watched.
+fn is_routine(message: &SentMessage) -> bool {
+    !is_slow(message) && !is_of_election(message)
+}
+
+/// Whether the overview shows it. Heartbeats are left out, so that the screen of an idle cluster stands still.
+pub fn is_eventful(message: &SentMessage) -> bool {
+    !is_routine(message) || (message.kind() == MessageKind::Append && message.entries > 0)
+}
+
+/// How time passes on the screen.
+#[derive(Clone, Copy, Debug)]
+pub enum Pace {
+    /// Fast messages are shown where they have arrived.
+    Still,
+    /// A sample of the fast messages travels at a speed that the eye can follow.
+    Running,
+    Stretched(Stretched),
+}
+
+fn is_of_vote(message: &SentMessage) -> bool {
+    matches!(message.kind(), MessageKind::VoteRequest | MessageKind::Vote)
+}
+
+impl World {
+    fn is_travelling(&self, message: &SentMessage) -> bool {
+        self.age_ms(message.at_ms) < message.delay_ms.into()
+    }
+
+    fn travels_or_lingers(&self, message: &SentMessage) -> bool {
+        let linger_ms = if is_heartbeat(message) { HEARTBEAT_LINGER_MS } else { LINGER_MS };
+        self.age_ms(message.at_ms) <= u64::from(message.delay_ms) + linger_ms
+    }
+
+    /// Whether the picture of the overview has a message to show.
+    pub fn has_eventful_traffic(&self) -> bool {
+        let is_shown = |message: &SentMessage| {
+            if is_routine(message) { self.age_ms(message.at_ms) < SAMPLE_MS } else { self.travels_or_lingers(message) }
+        };
+        self.traffic.0.iter().rev().any(|message| is_eventful(message) && is_shown(message))
+    }
+
+    /// Returns the wanted messages that are young enough to be shown, oldest first.
+    fn recent_messages(&self, pace: Pace, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<&SentMessage> {
+        let mut sampled = BTreeSet::new();
+        let mut recent = Vec::new();
+        for message in self.traffic.0.iter().filter(|message| is_wanted(message)) {
+            let is_shown = if matches!(pace, Pace::Running) && is_routine(message) {
+                let is_reply = matches!(message.kind(), MessageKind::AppendAccepted | MessageKind::HeartbeatReply);
+                let is_first = sampled.insert((message.from, message.to, message.kind, message.at_ms / SAMPLE_MS));
+                is_first && !is_reply && self.age_ms(message.at_ms) < SAMPLE_MS
+            } else {
+                self.travels_or_lingers(message)
+            };
+            if is_shown {
+                recent.push(message);
+            }
+        }
+        recent
+    }
+
+    /// Whether a fault drops all messages from one node to another, as either of them reports it.
+    pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        let faults = |id| {
+            let status = self.by_id(id).and_then(Node::live_status);
+            status.into_iter().flat_map(|status| &status.faults)
+        };
+        let stops_outgoing = faults(from).any(|own| {
+            faults::peer(own) == Some(to) && matches!(faults::kind(own), Some(Fault::Cut(_) | Fault::OneWayCut(_)))
+        });
+        stops_outgoing || faults(to).any(|own| faults::cut(own) == Some(from))
+    }
+
+    /// Returns the wanted messages that are on their way now, or have just arrived. Each direction of a link has room for one.
+    pub fn flights(&self, pace: Pace, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<Flight> {
+        let stretch = |message: &SentMessage| match pace {
+            Pace::Stretched(stretched) if stamp(message) >= stretched.first => Some(stretched),
+            _ => None,
+        };
+        let mut shown = self.recent_messages(pace, is_wanted);
+        // Several nodes may have asked for pre-votes. Once the vote has begun, that is what counts.
+        if let Some(term) = shown.iter().filter(|message| is_of_vote(message)).map(|message| message.term).max() {
+            shown.retain(|message| is_of_vote(message) || !is_of_election(message) || message.term > term);
+        }
+        let rank = |message: &SentMessage| {
+            let weight = match message.kind() {
+                _ if is_heartbeat(message) => Weight::Heartbeat,
+                _ if !self.is_travelling(message) => Weight::Arrived,
+                MessageKind::Vote => Weight::Vote,
+                _ if is_of_election(message) => Weight::Election,
+                _ => Weight::Travelling,
+            };
+            (stretch(message).is_some(), weight, stamp(message))
+        };
+        let mut lanes: BTreeMap<(u64, u64), &SentMessage> = BTreeMap::new();
+        for message in shown {
+            let chosen = lanes.entry((message.from, message.to)).or_insert(message);
+            if rank(message) > rank(chosen) {
+                *chosen = message;
+            }
+        }
+        // A heartbeat, or a message that has arrived, also gives way to one in the other direction.
+        let gives_way = |message: &SentMessage| {
+            let is_minor = is_heartbeat(message) || !self.is_travelling(message);
+            is_minor && lanes.get(&(message.to, message.from)).is_some_and(|other| rank(other) > rank(message))
+        };
+        let flight = |message: &SentMessage| {
+            let progress = match stretch(message) {
+                _ if is_slow(message) => self.age_ms(message.at_ms) as f32 / message.delay_ms as f32,
+                Some(stretched) => stretched.progress,
+                None if matches!(pace, Pace::Running) => self.age_ms(message.at_ms) as f32 / SAMPLE_MS as f32,
+                None => 1.0,
+            };
+            let (from, to) = (NodeId(message.from), NodeId(message.to));
+            let is_cut = self.is_cut(from, to);
+            // What has arrived before the cut began was not lost, and a sender that dies takes its delayed messages along.
+            let is_over = (is_cut && !message.lost && progress > CUT_AT) || !self.by_id(from).is_some_and(Node::live);
+            let is_lost = message.lost || is_cut;
+            let progress = progress.min(if is_lost { CUT_AT } else { 1.0 });
+            (!is_over).then_some(Flight { message: *message, progress, is_lost })
+        };
+        lanes.values().copied().filter(|message| !gives_way(message)).filter_map(flight).collect()
+    }
+}

@@ -1,0 +1,52 @@
+//! The recent past of the number of jobs that wait in the whole cluster.
+
+use std::collections::VecDeque;
+
+/// Seconds that are kept.
+const KEPT_S: u64 = 600;
+
+/// The seconds in which the number has changed, each with the greatest number in it and the last.
+#[derive(Clone, Debug, Default)]
+pub struct Depth(VecDeque<(u64, u64, u64)>);
+
+impl Depth {
+    pub fn add(&mut self, run_ms: u64, waiting: u64) {
+        let second = run_ms / 1000;
+        match self.0.back_mut() {
+            Some((.., last)) if *last == waiting => {}
+            Some((at, maximum, last)) if *at >= second => (*maximum, *last) = (waiting.max(*maximum), waiting),
+            _ => self.0.push_back((second, waiting, waiting)),
+        }
+        while self.0.get(1).is_some_and(|(at, ..)| at.saturating_add(KEPT_S) < second) {
+            self.0.pop_front();
+        }
+    }
+
+    /// The greatest number between two times of the run; none before it was known.
+    pub(crate) fn peak(&self, from_ms: u64, until_ms: u64) -> Option<u64> {
+        let first = self.0.partition_point(|(at, ..)| *at < from_ms / 1000);
+        let before = self.0.range(..first).next_back().map(|(.., last)| *last);
+        let inside = self.0.range(first..).take_while(|(at, ..)| *at <= until_ms / 1000);
+        inside.map(|(_, maximum, _)| *maximum).max().max(before)
+    }
+
+    /// Whether a graph of it still moves.
+    pub fn has_changed(&self, run_ms: u64) -> bool {
+        self.0.len() > 1 && self.0.back().is_some_and(|(at, ..)| at.saturating_add(KEPT_S) > run_ms / 1000)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_has_its_greatest_number_and_the_next_ones_the_last() {
+        let mut depth = Depth::default();
+        for (run_ms, waiting) in [(1_000, 2), (3_100, 9), (3_900, 4)] {
+            depth.add(run_ms, waiting);
+        }
+        let peaks = [0, 1_000, 2_000, 3_000, 4_000].map(|ms| depth.peak(ms, ms));
+        assert_eq!(peaks, [None, Some(2), Some(2), Some(9), Some(4)]);
+    }
+}

@@ -1,0 +1,6 @@
+//! Jobs and queues: the backlog and the throughput over time.
+
+pub mod depth;
+pub mod jobs;
+pub mod queues;
+pub mod throughput;

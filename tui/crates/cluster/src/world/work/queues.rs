@@ -1,0 +1,215 @@
+//! The queues of all groups, the worst first.
+//!
+//! Invariants:
+//! - the order follows from a queue's [`Condition`] and its name, and never from its figures, so rows do not trade places;
+//! - a queue stays listed while its group has no leader that could report it.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use raftdeck_shared::{groups::group_of_queue, wire::QueueStatus};
+use raftdeck_types::{JobState, ordered::Order as _};
+
+use super::throughput::Work;
+use crate::{
+    diagnosis::{Finding, Severity},
+    health::groups::{Group, State},
+    world::World,
+};
+
+/// A queue keeps its place for this long after the reason for it has ended.
+const HOLD_MS: u64 = 60_000;
+
+/// A new leader reports its queues within this time.
+const REPORT_TIMEOUT_MS: u64 = 5_000;
+
+/// A queue is strained if a job has waited this long, or if this many attempts and this share of all have failed lately.
+const LONG_WAIT_MS: u64 = 10_000;
+const MANY_FAILURES: u64 = 10;
+const MANY_FAILURES_PERCENT: u64 = 25;
+
+/// The completed jobs of a queue are counted in this many steps of this length, which make a minute.
+pub const RECENT_STEPS: usize = 12;
+const STEP_MS: u64 = 5_000;
+
+/// From the worst to the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// Its group cannot commit, and no election will change that.
+    Down,
+    Critical,
+    Warning,
+    /// Its jobs wait or fail, but the diagnosis names no problem.
+    Strained,
+    Active,
+    Idle,
+}
+
+#[derive(Debug)]
+pub struct Queue<'a> {
+    pub name: &'a str,
+    /// The last report, with all partitions summed up; none if only a problem or a journal names the queue.
+    pub status: Option<&'a QueueStatus>,
+    pub group: &'a Group,
+    pub problem: Option<&'a Finding>,
+    pub condition: Condition,
+    /// The jobs that it completed in each step of the last minute, oldest first. Steps before the first report are missing.
+    pub recently_completed: Vec<u64>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct KnownQueues {
+    by_name: BTreeMap<String, Known>,
+}
+
+/// The times are those of the run.
+#[derive(Clone, Debug)]
+struct Known {
+    status: Arc<QueueStatus>,
+    listed_until_ms: u64,
+    strained_until_ms: u64,
+    active_until_ms: u64,
+    /// The first total of completed jobs in each of the last steps, with the number of the step.
+    totals: VecDeque<(u64, u64)>,
+}
+
+impl Known {
+    fn new(status: Arc<QueueStatus>) -> Known {
+        Known { status, listed_until_ms: 0, strained_until_ms: 0, active_until_ms: 0, totals: VecDeque::new() }
+    }
+
+    fn count_completed(&mut self, run_ms: u64) {
+        let step = run_ms / STEP_MS;
+        if self.totals.back().is_none_or(|(last, _)| *last < step) {
+            self.totals.push_back((step, self.status.count(JobState::Completed)));
+        }
+        if self.totals.len() > RECENT_STEPS + 1 {
+            self.totals.pop_front();
+        }
+    }
+
+    fn recently_completed(&self) -> Vec<u64> {
+        let pairs = self.totals.iter().zip(self.totals.iter().skip(1));
+        pairs.map(|((from, before), (until, after))| after.saturating_sub(*before).div_ceil(until - from)).collect()
+    }
+}
+
+/// The jobs that wait for a worker or for a retry.
+pub fn waiting(queue: &QueueStatus) -> u64 {
+    queue.count(JobState::Available).saturating_add(queue.count(JobState::Retryable))
+}
+
+/// How long the oldest available job of a queue has waited.
+pub fn longest_wait_ms(queue: &QueueStatus, now_ms: u64) -> Option<u64> {
+    let since_ms = queue.handlers.iter().filter_map(|figures| figures.waiting_since_ms).min()?;
+    Some(now_ms.saturating_sub(since_ms))
+}
+
+pub fn waits_long(queue: &QueueStatus, now_ms: u64) -> bool {
+    longest_wait_ms(queue, now_ms) >= Some(LONG_WAIT_MS)
+}
+
+pub fn fails_often(queue: &QueueStatus) -> bool {
+    let failed = failed(queue);
+    let attempts = failed.saturating_add(completed(queue));
+    failed >= MANY_FAILURES && failed.saturating_mul(100) / attempts >= MANY_FAILURES_PERCENT
+}
+
+/// The attempts that have failed lately.
+pub fn failed(queue: &QueueStatus) -> u64 {
+    queue.handlers.iter().map(|figures| figures.failed).fold(0, u64::saturating_add)
+}
+
+fn completed(queue: &QueueStatus) -> u64 {
+    queue.handlers.iter().map(|figures| figures.completed).fold(0, u64::saturating_add)
+}
+
+fn is_active(queue: &QueueStatus) -> bool {
+    waiting(queue) > 0 || queue.count(JobState::Running) > 0 || completed(queue) > 0 || failed(queue) > 0
+}
+
+impl World {
+    /// Lists the queues that the nodes have reported, and those that have a problem.
+    pub fn worst_queues_first<'a>(&'a self, findings: &'a [Finding]) -> Vec<Queue<'a>> {
+        let problems =
+            Vec::from_iter(findings.iter().flat_map(Finding::with_effects).filter(|finding| !finding.queue.is_empty()));
+        let mut names = Vec::from_iter(self.known_queues.by_name.keys());
+        names.extend(problems.iter().map(|problem| &problem.queue));
+        names.extend(self.figures.waiting_queues().filter(|name| !self.group_of(name).state.can_commit()));
+        names.sort_unstable();
+        names.dedup();
+
+        let mut queues = Vec::new();
+        for name in names {
+            let known = self.known_queues.by_name.get(name);
+            let group = self.group_of(name);
+            let problem = problems.iter().copied().find(|problem| problem.queue == *name);
+            let condition = match (problem.map(Finding::severity), known) {
+                _ if group.state > State::Electing => Condition::Down,
+                (Some(Severity::Critical), _) => Condition::Critical,
+                (Some(_), _) => Condition::Warning,
+                (None, Some(known)) if self.now.run_ms < known.strained_until_ms => Condition::Strained,
+                (None, Some(known)) if self.now.run_ms < known.active_until_ms => Condition::Active,
+                (None, _) => Condition::Idle,
+            };
+            let status = known.map(|known| &*known.status);
+            let recently_completed = known.map(Known::recently_completed).unwrap_or_default();
+            queues.push(Queue { name, status, group, problem, condition, recently_completed });
+        }
+        queues.order_by_key(|queue| (queue.condition, queue.name));
+        queues
+    }
+
+    fn group_of(&self, queue: &str) -> &Group {
+        let groups = self.health().groups();
+        &groups[group_of_queue(queue, groups.len()).position()]
+    }
+
+    /// Takes what the leaders report now, and counts the attempts that have failed since their last report.
+    pub(crate) fn track_queues(&mut self) {
+        let run_ms = self.now.run_ms;
+        let listed_until_ms = run_ms.saturating_add(REPORT_TIMEOUT_MS);
+        let mut by_name = std::mem::take(&mut self.known_queues.by_name);
+        for status in self.reported_queues().into_iter().map(Arc::new) {
+            let known = by_name.entry(status.name.clone()).or_insert_with(|| Known::new(Arc::clone(&status)));
+            // A follower's report has no figures, so the leader's next one is no growth.
+            if !known.status.handlers.is_empty() {
+                let failed = failed(&status).saturating_sub(failed(&known.status)) as f64;
+                self.throughput.add(run_ms, Work { failed, ..Work::default() });
+            }
+            if fails_often(&status) || waits_long(&status, self.now.unix_ms) {
+                known.strained_until_ms = run_ms.saturating_add(HOLD_MS);
+            }
+            if is_active(&status) {
+                known.active_until_ms = run_ms.saturating_add(HOLD_MS);
+            }
+            known.listed_until_ms = listed_until_ms;
+            known.status = status;
+            known.count_completed(run_ms);
+        }
+        by_name.retain(|name, known| {
+            if self.group_of(name).leader.is_none() {
+                known.listed_until_ms = listed_until_ms;
+            }
+            run_ms < known.listed_until_ms
+        });
+        self.known_queues.by_name = by_name;
+    }
+
+    fn reported_queues(&self) -> Vec<QueueStatus> {
+        let mut parts = Vec::from_iter(self.live_statuses().flat_map(|status| &status.led_queues));
+        if parts.is_empty() {
+            return self.queues().to_vec();
+        }
+        parts.order_by(|a, b| a.name.cmp(&b.name));
+        parts.chunk_by(|a, b| a.name == b.name).map(sum).collect()
+    }
+}
+
+fn sum(parts: &[&QueueStatus]) -> QueueStatus {
+    let count = |state| parts.iter().fold(0, |sum: u64, part| sum.saturating_add(part.count(state)));
+    let handlers = parts.iter().flat_map(|part| part.handlers.clone()).collect();
+    QueueStatus { handlers, ..QueueStatus::new(parts[0].name.clone(), parts.iter().all(|part| part.paused), count) }
+}

@@ -1,0 +1,141 @@
+//! How many jobs are submitted and completed in a second, and how many attempts fail.
+//!
+//! The nodes report totals, and this keeps their growth in each second. The journals tell of the time before the first report.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raftdeck_shared::{ids::GroupId, wire::QueueStatus};
+use raftdeck_types::JobState;
+
+use crate::world::World;
+
+/// The seconds that are kept.
+const KEPT_S: u64 = 600;
+
+/// A rate is the mean of at least this many seconds.
+const WINDOW_S: u64 = 5;
+
+/// Numbers of jobs: in total, or per second.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Work {
+    pub submitted: f64,
+    pub completed: f64,
+    pub failed: f64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Throughput {
+    /// The highest totals that each group has reported. A new leader may report lower ones at first.
+    totals: BTreeMap<GroupId, Work>,
+    /// The seconds of the run in which there was work.
+    seconds: VecDeque<(u64, Work)>,
+    first_second: Option<u64>,
+}
+
+impl Throughput {
+    /// Takes the job counts of a group. Those of finished jobs include the deleted ones.
+    pub(crate) fn add_counts(&mut self, run_ms: u64, group: GroupId, jobs: &QueueStatus) {
+        self.first_second.get_or_insert(run_ms / 1000);
+        let submitted = JobState::ALL.into_iter().map(|state| jobs.count(state) as f64).sum();
+        let completed = jobs.count(JobState::Completed) as f64;
+        let totals = self.totals.entry(group).or_insert(Work { submitted, completed, failed: 0.0 });
+        let growth = Work {
+            submitted: (submitted - totals.submitted).max(0.0),
+            completed: (completed - totals.completed).max(0.0),
+            failed: 0.0,
+        };
+        totals.add(growth);
+        self.add(run_ms, growth);
+    }
+
+    pub(crate) fn add(&mut self, run_ms: u64, work: Work) {
+        if work == Work::default() {
+            return;
+        }
+        let second = run_ms / 1000;
+        match self.seconds.back_mut() {
+            Some((last, sum)) if *last >= second => sum.add(work),
+            _ => self.seconds.push_back((second, work)),
+        }
+        while self.seconds.front().is_some_and(|(oldest, _)| second.saturating_sub(*oldest) > KEPT_S + WINDOW_S) {
+            self.seconds.pop_front();
+        }
+    }
+
+    /// Whether a graph of it still moves.
+    pub(crate) fn has_changed(&self, run_ms: u64) -> bool {
+        self.seconds.back().is_some_and(|(last, _)| last + KEPT_S > run_ms / 1000)
+    }
+
+    /// The mean rates in the seconds before `end`; none if no second of them was measured.
+    fn mean(&self, end: u64, seconds: u64) -> Option<Work> {
+        let start = end.saturating_sub(seconds.max(WINDOW_S)).max(self.first_second?);
+        let first = self.seconds.partition_point(|(second, _)| *second < start);
+        let mut sum = Work::default();
+        for (_, work) in self.seconds.range(first..).take_while(|(second, _)| *second < end) {
+            sum.add(*work);
+        }
+        (start < end).then(|| sum.per_second((end - start) as f64))
+    }
+}
+
+impl Work {
+    pub(crate) fn add(&mut self, other: Work) {
+        self.submitted += other.submitted;
+        self.completed += other.completed;
+        self.failed += other.failed;
+    }
+
+    pub(crate) fn per_second(self, seconds: f64) -> Work {
+        Work { submitted: self.submitted / seconds, completed: self.completed / seconds, failed: self.failed / seconds }
+    }
+}
+
+impl World {
+    /// The present rates, once they are known.
+    pub fn work_per_s(&self) -> Option<Work> {
+        self.throughput.mean(self.now.run_ms / 1000, WINDOW_S)
+    }
+
+    /// The rates at evenly spaced points of the last `range_s` seconds, oldest first.
+    pub fn work_series(&self, range_s: u64, points: usize) -> Vec<Option<Work>> {
+        let points = points as u64;
+        let rates = |points_ago: u64| {
+            let ago_s = range_s * points_ago / points;
+            let end = (self.now.run_ms / 1000).saturating_sub(ago_s);
+            let measured = self.throughput.mean(end, range_s.div_ceil(points));
+            measured.or_else(|| self.figures.work_per_s(self.now.unix_ms.checked_sub(ago_s * 1000)?))
+        };
+        (0..points).rev().map(rates).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn jobs(available: u64, completed: u64) -> QueueStatus {
+        QueueStatus { available, completed, ..QueueStatus::default() }
+    }
+
+    #[test]
+    fn rates_are_the_growth_of_the_totals() {
+        let mut throughput = Throughput::default();
+        assert_eq!(throughput.mean(9, WINDOW_S), None);
+        for second in 0..10 {
+            throughput.add_counts(second * 1000, GroupId::FIRST, &jobs(10 * second, 9_000 + 20 * second));
+        }
+        assert_eq!(throughput.mean(10, WINDOW_S), Some(Work { submitted: 30.0, completed: 20.0, failed: 0.0 }));
+        assert_eq!(throughput.mean(15, WINDOW_S), Some(Work::default()));
+    }
+
+    #[test]
+    fn neither_a_late_group_nor_a_lagging_leader_counts_as_work() {
+        let mut throughput = Throughput::default();
+        throughput.add_counts(0, GroupId(1), &jobs(0, 500));
+        throughput.add_counts(1_000, GroupId(2), &jobs(70, 9_000));
+        throughput.add_counts(2_000, GroupId(1), &jobs(0, 400));
+        throughput.add_counts(3_000, GroupId(1), &jobs(0, 500));
+        assert_eq!(throughput.mean(4, WINDOW_S), Some(Work::default()));
+    }
+}

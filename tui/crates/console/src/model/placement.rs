@@ -1,0 +1,59 @@
+//! The text of the placement view: the nodes and groups of the cluster under three ways to place them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raftdeck_admin::groups::placement_text;
+use raftdeck_cluster::{
+    health::quorum::Nodes,
+    world::{World, groups::ONE_GROUP, node::Node},
+};
+use raftdeck_placement::{Zone, compare_running};
+use raftdeck_shared::ids::{GroupId, NodeId};
+use raftdeck_types::ordered::Collect as _;
+
+/// Three columns of this width fit into a frame of 80 cells.
+const COLUMN: usize = 20;
+
+/// The text is kept with its input, because the controller's plan takes too long to make it for each frame.
+#[derive(Clone, Debug, Default)]
+pub struct Placement {
+    input: (BTreeMap<NodeId, Zone>, BTreeMap<GroupId, Nodes>),
+    pub text: String,
+}
+
+impl Placement {
+    /// Returns a new text, unless this one is still right.
+    pub fn renewed(&self, world: &World) -> Option<Placement> {
+        let groups: BTreeMap<_, _> =
+            world.listed_groups().iter().map(|group| (group.id, group.replicas.clone())).collect_map();
+        if groups.is_empty() {
+            let text = if world.live() == 0 { "no node answers" } else { ONE_GROUP };
+            return Some(Placement { text: text.into(), ..Placement::default() });
+        }
+        let input = (usable_nodes(world), groups);
+        let (nodes, groups) = Some(&input).filter(|input| **input != self.input)?;
+        let label = |node: &NodeId| {
+            format!("{:<5.5} has {}", world.name(*node), groups.values().filter(|on| on.contains(node)).count())
+        };
+        let text = match compare_running(nodes, groups) {
+            Ok(schemes) => {
+                let last = nodes.keys().last().map(|node| world.name(*node)).unwrap_or_default();
+                placement_text::text(&schemes, nodes.keys().map(label), ["a node", &format!("{last:.5}")], COLUMN)
+            }
+            Err(refusal) => format!("cannot compare: {refusal}"),
+        };
+        Some(Placement { input, text })
+    }
+}
+
+/// The members that are neither drained nor replaced.
+fn usable_nodes(world: &World) -> BTreeMap<NodeId, Zone> {
+    let newest = world.live_statuses().max_by_key(|status| status.groups.first().map(|first| first.commit));
+    let is_out = |id: &NodeId| newest.is_some_and(|s| s.draining.contains(&id.0) || s.dead.contains(&id.0));
+    let zone = |node: &Node| node.last_status().map(|status| status.zone.clone()).unwrap_or_default();
+    let zones: BTreeSet<String> = world.nodes.iter().map(zone).collect_set();
+    let members = world.nodes.iter().filter(|node| !world.removed(node));
+    members
+        .filter_map(|node| Some((node.id.filter(|id| !is_out(id))?, Zone(zones.range(..zone(node)).count() as u64))))
+        .collect_map()
+}

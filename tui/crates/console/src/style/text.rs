@@ -1,0 +1,176 @@
+//! Text in cells: padding, cutting and wrapping it, and short forms of numbers and times.
+//!
+//! Text from nodes and jobs passes [`clean`] before it is kept. It removes control characters ([`plain`](raftdeck_shared::plain::plain)), and characters
+//! that take no cell, because they would shift all cells behind them.
+//!
+//! Invariant: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
+
+pub use raftdeck_text::cells::{CHARS_MAX, clean, natural, width};
+use raftdeck_text::{abbreviation::abbreviate, cells, span_ms};
+
+/// Pads a text to `cells` cells, or cuts it and ends it with `~`.
+pub fn fit(text: &str, cells: usize, right: bool) -> String {
+    cells::fit(text, cells, right, '~')
+}
+
+/// Does the same for a name, which stays distinct from the `others` beside it.
+pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, right: bool) -> String {
+    fit(&abbreviate(name, others, cells, '~'), cells, right)
+}
+
+/// Shortens a sentence to at most `cells` cells by leaving out its last clauses. It is cut only if its first clause is too long.
+pub fn shorten(text: &str, cells: usize) -> String {
+    const CLAUSE_STARTS: [&str; 9] = [": ", "; ", ", ", " (", " after ", " with ", " without ", " from ", " to "];
+    if width(text) <= cells {
+        return text.to_owned();
+    }
+    let ends = CLAUSE_STARTS.into_iter().flat_map(|start| text.match_indices(start)).map(|(end, _)| end);
+    // A few words alone, such as the name before a colon, say too little.
+    let is_useful = |end: &usize| {
+        let (kept, rest) = text.split_at(*end);
+        let ends_with_name = rest.starts_with(": ") && kept.contains([':', ';']);
+        (cells * 2 / 5..=cells).contains(&width(kept)) && !ends_with_name
+    };
+    ends.filter(is_useful).max().map_or_else(|| fit(text, cells, false), |end| text[..end].to_owned())
+}
+
+/// Formats a count with a comma between thousands, from five digits on: `9120`, `204,651`.
+pub fn grouped(n: u64) -> String {
+    let mut digits = n.to_string();
+    if n >= 10_000 {
+        for at in (1..digits.len()).rev().skip(2).step_by(3) {
+            digits.insert(at, ',');
+        }
+    }
+    digits
+}
+
+/// Breaks a text between words into lines of at most `cells` cells.
+pub fn wrap(text: &str, cells: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split(' ') {
+        let line = lines.last_mut().expect("there is always one");
+        if line.is_empty() {
+            line.push_str(word);
+        } else if width(line) + 1 + width(word) <= cells {
+            line.push(' ');
+            line.push_str(word);
+        } else {
+            lines.push(word.to_owned());
+        }
+    }
+    lines
+}
+
+/// Shortens a count: `42`, `9120`, `12k`, `3.4M`.
+pub fn count(n: u64) -> String {
+    match n {
+        0..10_000 => n.to_string(),
+        10_000..1_000_000 => format!("{}k", n / 1000),
+        1_000_000.. => format!("{}.{}M", n / 1_000_000, n % 1_000_000 / 100_000),
+    }
+}
+
+/// Formats a rate: `0`, `0.02`, `0.4`, `38`, `12k`. One that is not zero is never shown as zero.
+pub fn rate(per_s: f64) -> String {
+    if per_s > 0.0 && per_s < 0.095 {
+        format!("{:.2}", per_s.max(0.01))
+    } else if per_s > 0.0 && per_s < 9.95 {
+        format!("{per_s:.1}")
+    } else {
+        count(per_s.round() as u64)
+    }
+}
+
+/// Formats a short duration in at most five cells: `0.4ms`, `12ms`, `1.3s`.
+pub fn span_us(us: u64) -> String {
+    match us.div_ceil(100) {
+        tenths @ 0..100 => format!("{}.{}ms", tenths / 10, tenths % 10),
+        _ => span_ms(us / 1000),
+    }
+}
+
+/// Breaks a line into rows of at most `cells` cells, at a space where there is one. Its other spaces stay.
+pub fn fold(mut line: &str, cells: usize) -> Vec<&str> {
+    let mut rows = Vec::new();
+    loop {
+        let mut used = 0;
+        let over = line.char_indices().find(|(at, c)| {
+            used += cells::width_of(*c);
+            used > cells && *at > 0
+        });
+        let Some((end, _)) = over else { break };
+        let (row, rest) =
+            line.split_at(line[..end].rfind(' ').filter(|space| *space > end / 2).map_or(end, |space| space + 1));
+        rows.push(row);
+        line = rest;
+    }
+    rows.push(line);
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_from_the_wire_are_removed() {
+        let hostile = "ok\u{1b}[2J\u{7}\u{9b}31m\u{200b}\u{202e}evil\u{fe0f}\u{301}\nnext\tcol\u{ad}";
+        assert_eq!(clean(hostile), "ok[2J31mevil next col");
+        assert_eq!(clean(&"x".repeat(5000)).len(), CHARS_MAX);
+    }
+
+    #[test]
+    fn a_low_rate_is_not_rounded_up_to_a_tenth() {
+        assert_eq!([0.0, 1.0 / 150.0, 0.04, 0.1, 38.0].map(rate), ["0", "0.01", "0.04", "0.1", "38"]);
+    }
+
+    #[test]
+    fn fit_pads_or_cuts_to_the_exact_width() {
+        assert_eq!(fit("n1", 4, false), "n1  ");
+        assert_eq!(fit("n1", 4, true), "  n1");
+        assert_eq!(fit("follower", 5, false), "foll~");
+        assert_eq!(width(&fit("日本語", 4, false)), 4);
+        assert_eq!(fit("abc", 0, false), "");
+    }
+
+    #[test]
+    fn a_sentence_loses_whole_clauses_first() {
+        let won = "n1 wins term 2 after 0.6s without a leader";
+        assert_eq!([50, 30, 20, 10].map(|cells| shorten(won, cells)), [won, &won[..25], &won[..14], "n1 wins t~"]);
+        assert_eq!(shorten("n2: its disk is almost full", 20), "n2: its disk is alm~");
+    }
+
+    #[test]
+    fn large_counts_have_commas() {
+        assert_eq!([9_120, 18_412, 204_651, 1_000_000].map(grouped), ["9120", "18,412", "204,651", "1,000,000"]);
+    }
+
+    #[test]
+    fn a_folded_line_loses_nothing() {
+        assert_eq!(fold("  one two three", 9), ["  one ", "two three"]);
+        assert_eq!(fold("日本語abc", 5), ["日本", "語abc"]);
+        assert_eq!(fold("ab", 0), ["a", "b"]);
+    }
+
+    #[test]
+    fn names_are_sorted_by_their_numbers() {
+        let mut names = ["n10", "n2", "west-3", "n1", "east-12", "east-9"];
+        names.sort_by_key(|name| natural(name));
+        assert_eq!(names, ["east-9", "east-12", "n1", "n2", "n10", "west-3"]);
+    }
+
+    #[test]
+    fn a_shortened_sentence_does_not_end_with_the_name_of_its_subject() {
+        assert_eq!(shorten("resolved: n1: does not answer the leader", 28), "resolved: n1: does not answ~");
+    }
+
+    #[test]
+    fn durations_are_formatted_briefly() {
+        for (ms, text) in [(0, "0ms"), (999, "999ms"), (1340, "1.3s"), (42_000, "42s"), (130_000, "2m")] {
+            assert_eq!(span_ms(ms), text);
+        }
+        assert!(span_ms(999_999_999).len() <= 5);
+        assert_eq!([40, 850, 9_901, 12_400, 2_000_000].map(span_us), ["0.1ms", "0.9ms", "9ms", "12ms", "2.0s"]);
+    }
+}

@@ -1,0 +1,351 @@
+//! Turns meanings into colours.
+//!
+//! The views name what a cell means ([`Tone`], [`Surface`], [`Fill`]); only this file knows how that looks. A *painted* theme brings
+//! its own background, tints and gradients. The other themes leave the background to the terminal, and say the same with frames,
+//! reversed text and marks.
+//!
+//! `NO_COLOR` selects the mono theme, which has bold and reversed text only. The terminal library would handle `NO_COLOR` by
+//! a reset after each attribute, which would also remove the cursor, so this is switched off there.
+
+use std::borrow::Cow;
+
+use raftdeck_look::{
+    colour::Rgb,
+    palette::{self, BASIC_TERMS, Palette, term_place},
+    terminal::{self, Colours},
+};
+use raftdeck_text::zone::Zone;
+use ratatui::{
+    buffer::Buffer,
+    style::{Color, Modifier, Style},
+    text::Span,
+};
+
+use super::glyphs::{Glyphs, UNICODE};
+pub use raftdeck_text::tone::Tone;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Theme {
+    /// Painted, unless the terminal has only 16 colours.
+    #[default]
+    Dark,
+    Light,
+    /// Blue and orange instead of green and red.
+    ColourBlind,
+    Mono,
+    /// The terminal's own background and 16 colours.
+    Terminal,
+}
+
+/// The roles whose colours the config file can change.
+pub const ROLES: [&str; 6] = ["dim", "focus", "good", "warn", "bad", "you"];
+
+impl Theme {
+    /// All themes, in the order of the key that changes them.
+    pub const ALL: [Theme; 5] = [Theme::Dark, Theme::Light, Theme::ColourBlind, Theme::Mono, Theme::Terminal];
+
+    /// Its name on the command line and in the config file.
+    pub fn name(self) -> &'static str {
+        ["dark", "light", "colour-blind", "mono", "terminal"][self as usize]
+    }
+
+    pub fn parse(name: &str) -> Result<Theme, String> {
+        let found = Theme::ALL.into_iter().find(|theme| theme.name() == name);
+        found.ok_or_else(|| format!("{name:?} is no theme: {}", Theme::ALL.map(Theme::name).join(", ")))
+    }
+
+    /// Returns the mono theme if `NO_COLOR` is set or the terminal has no colours, and the light one if `COLORFGBG` says so.
+    pub fn detect() -> Theme {
+        if Colours::detect() == Colours::None {
+            Theme::Mono
+        } else if terminal::is_light() {
+            Theme::Light
+        } else {
+            Theme::Dark
+        }
+    }
+}
+
+/// A background that sets something apart without giving it a meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Surface {
+    Bar,
+    Card,
+    /// The title of a follower's card, and the open section.
+    Title,
+}
+
+/// The state of a log entry, as far as its node knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fill {
+    Uncommitted,
+    JustCommitted,
+    Committed,
+    /// The leader will overwrite it, or has just done so.
+    Conflicting,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Skin {
+    pub theme: Theme,
+    pub colours: Colours,
+    pub glyphs: Glyphs,
+    /// The colours of the config file, in the order of [`ROLES`]. The mono theme does not use them.
+    pub own: [Option<Color>; ROLES.len()],
+    pub zone: Zone,
+}
+
+impl Default for Skin {
+    fn default() -> Skin {
+        Skin::new(Theme::default(), UNICODE)
+    }
+}
+
+const BOLD: Style = Style::new().add_modifier(Modifier::BOLD);
+
+fn color(Rgb(red, green, blue): Rgb) -> Color {
+    Color::Rgb(red, green, blue)
+}
+
+impl Skin {
+    pub fn new(theme: Theme, glyphs: Glyphs) -> Skin {
+        Skin { theme, colours: Colours::True, glyphs, own: [None; ROLES.len()], zone: Zone::Utc }
+    }
+
+    /// Returns the palette of a painted theme. The light and the colour-blind theme cannot be made of 16 unknown colours, so they
+    /// are always painted.
+    fn palette(&self) -> Option<&'static Palette> {
+        match self.theme {
+            Theme::Dark if self.colours >= Colours::Indexed => Some(&palette::DARK),
+            Theme::Light => Some(&palette::LIGHT),
+            Theme::ColourBlind => Some(&palette::COLOUR_BLIND),
+            Theme::Dark | Theme::Mono | Theme::Terminal => None,
+        }
+    }
+
+    pub fn is_painted(&self) -> bool {
+        self.palette().is_some()
+    }
+
+    /// Gives a finished frame its background, and reduces its colours to those of the terminal.
+    pub fn finish(&self, frame: &mut Buffer) {
+        let Some(palette) = self.palette() else { return };
+        let reduce = |wanted: Color, otherwise: Rgb| match (wanted, self.colours) {
+            (Color::Reset, Colours::True) => color(otherwise),
+            (Color::Reset, _) => Color::Indexed(otherwise.to_index()),
+            (_, Colours::True) => wanted,
+            (Color::Rgb(red, green, blue), _) => Color::Indexed(Rgb(red, green, blue).to_index()),
+            _ => wanted,
+        };
+        let mut last = None;
+        for cell in &mut frame.content {
+            // Neighbouring cells mostly have the same colours.
+            let wanted = (cell.fg, cell.bg);
+            let reduced = match last {
+                Some((before, reduced)) if before == wanted => reduced,
+                _ => (reduce(cell.fg, palette.text), reduce(cell.bg, palette.background)),
+            };
+            last = Some((wanted, reduced));
+            (cell.fg, cell.bg) = reduced;
+        }
+    }
+
+    fn own_colour(&self, tone: Tone) -> Option<Color> {
+        let role = match tone {
+            Tone::Dim => 0,
+            Tone::Focus | Tone::Key => 1,
+            Tone::Good => 2,
+            Tone::Warn => 3,
+            Tone::Bad => 4,
+            Tone::You => 5,
+            Tone::Plain | Tone::Title | Tone::Cursor | Tone::Term(_) => return None,
+        };
+        self.own[role]
+    }
+
+    /// Returns the colour of a tone in a painted theme, for mixing.
+    fn rgb(&self, palette: &Palette, tone: Tone) -> Rgb {
+        let own = match self.own_colour(tone) {
+            Some(Color::Rgb(red, green, blue)) => Some(Rgb(red, green, blue)),
+            Some(Color::Indexed(index)) => Rgb::of_index(index),
+            _ => None,
+        };
+        own.unwrap_or(match tone {
+            Tone::Plain | Tone::Title | Tone::Key | Tone::Cursor => palette.text,
+            Tone::You => palette.bright,
+            Tone::Dim => palette.label,
+            Tone::Focus => palette.accent,
+            Tone::Good => palette.good,
+            Tone::Warn => palette.warn,
+            Tone::Bad => palette.bad,
+            Tone::Term(term) => palette.term(term).text,
+        })
+    }
+
+    fn ink(&self, tone: Tone) -> Color {
+        if self.theme == Theme::Mono {
+            return Color::Reset;
+        }
+        self.own_colour(tone).unwrap_or_else(|| match (self.palette(), tone) {
+            (Some(palette), _) => color(self.rgb(palette, tone)),
+            (None, Tone::Plain | Tone::Title | Tone::Key | Tone::You | Tone::Cursor) => Color::Reset,
+            (None, Tone::Dim) => Color::Indexed(8),
+            (None, Tone::Focus) => Color::Indexed(6),
+            (None, Tone::Good) => Color::Indexed(2),
+            (None, Tone::Warn) => Color::Indexed(3),
+            (None, Tone::Bad) => Color::Indexed(9),
+            (None, Tone::Term(term)) => Color::Indexed(BASIC_TERMS[term_place(term)]),
+        })
+    }
+
+    /// Returns a text that is drawn by its meaning.
+    pub fn span<'a>(&self, tone: Tone, text: impl Into<Cow<'a, str>>) -> Span<'a> {
+        Span::styled(text, self.style(tone))
+    }
+
+    pub fn strong<'a>(&self, tone: Tone, text: impl Into<Cow<'a, str>>) -> Span<'a> {
+        Span::styled(text, self.style(tone).patch(BOLD))
+    }
+
+    pub fn style(&self, tone: Tone) -> Style {
+        match tone {
+            Tone::Plain => Style::new(),
+            // It covers cells of several colours, which would all be reversed.
+            Tone::Cursor => Style::new().fg(Color::Reset).bg(Color::Reset).add_modifier(Modifier::REVERSED),
+            Tone::Warn if self.theme == Theme::Mono => BOLD,
+            Tone::Dim | Tone::Good | Tone::Warn => Style::new().fg(self.ink(tone)),
+            Tone::Title | Tone::Focus | Tone::Key | Tone::Bad | Tone::You | Tone::Term(_) => BOLD.fg(self.ink(tone)),
+        }
+    }
+
+    /// Text in the colour of the background, on the colour of a tone.
+    pub fn solid(&self, tone: Tone) -> Style {
+        match self.palette() {
+            Some(palette) => BOLD.fg(color(palette.background)).bg(self.ink(tone)),
+            None => BOLD.fg(self.ink(tone)).add_modifier(Modifier::REVERSED),
+        }
+    }
+
+    /// A background with this much of a tone in it. Only painted themes have one.
+    pub fn tint(&self, tone: Tone, percent: u8) -> Style {
+        self.mixed(tone, percent).map_or(Style::new(), |mixed| Style::new().bg(mixed))
+    }
+
+    /// A foreground with this much of a tone in it. Without a palette, it is the tone's colour.
+    pub fn shade(&self, tone: Tone, percent: u8) -> Style {
+        Style::new().fg(self.mixed(tone, percent).unwrap_or_else(|| self.ink(tone)))
+    }
+
+    fn mixed(&self, tone: Tone, percent: u8) -> Option<Color> {
+        self.palette().map(|palette| color(palette.background.mix(self.rgb(palette, tone), percent)))
+    }
+
+    pub fn surface(&self, surface: Surface) -> Style {
+        let Some(palette) = self.palette() else { return Style::new() };
+        Style::new().bg(color(match surface {
+            Surface::Bar => palette.bar,
+            Surface::Card => palette.card,
+            Surface::Title => palette.title,
+        }))
+    }
+
+    /// The row under the cursor, and the open tab.
+    pub fn selection(&self) -> Style {
+        if self.is_painted() { self.surface(Surface::Title) } else { self.style(Tone::Cursor) }
+    }
+
+    pub fn frame(&self) -> Style {
+        self.palette().map_or_else(|| self.style(Tone::Dim), |palette| Style::new().fg(color(palette.frame)))
+    }
+
+    /// The links of the picture, and whatever else is fainter than a label.
+    pub fn faint(&self) -> Style {
+        self.palette().map_or_else(|| self.style(Tone::Dim), |palette| Style::new().fg(color(palette.link)))
+    }
+
+    /// A log entry. Its colour is its term, and its fill is its commitment.
+    pub fn entry(&self, term: u64, fill: Fill) -> Style {
+        let tone = Tone::Term(term);
+        match (fill, self.palette()) {
+            (Fill::Conflicting, _) => {
+                self.style(Tone::Bad).patch(self.tint(Tone::Bad, 22)).add_modifier(Modifier::CROSSED_OUT)
+            }
+            (Fill::Uncommitted, Some(_)) => self.style(tone).patch(self.tint(tone, 16)),
+            (Fill::Uncommitted, None) => Style::new().fg(self.ink(tone)),
+            (Fill::JustCommitted, _) => self.solid(tone),
+            (Fill::Committed, Some(palette)) if self.colours < Colours::True => {
+                Style::new().fg(color(palette.bright)).bg(Color::Indexed(palette.indexed_fill(term)))
+            }
+            (Fill::Committed, Some(palette)) => {
+                Style::new().fg(color(palette.bright)).bg(color(palette.term(term).fill))
+            }
+            (Fill::Committed, None) => self.solid(tone).remove_modifier(Modifier::BOLD),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ratatui::layout::Rect;
+
+    use super::*;
+
+    #[test]
+    fn themes_are_parsed_by_name() {
+        for theme in Theme::ALL {
+            assert_eq!(Theme::parse(theme.name()), Ok(theme));
+        }
+        assert!(Theme::parse("darkish").unwrap_err().starts_with("\"darkish\" is no theme"));
+    }
+
+    /// Returns the colours that a terminal gets for a style.
+    fn sent(skin: &Skin, style: Style) -> Style {
+        let mut frame = Buffer::empty(Rect::new(0, 0, 1, 1));
+        frame.set_style(frame.area, style);
+        skin.finish(&mut frame);
+        frame[(0, 0)].style()
+    }
+
+    #[test]
+    fn each_term_and_each_fill_look_different_in_every_terminal() {
+        let fills = [Fill::Uncommitted, Fill::JustCommitted, Fill::Committed, Fill::Conflicting];
+        for theme in Theme::ALL {
+            for colours in [Colours::Basic, Colours::Indexed, Colours::True] {
+                let skin = Skin { colours, ..Skin::new(theme, UNICODE) };
+                let look = |term, fill| sent(&skin, skin.entry(term, fill));
+                for term in 1..=6 {
+                    for (at, fill) in fills.into_iter().enumerate() {
+                        assert!(fills[..at].iter().all(|other| look(term, *other) != look(term, fill)));
+                    }
+                    let is_different =
+                        (1..term).all(|other| look(term, Fill::Committed) != look(other, Fill::Committed));
+                    assert!(is_different || theme == Theme::Mono, "{theme:?} {colours:?} {term}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_terminal_gets_only_the_colours_that_it_has() {
+        let good = |theme, colours| {
+            let skin = Skin { colours, ..Skin::new(theme, UNICODE) };
+            let style = sent(&skin, skin.style(Tone::Good));
+            (style.fg.unwrap(), style.bg.unwrap())
+        };
+        assert_eq!(good(Theme::Dark, Colours::True), (Color::Rgb(0x7d, 0xd6, 0x9b), Color::Rgb(0x12, 0x15, 0x1c)));
+        assert_eq!(good(Theme::Dark, Colours::Indexed), (Color::Indexed(114), Color::Indexed(233)));
+        assert_eq!(good(Theme::Dark, Colours::Basic), (Color::Indexed(2), Color::Reset));
+        assert_eq!(good(Theme::Terminal, Colours::True), (Color::Indexed(2), Color::Reset));
+    }
+
+    #[test]
+    fn the_colours_of_the_config_file_apply_to_all_themes_but_mono() {
+        for theme in Theme::ALL {
+            let skin = Skin { own: [Some(Color::Red); ROLES.len()], ..Skin::new(theme, UNICODE) };
+            let expected = if theme == Theme::Mono { Color::Reset } else { Color::Red };
+            for tone in [Tone::Dim, Tone::Focus, Tone::Good, Tone::Bad, Tone::You] {
+                assert_eq!(skin.style(tone).fg, Some(expected), "{theme:?} {tone:?}");
+            }
+        }
+    }
+}

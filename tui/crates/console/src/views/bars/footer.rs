@@ -1,0 +1,96 @@
+//! The last line, with the keys that work here, and the message of the console.
+
+use raftdeck_cluster::world::events::filter::Filter;
+use raftdeck_text::{cells::width, tone::Tone};
+
+use crate::{
+    model::{Dialog, Hit, Model, bindings::When, keymap::Key, view::View},
+    style::{
+        text::{fit, fold},
+        theme::Surface,
+    },
+    views::{
+        main_keys,
+        widgets::{
+            canvas::{Canvas, Line, edited},
+            phrase::key_hint,
+        },
+    },
+};
+
+/// Most rows of a message.
+const TOAST_ROWS_MAX: usize = 3;
+
+/// Draws the message, or what is in progress, into the last rows.
+pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
+    let pending = model.pending.iter().next_back();
+    let (tone, text) = match (&model.toast, pending, model.goal()) {
+        (_, _, Some(goal)) => (Tone::You, format!(" runs {} ...  {}", goal.describe(), model.shown().script)),
+        (Some(toast), _, None) => (toast.tone, format!(" {}", toast.text)),
+        (None, Some((act, pending)), None) => {
+            let output = model.outputs.iter().find(|output| output.act == *act);
+            (Tone::Dim, format!(" {} ... {}", pending.title, output.map_or("", |output| &output.progress)))
+        }
+        (None, None, None) => return,
+    };
+    // The stage shows a success itself, and a second row would cover the job that it follows.
+    let is_brief = tone == Tone::Good && model.view == View::Cluster && model.is_stage();
+    let text = if is_brief { fit(text.trim(), canvas.width().saturating_sub(4), false) } else { text };
+    let rows = fold(text.trim(), canvas.width().saturating_sub(4));
+    let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
+    let cells = if let [only] = &rows[..] { width(only.trim_end()) } else { canvas.width().saturating_sub(4) };
+    for (at, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
+        let text = model.skin.span(tone, format!(" {} ", fit(row.trim_end(), cells, false)));
+        canvas.overlay(1, first + at, text.patch_style(model.skin.surface(Surface::Card)).into());
+    }
+}
+
+/// Draws the keys, or the filter that is being typed. If not all keys fit, the last ones are left out, except for the one that runs a
+/// command, and in a list those that open and filter. Beside the keys of the clock, none is kept in this way.
+pub(crate) fn keys(model: &Model, mut canvas: Canvas<'_>) {
+    let skin = &model.skin;
+    if let Some(Dialog::Filter(field)) = &model.dialog {
+        let (_, fields) = model.filtered().unwrap_or_default();
+        let names = fields.iter().map(|(name, _)| format!(" {name}:")).filter(|name| !name[1..].contains(' '));
+        let (tone, hint) = match Filter::new(&field.text(), &fields) {
+            Ok(_) => (Tone::Dim, format!("enter keep   esc clear   words !words{}", String::from_iter(names.take(6)))),
+            Err(why) => (Tone::Warn, why),
+        };
+        let [before, cursor, after] = edited(skin, field, canvas.width() / 2);
+        let hint = skin.span(tone, format!("   {hint}"));
+        canvas.line(0, vec![skin.span(Tone::Key, " /"), before, cursor, after, hint]);
+        return;
+    }
+    let place = model.place();
+    let keys = main_keys::list(model).into_iter().filter(|key| !key.is_in_bar());
+    let mut keys = Vec::from_iter(keys.filter_map(|key| Some((key.label, key.word?))));
+    let listing = place.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
+    let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
+        _ if listing.is_some_and(|listing| listing.is_all_marked) => " all marked ".to_owned(),
+        marked if listing.is_some_and(|listing| listing.marking.is_some()) => format!(" marking: {marked} so far "),
+        0 => String::new(),
+        marked => format!(" {marked} marked "),
+    };
+    let room = canvas.width().saturating_sub(width(&marked));
+    // A key has a space before its word, and two spaces separate it from the next key.
+    let total =
+        |keys: &[(String, &str)]| -> usize { keys.iter().map(|(label, word)| width(label) + word.len() + 3).sum() };
+    let basic: &[&str] = if When::Lists.holds(place) { &["open", "filter"] } else { &[] };
+    let kept = usize::from(!main_keys::has_clock(model));
+    while total(&keys) > room + 1
+        && let Some(last) = keys[..keys.len().saturating_sub(kept)].iter().rposition(|(_, word)| !basic.contains(word))
+    {
+        keys.remove(last);
+    }
+    let gap = if total(&keys) + keys.len() <= room { "  " } else { " " };
+    let mut line = Line::from(skin.span(Tone::Focus, marked));
+    for (label, word) in keys {
+        if let Ok(key) = Key::parse(&label) {
+            canvas.hit(0, line.width() + 1..line.width() + width(&label) + word.len() + 2, Hit::Key(key.event()));
+        }
+        line.push_span(" ");
+        line.extend(key_hint(skin, &label, word).spans);
+        line.push_span(gap);
+    }
+    canvas.line(0, line);
+}

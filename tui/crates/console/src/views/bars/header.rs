@@ -1,0 +1,259 @@
+//! The header: the verdict, the leader, the quorum, and at the right the cluster's name and the time that is shown.
+//!
+//! Parts that do not fit are left out by their weight.
+
+use raftdeck_admin::users::rows::role_list;
+use raftdeck_cluster::{
+    diagnosis::Finding,
+    health::quorum::VoteCount,
+    world::{node::Node, overview::Overview, work::queues::waiting},
+};
+use raftdeck_shared::wire::{ClusterClock, Role};
+use raftdeck_text::{cells::width, span_ms, tone::Tone, values};
+
+use super::verdict;
+use crate::{
+    model::{Model, Source, clock::Mode},
+    style::{
+        text::{count, fit, span_us},
+        theme::Surface,
+    },
+    views::{
+        overview::groups,
+        widgets::canvas::{Canvas, Line, Span},
+    },
+};
+
+const NAME_CELLS_MAX: usize = 16;
+const CLUSTER_CELLS_MAX: usize = 24;
+
+/// From this width on, the time has its zone, and the groups are counted in all their states.
+const WIDTH_WORDY: usize = 130;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// At the left, after a dividing line.
+    Left,
+    /// Continues the part before it.
+    Attached,
+    Right,
+}
+
+/// The part with the greatest weight is left out first. A part of weight 0 always stays.
+struct Part {
+    place: Place,
+    weight: u8,
+    line: Line<'static>,
+}
+
+fn part(place: Place, weight: u8, line: impl Into<Line<'static>>) -> Part {
+    Part { place, weight, line: line.into() }
+}
+
+pub(crate) fn draw(model: &Model, overview: &Overview, findings: Option<&[Finding]>, mut canvas: Canvas<'_>) {
+    let is_wordy = canvas.width() >= WIDTH_WORDY;
+    let verdict = verdict::chip(model, overview, findings);
+    let mut parts = cluster_parts(model, overview, findings, is_wordy);
+    parts.extend(identity_parts(model));
+    parts.extend(time_parts(model, overview, is_wordy));
+    let (left, right) = loop {
+        let (left, right) = joined(model, &verdict, &parts);
+        let heaviest = (0..parts.len()).max_by_key(|at| parts[*at].weight).filter(|at| parts[*at].weight > 0);
+        match heaviest {
+            Some(heaviest) if left.width() + right.width() > canvas.width() => drop(parts.remove(heaviest)),
+            _ => break (left, right),
+        }
+    };
+    canvas.fill(model.skin.surface(Surface::Bar));
+    canvas.line(0, left);
+    canvas.overlay_right(0, 0, right);
+}
+
+fn joined(model: &Model, verdict: &Span<'static>, parts: &[Part]) -> (Line<'static>, Line<'static>) {
+    let mut left = Line::from(verdict.clone());
+    let mut right = Line::default();
+    for part in parts {
+        match part.place {
+            Place::Left if left.spans.len() == 1 => left.push_span("  "),
+            Place::Left => left.push_span(Span::styled(format!(" {} ", model.skin.glyphs.bar), model.skin.frame())),
+            Place::Attached => {}
+            Place::Right => right.push_span(" "),
+        }
+        let line = if part.place == Place::Right { &mut right } else { &mut left };
+        line.extend(part.line.spans.iter().cloned());
+    }
+    (left, right)
+}
+
+fn cluster_parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, is_wordy: bool) -> Vec<Part> {
+    let (world, skin) = (model.shown(), &model.skin);
+    if let Some(why) = world.refusal() {
+        return vec![part(Place::Left, 1, skin.span(Tone::Bad, why.to_owned()))];
+    }
+    if world.nodes.iter().all(|node| node.last_status().is_none()) {
+        let first = world.nodes.first().map_or("a node", |node| &node.api);
+        let others = match world.nodes.len() {
+            0 | 1 => String::new(),
+            all => format!(" and {} more", all - 1),
+        };
+        return vec![part(Place::Left, 1, skin.span(Tone::Warn, format!("waiting for {first}{others}")))];
+    }
+    let mut parts = Vec::new();
+    let mut leadership = leadership(model, overview);
+    if overview.groups.is_empty() {
+        parts.push(part(Place::Left, 1, leadership));
+        parts.extend(quorum(model, overview));
+    } else {
+        leadership.spans.insert(0, skin.span(Tone::Dim, format!("{}: ", world.group())));
+        parts.push(part(Place::Left, 1, groups::summary(model, &overview.groups, !is_wordy)));
+        parts.push(part(Place::Left, 4, leadership));
+    }
+    let figure = |before: &'static str, number: String, after: &'static str| {
+        vec![skin.span(Tone::Dim, before), Span::raw(number), skin.span(Tone::Dim, after)]
+    };
+    if !overview.network.voters.outgoing.is_empty() {
+        parts.push(part(Place::Left, 4, skin.span(Tone::Warn, "members change")));
+    }
+    // The overview has its table of queues.
+    if !model.is_overview() && waiting(&overview.jobs) > 0 {
+        parts.push(part(Place::Left, 2, figure("", count(waiting(&overview.jobs)), " waiting")));
+    }
+    let latency = overview.leader.and_then(|slot| world.node(slot)?.last_status()?.commit_latency);
+    if let Some(latency) = latency.filter(|_| !world.is_slow_motion()) {
+        // One slow commit is no trouble, unless there is a problem or a lesson points at it.
+        let is_slow = latency.p99_us >= crate::views::SLOW_US && findings.is_none_or(|all| !all.is_empty());
+        let p99 = span_us(latency.p99_us);
+        parts.push(if is_slow {
+            part(Place::Left, 4, skin.span(Tone::Warn, format!("commit p99 {p99}")))
+        } else {
+            part(Place::Left, 7, figure("commit p99 ", p99, ""))
+        });
+    }
+    parts
+}
+
+/// Says who leads, or else why nobody does.
+fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let term = |term: u64| skin.span(Tone::Term(term), format!("term {term}"));
+    if let Some(leader) = overview.leader.and_then(|slot| world.node(slot)) {
+        return Line::from(vec![
+            skin.span(Tone::Good, format!("{} ", skin.glyphs.leader)),
+            skin.span(Tone::Title, world.short_name(&leader.name, NAME_CELLS_MAX)),
+            Span::raw(" leads "),
+            term(overview.term.0),
+        ]);
+    }
+    let candidates = world.nodes.iter().filter_map(Node::live_status).filter(|status| status.role() == Role::Candidate);
+    let lost = world.leadership.lost.map(|lost| format!(" for {}", span_ms(world.age_ms(lost.unix_ms))));
+    match candidates.map(|status| status.term).max() {
+        Some(contested) => Line::from(vec![Span::raw("election for "), term(contested)]),
+        None if overview.term.0 == 0 => "no leader yet".into(),
+        None if world.live() == 0 => Line::from(vec![Span::raw("last seen in "), term(overview.term.0)]),
+        None if !overview.stale.is_empty() => "no leader with a majority".into(),
+        None => Line::from(vec![term(overview.term.0), Span::raw(format!(", no leader{}", lost.unwrap_or_default()))]),
+    }
+}
+
+/// Says how many nodes work together, and how many more may fail.
+fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
+    let skin = &model.skin;
+    let VoteCount { have, of } = overview.votes;
+    let needed = overview.votes.needed();
+    // Without any node, nothing is known about the quorum.
+    if model.shown().live() == 0 {
+        return Vec::new();
+    }
+    let (tone, margin) = if !overview.network.has_quorum() {
+        // Before the first election, there was no quorum to lose.
+        (if overview.term.0 == 0 { Tone::Plain } else { Tone::Bad }, format!(", needs {needed}"))
+    } else if overview.network.has_spare_vote() {
+        // With partial cuts, the leader may have no vote to spare although another node could take over.
+        (Tone::Plain, if have > needed { format!(", can lose {}", have - needed) } else { String::new() })
+    } else {
+        // A cluster of one or two nodes never has a vote to spare.
+        (if have < of { Tone::Warn } else { Tone::Plain }, ", one more failure stops it".to_owned())
+    };
+    let (margin_tone, margin_weight) = if tone == Tone::Plain { (Tone::Dim, 5) } else { (tone, 3) };
+    vec![
+        part(Place::Left, 2, skin.span(tone, format!("{have} of {}", values::count(of, "node")))),
+        part(Place::Attached, margin_weight, skin.span(margin_tone, margin)),
+    ]
+}
+
+/// Names the cluster and the user. The name of a context always stays, because it may be all that tells production from a test.
+fn identity_parts(model: &Model) -> Vec<Part> {
+    let skin = &model.skin;
+    let name = |name: &str| format!(" {}", fit(name, width(name).min(CLUSTER_CELLS_MAX), false));
+    let mut parts = vec![match &model.context {
+        Some(context) => part(Place::Right, 0, skin.span(Tone::Title, name(context))),
+        // A cluster with users is more than a demonstration.
+        None if model.user.is_some() => part(Place::Right, 2, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
+        None => part(Place::Right, 6, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
+    }];
+    if let Some((user, roles)) = &model.user {
+        parts.push(part(Place::Right, 3, format!(" {user} ({})", role_list(roles))));
+    }
+    if model.read_only {
+        parts.push(part(Place::Right, 2, " read-only"));
+    }
+    if model.recording.is_some() {
+        parts.push(part(Place::Right, 0, skin.span(Tone::Bad, " REC")));
+    }
+    parts
+}
+
+/// Says whether the present is shown, and as of which time.
+fn time_parts(model: &Model, overview: &Overview, is_wordy: bool) -> Vec<Part> {
+    let (world, skin) = (model.shown(), &model.skin);
+    let glyphs = &skin.glyphs;
+    let chip = |text: String| vec![part(Place::Right, 0, Span::styled(format!(" {text} "), skin.solid(Tone::Plain)))];
+    if let Some(playback) = &model.playback {
+        let mark = if playback.playing || model.goal().is_some() { glyphs.right } else { glyphs.paused };
+        let speed = match (playback.playing, playback.is_replaying()) {
+            (true, true) => " slowly".to_owned(),
+            (true, false) => format!(" {}", playback.speed()),
+            (false, _) => String::new(),
+        };
+        return chip(match &model.source {
+            Source::Cluster => format!("{mark} PAST{speed} {}", skin.zone.stamp(playback.shown_ms())),
+            Source::Recording => format!("{mark} REPLAY{speed} {}", skin.zone.stamp(playback.shown_ms())),
+            Source::Simulation(run) => {
+                let (seed, ms) = (run.of.seed, world.now.run_ms);
+                format!("{mark} SIM seed {seed}{speed} {}.{:03}s", ms / 1000, ms % 1000)
+            }
+        });
+    }
+    if world.live() == 0 {
+        return Vec::new();
+    }
+    let speed = match model.clock.speed_percent {
+        percent if percent == ClusterClock::NORMAL_SPEED || model.clock.mode == Mode::Following => String::new(),
+        percent => format!(" {}x", f64::from(percent) / f64::from(ClusterClock::NORMAL_SPEED)),
+    };
+    if model.is_time_stopped() {
+        let word = if world.is_clock_confirmed() { "TIME STOPPED" } else { "stopping" };
+        return chip(format!("{} {word}{speed}", glyphs.paused));
+    }
+    let mut parts = Vec::new();
+    // The quorum already counts the nodes that are down for everybody.
+    let is_unseen = |node: &Node| !node.live() && !world.gone(node) && !world.is_down(overview, node);
+    if world.nodes.iter().any(is_unseen) {
+        let seen = world.live().min(world.members());
+        parts.push(part(
+            Place::Right,
+            2,
+            skin.span(Tone::Warn, format!(" console sees {seen} of {}", world.members())),
+        ));
+    }
+    let live = vec![skin.span(Tone::Good, format!(" {}", glyphs.live)), Span::raw(format!(" LIVE{speed}"))];
+    parts.push(part(Place::Right, 0, live));
+    if let Some(at_ms) = world.nodes.iter().filter_map(Node::live_status).map(|status| status.at_ms).max() {
+        // The screen of an idle cluster is not drawn again until something changes, so its time stands still.
+        let prefix = if model.redraw_after().is_none() { "as of " } else { "" };
+        let zone = if is_wordy { format!(" {}", skin.zone.name(at_ms)) } else { String::new() };
+        parts.push(part(Place::Right, 6, skin.span(Tone::Dim, format!("{prefix}{}{zone}", skin.zone.clock(at_ms)))));
+    }
+    parts.push(part(Place::Right, 0, ""));
+    parts
+}

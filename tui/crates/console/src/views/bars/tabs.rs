@@ -1,0 +1,86 @@
+//! The bar of the five sections below a view, and the tabs of the open one above it.
+
+use raftdeck_text::tone::Tone;
+
+use crate::{
+    model::{
+        Hit, Model,
+        keymap::Key,
+        section::{SECTIONS, Tab},
+        view::View,
+    },
+    style::{text::fit, theme::Surface},
+    views::{
+        main_keys,
+        widgets::{
+            canvas::{Canvas, Line, Span},
+            phrase::key_hint,
+        },
+    },
+};
+
+/// The line of a scenario is shown in the bar if it has at least this many cells.
+const SCRIPT_CELLS_MIN: usize = 12;
+
+/// The rows of the tabs. The overview, the picture and lessons have none.
+pub(crate) fn height(model: &Model) -> u16 {
+    let has_tabs = match model.tab() {
+        Tab::View(View::Cluster) | Tab::Picture => false,
+        tab @ Tab::View(_) => tab.section().tabs.len() > 1,
+    };
+    u16::from(has_tabs && model.lesson.is_none())
+}
+
+pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) {
+    let open = model.tab();
+    let mut line = Line::default();
+    for &tab in open.section().tabs {
+        if tab == open || tab != Tab::View(View::Placement) || model.shown().has_groups() {
+            let start = line.width();
+            line.extend(entry(model, tab.name(), tab.label(), tab == open));
+            canvas.hit(0, start..line.width(), Hit::Action(tab.action()));
+        }
+    }
+    canvas.line(0, line);
+}
+
+/// Draws the sections, the line of the scenario that runs, and the keys for help and for quitting. A lesson explains itself.
+pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
+    let mut line = Line::default();
+    for section in &SECTIONS {
+        let start = line.width();
+        line.extend(entry(model, section.binding, section.title, section == model.tab().section()));
+        canvas.hit(0, start..line.width(), Hit::Action(section.tabs[0].action()));
+    }
+    canvas.fill(model.skin.surface(Surface::Bar));
+    let mut end = canvas.width();
+    for key in main_keys::list(model).into_iter().rev().filter(main_keys::MainKey::is_in_bar) {
+        let hint = key_hint(&model.skin, &key.label, key.word.unwrap_or_default());
+        let Some(start) = end.checked_sub(hint.width() + 1).filter(|start| *start >= line.width()) else { break };
+        if let Ok(key) = Key::parse(&key.label) {
+            canvas.hit(0, start..end - 1, Hit::Key(key.event()));
+        }
+        canvas.overlay(start, 0, hint);
+        end = start - 1;
+    }
+    let script = &model.shown().script;
+    let room = end.saturating_sub(line.width() + 4);
+    if !script.is_empty() && model.lesson.is_none() && room >= SCRIPT_CELLS_MIN {
+        line.push_span(model.skin.span(Tone::You, format!("  > {}", fit(script, room, false).trim_end())));
+    }
+    canvas.line(0, line);
+}
+
+/// `binding` is the name of the key that opens it.
+fn entry(model: &Model, binding: &str, title: &str, is_open: bool) -> [Span<'static>; 2] {
+    let skin = &model.skin;
+    let place = model.place();
+    let here = model.keys.rows.iter().find(|row| row.binding.name == binding && row.binding.when.holds(place));
+    let key = here.map_or_else(|| model.keys.label(binding), |row| row.label());
+    let key = if key.is_empty() { " ".to_owned() } else { format!(" {key} ") };
+    if is_open {
+        [key, format!("{title} ")].map(|text| skin.span(Tone::Title, text).patch_style(skin.selection()))
+    } else {
+        [skin.span(Tone::Key, key), skin.span(Tone::Dim, format!("{title} "))]
+    }
+}

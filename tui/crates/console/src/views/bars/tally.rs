@@ -1,0 +1,46 @@
+//! The words of the demo that count its jobs, and say whether the cluster has lost one or completed one twice.
+
+use raftdeck_admin::load::ledger::Tally;
+use raftdeck_text::tone::Tone;
+
+use crate::{
+    model::Model,
+    views::widgets::canvas::{Line, Span},
+};
+
+/// Returns as much of the tally as fits into `room` cells. The two promises always stay.
+pub(crate) fn line(model: &Model, tally: &Tally, room: usize) -> Line<'static> {
+    let skin = &model.skin;
+    let promise = |count: u64, what: &str| {
+        let (tone, mark) = if count == 0 { (Tone::Good, skin.glyphs.good) } else { (Tone::Bad, skin.glyphs.bad) };
+        skin.strong(tone, format!("{mark} {count} {what}"))
+    };
+    let promises = if tally.is_broken() || (model.live.health().has_quorum() && !tally.is_unconfirmed) {
+        Line::from(vec![
+            promise(tally.lost, "lost"),
+            Span::raw("  "),
+            promise(tally.completed_twice, "completed twice"),
+        ])
+    } else {
+        skin.span(Tone::Warn, "cannot tell without a quorum").into()
+    };
+    let mut counts = vec![(tally.acknowledged, "acknowledged"), (tally.completed, "completed")];
+    counts.extend((tally.ended_otherwise > 0).then_some((tally.ended_otherwise, "failed or cancelled")));
+    counts.push((tally.open(), "in progress"));
+
+    let mut line = Line::default();
+    for (count, what) in counts {
+        let opening = skin.span(Tone::Dim, if line.spans.is_empty() { "so far: " } else { "" });
+        let part = Line::from(vec![
+            opening,
+            skin.span(Tone::Title, count.to_string()),
+            skin.span(Tone::Dim, format!(" {what}  ")),
+        ]);
+        if line.width() + part.width() + promises.width() > room {
+            break;
+        }
+        line.extend(part.spans);
+    }
+    line.extend(promises.spans);
+    line
+}

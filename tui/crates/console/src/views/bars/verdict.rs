@@ -1,0 +1,91 @@
+//! The first words on every screen: whether anything is wrong.
+
+use raftdeck_cluster::{
+    diagnosis::{Finding, Kind},
+    world::overview::Overview,
+};
+use raftdeck_text::{tone::Tone, values};
+
+use crate::{
+    lists::problems,
+    model::{Model, section::Tab},
+    views::widgets::canvas::Span,
+};
+
+const NAME_CELLS_MAX: usize = 10;
+
+/// Returns the problems with the red ones first, because a small screen shows only the first few.
+pub(crate) fn findings(model: &Model) -> Vec<Finding> {
+    let (red, others): (Vec<_>, Vec<_>) =
+        model.shown().problems().into_iter().partition(|finding| tone(finding) == Tone::Bad);
+    [red, others].concat()
+}
+
+pub(crate) fn chip(model: &Model, overview: &Overview, findings: Option<&[Finding]>) -> Span<'static> {
+    let skin = &model.skin;
+    let (tone, words) = verdict(model, overview, findings.unwrap_or_default());
+    let (mark, style) = match tone {
+        Tone::Good => (skin.glyphs.good, skin.strong(tone, "").style.patch(skin.tint(tone, 20))),
+        Tone::Bad => (skin.glyphs.down, skin.solid(tone)),
+        _ => ("!", skin.solid(tone)),
+    };
+    Span::styled(format!(" {mark} {words} "), style)
+}
+
+/// Lessons and simulations have no findings. Their verdict is what the picture shows.
+pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) -> (Tone, String) {
+    let world = model.shown();
+    let health = world.health();
+    let is_leader_unseen = |id| world.by_id(id).is_some_and(|leader| !leader.live());
+    let is_new = overview.term.0 == 0;
+    if !world.checks.broken.is_empty() {
+        return (Tone::Bad, "BROKEN".into());
+    }
+    if world.refusal().is_some() {
+        return (Tone::Bad, "Access refused".into());
+    }
+    if world.live() == 0 {
+        return (Tone::Bad, "No node answers".into());
+    }
+    if !health.has_quorum() && !is_new {
+        return (Tone::Bad, "No quorum".into());
+    }
+    if (model.tab() == Tab::Picture || model.is_teaching())
+        && let Some(shown) = what_the_picture_shows(model, overview)
+    {
+        return shown;
+    }
+    if health.groups().iter().any(|group| group.stalled_ms.is_some()) {
+        return (Tone::Bad, "No commits".into());
+    }
+    // The other nodes only redirect to the leader, so clients may fail as this console does.
+    if health.groups().iter().filter_map(|group| group.leader).any(is_leader_unseen) {
+        return (Tone::Bad, "Leader unreachable".into());
+    }
+    match findings.first() {
+        Some(worst) => (tone(worst), values::count(findings.len(), "problem")),
+        // An election is no problem until it takes too long, but neither is all well.
+        None if !health.can_commit() => (Tone::Warn, "No leader".into()),
+        None if health.has_faults() => (Tone::Warn, "Fault".into()),
+        None => (Tone::Good, "No problems".into()),
+    }
+}
+
+fn what_the_picture_shows(model: &Model, overview: &Overview) -> Option<(Tone, String)> {
+    let world = model.shown();
+    let down = Vec::from_iter(world.nodes.iter().filter(|node| world.is_down(overview, node)));
+    match &down[..] {
+        _ if !world.seating.sides.is_empty() => Some((Tone::Bad, "Partition".into())),
+        _ if overview.leader.is_none() => Some((Tone::Warn, "No leader".into())),
+        [] => None,
+        [node] => Some((Tone::Bad, format!("{} is down", world.short_name(&node.name, NAME_CELLS_MAX)))),
+        all => Some((Tone::Bad, format!("{} nodes down", all.len()))),
+    }
+}
+
+/// Returns the tone of a problem. Red means that something is wrong now, and a node that is down or cut off is such a thing.
+pub(crate) fn tone(finding: &Finding) -> Tone {
+    let is_missing_node = finding.kind.is_connection_failure()
+        || matches!(finding.kind, Kind::Unreachable | Kind::CutOff | Kind::FaultInjected);
+    if is_missing_node { Tone::Bad } else { problems::tone(finding) }
+}

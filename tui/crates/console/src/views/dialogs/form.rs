@@ -1,0 +1,59 @@
+//! A form: its fields, what is wrong with them, and the command line that it makes.
+
+use raftdeck_text::{
+    cells::{clean, width},
+    tone::Tone,
+};
+
+use crate::{
+    model::{Model, form::Form},
+    style::text::fit,
+    views::widgets::canvas::{Canvas, Line, Span, edited, labelled, window},
+};
+
+const LABEL: usize = 16;
+
+pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
+    let count = form.entries.len();
+    let mut canvas = canvas.popup(form.spec.title, 74, count + 7);
+    let width = canvas.width();
+    // If not all fields fit, those around the current one are shown.
+    let room = canvas.height().saturating_sub(2).min(count);
+    let start = window(count, room, form.at);
+    canvas.below(1).lines((start..start + room).map(|at| field(model, form, at, width.saturating_sub(LABEL))));
+    let names = model.names(&form.entries[form.at].kind);
+    let (tone, note) = if !form.wrong.is_empty() {
+        (Tone::Bad, form.wrong.clone())
+    } else if !names.is_empty() {
+        (Tone::Dim, clean(&format!("known: {}", names.join(" "))))
+    } else {
+        let command = form.command(&model.verbs).ok();
+        (Tone::Dim, command.map_or(String::new(), |command| clean(&format!("same as: {}", command.line(&model.flags)))))
+    };
+    let note = labelled(Span::raw(""), &model.skin.span(tone, note), width);
+    canvas.below(2 + count).lines(note.into_iter().take(2));
+    let keys = match &form.entries[form.at] {
+        entry if entry.is_flag => "space set or clear   ",
+        entry if entry.is_verbatim => "ctrl-o $EDITOR   ",
+        _ => "",
+    };
+    canvas.text(4 + count, Tone::Dim, &format!("{keys}enter continue   tab next field   esc cancel"));
+}
+
+fn field(model: &Model, form: &Form, at: usize, room: usize) -> Line<'static> {
+    let skin = &model.skin;
+    let (entry, is_current) = (&form.entries[at], at == form.at);
+    let label = skin.span(if is_current { Tone::Focus } else { Tone::Dim }, format!("{:<LABEL$}", entry.label));
+    let [before, mut cursor, after] = edited(skin, &entry.text, room);
+    if !is_current {
+        cursor = Span::raw(cursor.content);
+    }
+    let used = before.width() + cursor.width() + after.width();
+    let aside = match is_current.then(|| entry.completion(&model.names(&entry.kind))).flatten() {
+        Some(whole) => clean(&format!("  {whole} (right arrow completes)")),
+        _ if entry.value().is_empty() => format!(" {}", entry.hint),
+        _ => String::new(),
+    };
+    let aside = fit(&aside, width(&aside).min(room.saturating_sub(used)), false);
+    Line::from(vec![label, before, cursor, after, skin.span(Tone::Dim, aside)])
+}

@@ -1,0 +1,128 @@
+//! Lays out the columns of the logs pane: which entries it shows, which of them have room for a name, and how wide each is.
+
+use std::collections::BTreeSet;
+
+use raftdeck_cluster::world::{
+    World,
+    log::{
+        entries::{EntryId, Fate},
+        replication::reference,
+    },
+    node::Node,
+    overview::Overview,
+};
+use raftdeck_shared::ids::Index;
+use raftdeck_types::ordered::Collect as _;
+
+use super::columns::{Column, folded, newest, with_pinned};
+use crate::model::Model;
+
+/// The least cells of an entry without a name, and the least and the most cells of one with a name. One more cell separates entries.
+const UNNAMED_CELLS_MIN: usize = 2;
+const NAMED_CELLS_MIN: usize = 7;
+const NAMED_CELLS_MAX: usize = 11;
+
+/// Names leave room for this many entries: enough to show where logs part, and how they end.
+const COLUMNS_MIN: usize = 7;
+
+/// On the stage, this many of the newest jobs stay in view, however many other entries follow them.
+const PINNED_JOBS: usize = 3;
+
+/// The first entry of a term stays in view until this many follow it.
+const NEW_TERM_ENTRIES: u64 = 30;
+
+/// Entries before the place where the logs part.
+const BEFORE: u64 = 1;
+
+/// A column with its place.
+#[derive(Clone, Copy)]
+pub(crate) struct Field {
+    pub(crate) column: Column,
+    /// Its first cell, counted from that of the first column.
+    pub(crate) start: usize,
+    pub(crate) cells: usize,
+    pub(crate) has_name: bool,
+}
+
+/// Chooses the columns for the logs of these nodes. Names go to jobs that are in doubt first, on the stage then to other jobs and
+/// writes, and then to the newest entries.
+pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells: usize) -> Vec<Field> {
+    let world = model.shown();
+    let highest_term = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term).max();
+    let unnamed_cells =
+        highest_term.unwrap_or_default().to_string().len().clamp(UNNAMED_CELLS_MIN, NAMED_CELLS_MIN - 1);
+    let narrow = unnamed_cells + 1;
+    let for_names = if world.entries.is_empty() { 0 } else { cells * 3 / 5 };
+    let room = ((cells - for_names) / narrow).max(COLUMNS_MIN).min(cells / narrow);
+    let mut columns = match model.log_held {
+        Some(held) => newest(held.0, room),
+        None => following(world, overview, nodes.iter().copied(), room),
+    };
+    if model.is_stage() && model.log_held.is_none() {
+        let is_in_a_log = |job: &EntryId| nodes.iter().any(|node| node.log.term_at(job.index) == Some(job.term));
+        let jobs = world.entries.with_jobs().rev().filter(is_in_a_log).take(PINNED_JOBS);
+        columns = with_pinned(columns, &jobs.map(|job| job.index).collect_set());
+    }
+    columns.dedup_by(|next, column| matches!((column, next), (Column::Fold(_), Column::Fold(_))));
+
+    let entries =
+        |index: Index| nodes.iter().filter_map(move |node| Some(EntryId { term: node.log.term_at(index)?, index }));
+    let mut named = Vec::from_iter(columns.iter().rev().filter_map(|column| match column {
+        Column::Entry(index) => entries(*index).any(|id| world.entries.name(id, 0).is_some()).then_some(*index),
+        Column::Fold(_) => None,
+    }));
+    if model.is_stage() {
+        named.sort_by_cached_key(|index| !entries(*index).any(|id| world.entries.noun(id).is_some()));
+    }
+    named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
+    let spare = cells.saturating_sub(columns.len() * narrow);
+    named.truncate(spare / (NAMED_CELLS_MIN - unnamed_cells));
+    // Odd widths centre most names, and change less often as entries arrive.
+    let named_cells = ((unnamed_cells + spare / named.len().max(1)).min(NAMED_CELLS_MAX) - 1) | 1;
+
+    let mut start = 0;
+    let mut fields = Vec::new();
+    for column in columns {
+        let has_name = named.contains(&column.index());
+        let cells = if has_name { named_cells } else { unnamed_cells };
+        fields.push(Field { column, start, cells, has_name });
+        start += cells + 1;
+    }
+    fields
+}
+
+/// Whether an entry has a job or a write that is stored, and not committed.
+fn is_in_doubt(world: &World, overview: &Overview, entry: EntryId) -> bool {
+    let is_followed = world.entries.noun(entry).is_some();
+    is_followed && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
+}
+
+/// Returns the newest entries, and the first of the newest term and the first that a node lacks or has of another term.
+fn following<'a>(
+    world: &'a World,
+    overview: &Overview,
+    nodes: impl Iterator<Item = &'a Node> + Clone,
+    room: usize,
+) -> Vec<Column> {
+    let end = world.last_index().0;
+    let Some(longest) = reference(world, overview) else { return newest(end, room) };
+    let members = nodes.filter(|node| !world.gone(node)).chain([longest]);
+    let members = || members.clone().filter_map(|node| Some((node, node.last_status()?)));
+    let mut starts = BTreeSet::new();
+    for (node, status) in members() {
+        starts.extend(node.log.changes().chain([status.commit, status.last].map(|index| index.saturating_add(1))));
+    }
+    let parts = |index: &&u64| {
+        let index = Index(**index);
+        let differs = |node: &Node, term| node.log.term_at(index).is_some_and(|own| own != term);
+        let term = longest.log.term_at(index);
+        term.is_some_and(|term| members().any(|(node, status)| index.0 > status.last || differs(node, term)))
+    };
+    let parted = starts.iter().find(parts).copied().unwrap_or(end);
+    let term_start =
+        longest.log.newest_term().map(|index| index.0).filter(|start| end.saturating_sub(*start) <= NEW_TERM_ENTRIES);
+    let first = parted.min(term_start.unwrap_or(end)).saturating_sub(BEFORE).max(1);
+    // A job in doubt is not folded away.
+    starts.extend(world.entries.with_jobs().find(|job| is_in_doubt(world, overview, *job)).map(|job| job.index.0));
+    folded(&starts, first.min(end), end, room)
+}

@@ -1,0 +1,340 @@
+//! The logs side by side, by index: what each node has stored and committed, and what the leader knows of that.
+//!
+//! An entry's colour is its term, and it is filled once its node knows that it is committed. An entry that the leader will overwrite
+//! is red and struck through. An entry that no status has shown is a question mark, and those that a snapshot has replaced are one block.
+//! With fewer rows than nodes, equal logs share a row.
+
+pub(super) mod bar;
+pub(super) mod columns;
+pub(super) mod fields;
+
+use raftdeck_cluster::world::{
+    fact::Slot,
+    log::{
+        entries::EntryId,
+        replication::{conflicts, keeps_up, reference},
+    },
+    node::Node,
+    overview::Overview,
+    status::Status,
+};
+use raftdeck_shared::{
+    ids::{Index, NodeId},
+    wire::Role,
+};
+use raftdeck_text::{cells::width, tone::Tone};
+use raftdeck_types::ordered::Order as _;
+use ratatui::layout::{Margin, Rect};
+
+use self::{columns::Column, fields::Field};
+use super::{
+    in_group, is_lit, node_state,
+    overview::nodes::listed,
+    widgets::{
+        canvas::{Canvas, Line, Span},
+        log_cell::{self, centred},
+    },
+};
+use crate::{
+    model::{Hit, Model, view::Pane},
+    style::{
+        text::fit,
+        theme::{Fill, Surface, Theme},
+    },
+};
+
+/// How long an entry lights up when it is committed, in the cluster's time, and how long an overwritten one stays.
+const COMMIT_LIGHT_MS: u64 = 600;
+const OVERWRITTEN_MS: u64 = 800;
+
+/// The cells of the longest role, with a space before it.
+const ROLE_CELLS: usize = 14;
+
+/// A narrower pane leaves out the roles.
+const WIDTH_WITH_ROLES: usize = 76;
+
+/// From this width on, the titles of the indexes are written out.
+const WIDTH_WORDY: usize = 110;
+
+/// The log of a node, and the nodes that have the same one.
+struct Row<'a> {
+    slot: Slot,
+    node: &'a Node,
+    same: Vec<&'a Node>,
+}
+
+/// Returns the rows in which this many logs have their indexes above them, and an empty row below each.
+pub(super) fn spaced_rows(logs: usize) -> usize {
+    1 + 2 * logs
+}
+
+struct Logs<'a> {
+    model: &'a Model,
+    overview: &'a Overview,
+    leader: Option<&'a Node>,
+    rows: Vec<Row<'a>>,
+    /// The cell at which the entries begin.
+    indent: usize,
+    fields: Vec<Field>,
+    /// The titles of the commit index, the match index and the next index, each as wide as its column.
+    figures: [String; 3],
+}
+
+/// With `has_job_line`, the last row follows a job. Otherwise the lower border does, for a job of this console.
+pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut pane: Canvas<'_>) {
+    let Some(room) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
+    let (world, skin) = (model.shown(), &model.skin);
+    let title = in_group(model, Pane::Logs.title());
+    pane.frame(&title, Tone::Dim, "");
+    let mut canvas = pane.part(pane.area.inner(Margin::new(1, 0)));
+    let replicas = world.nodes.iter().filter(|node| world.has_replica(node)).count();
+    let has_index_row = room > replicas;
+    let logs = Logs::new(model, overview, room - usize::from(has_index_row), canvas.width());
+
+    if has_index_row {
+        logs.draw_terms(width(&title), &mut canvas);
+        canvas.text_at(2, 1, Tone::Dim, "index");
+    }
+    logs.draw_indexes(usize::from(has_index_row), width(&title), &mut canvas);
+    let is_spaced = room >= spaced_rows(logs.rows.len());
+    for (at, row) in logs.rows.iter().enumerate() {
+        let top = 1 + usize::from(has_index_row) + if is_spaced { 2 * at } else { at };
+        let band = Rect { y: canvas.area.y + top as u16, height: 1 + u16::from(is_spaced), ..canvas.area };
+        let mut band = canvas.part(band);
+        if let Some(tone) = node_state::side(overview, row.node).filter(|_| !world.seating.sides.is_empty()) {
+            band.fill(skin.tint(tone, 9));
+        }
+        logs.draw_row(row, band.row(0));
+    }
+
+    let job = match model.register.as_ref().and_then(|register| register.shown.as_ref()) {
+        Some((_, request)) if model.playback.is_none() => request.sentence(),
+        _ => world.followed_job(overview, model.is_stage()),
+    };
+    let job = match model.log_held {
+        Some(held) => vec![(Tone::You, format!("up to {held}, newest {} (G)", world.last_index()))],
+        None if model.lesson.is_some() => Vec::new(),
+        None => job,
+    };
+    if !job.is_empty() {
+        let phrases = job.into_iter().map(|(tone, text)| skin.span(tone, format!(" {text}")));
+        canvas.overlay(1, 1 + room, Line::from_iter(phrases.chain([Span::raw(" ")])));
+    }
+}
+
+impl<'a> Logs<'a> {
+    fn new(model: &'a Model, overview: &'a Overview, room: usize, cells: usize) -> Logs<'a> {
+        let world = model.shown();
+        let rows = rows(model, overview, room);
+        let name_cells = world.nodes.iter().map(|node| width(&node.name)).max().unwrap_or(2).clamp(2, 12);
+        let label_cells = if cells >= WIDTH_WITH_ROLES { name_cells + ROLE_CELLS } else { (name_cells + 2).max(9) };
+        let indent = 2 + label_cells + 1;
+        let digits = world.last_index().0.saturating_add(1).to_string().len();
+        let titles = if cells >= WIDTH_WORDY {
+            [" commit", "  match index", "  next index"]
+        } else {
+            ["commit", "match", "next"]
+        };
+        let figures = titles.map(|title| format!(" {title:>digits$}"));
+        let entry_cells = cells.saturating_sub(indent + figures.concat().len());
+        let fields = fields::choose(model, overview, &Vec::from_iter(rows.iter().map(|row| row.node)), entry_cells);
+        let leader = overview.leader.and_then(|slot| world.node(slot));
+        Logs { model, overview, leader, rows, indent, fields, figures }
+    }
+
+    /// Names each term in the upper border, above its first entry in the leader's log.
+    fn draw_terms(&self, title_cells: usize, canvas: &mut Canvas<'_>) {
+        let skin = &self.model.skin;
+        let mut free_until = canvas.width().saturating_sub(1);
+        if let Some(leader) = self.leader.filter(|_| canvas.width() >= WIDTH_WORDY) {
+            let note = skin
+                .span(Tone::Dim, format!(" kept by the leader {} ", self.model.shown().short_name(&leader.name, 8)));
+            free_until -= note.width();
+            canvas.overlay_right(1, 0, note.into());
+        }
+        let Some(newest) = reference(self.model.shown(), self.overview) else { return };
+        let term_of = |field: &Field| newest.log.term_at(field.column.index());
+        // The newest terms matter most, so older ones give way.
+        for run in self.fields.chunk_by(|a, b| term_of(a) == term_of(b)).rev() {
+            let Some(term) = term_of(&run[0]) else { continue };
+            let start = self.indent + run[0].start - 1;
+            let labels = [format!(" term {} ", term.0), format!(" {term} ")];
+            if let Some(label) =
+                labels.iter().find(|label| start > title_cells + 2 && start + label.len() <= free_until)
+            {
+                canvas.text_at(start, 0, Tone::Term(term.0), label);
+                free_until = start + 1;
+            }
+        }
+    }
+
+    /// Writes the indexes of the entries and the titles of the figures into a row, which may be the upper border.
+    fn draw_indexes(&self, row: usize, title_cells: usize, canvas: &mut Canvas<'_>) {
+        let shown = if self.leader.is_some() { self.figures.concat() } else { self.figures[0].clone() };
+        let figures_start = canvas.width().saturating_sub(self.figures.concat().len() + 1);
+        canvas.text_at(figures_start, row, Tone::Dim, &format!("{shown} "));
+        if row == 0 && self.indent > title_cells + 12 {
+            canvas.text_at(self.indent - " index ".len() - 1, 0, Tone::Dim, " index ");
+        }
+        let mut free_until = figures_start + 1;
+        for field in self.fields.iter().rev() {
+            let Column::Entry(index) = field.column else { continue };
+            let label = format!(" {index} ");
+            let start = (self.indent + field.start + field.cells / 2).saturating_sub(label.len() / 2);
+            if start + label.len() <= free_until {
+                canvas.text_at(start, row, Tone::Dim, &label);
+                free_until = start + 1;
+            }
+        }
+    }
+
+    fn draw_row(&self, row: &Row<'_>, mut canvas: Canvas<'_>) {
+        let skin = &self.model.skin;
+        canvas.hit(0, 0..usize::MAX, Hit::Node(row.slot));
+        canvas.line(0, self.label(row));
+        let Some(status) = row.node.last_status() else { return };
+        let compacted = self.fields.partition_point(|field| field.column.index().0 < status.first);
+        if let Some(last) = self.fields[..compacted].last() {
+            let cells = last.start + last.cells;
+            let long = format!("snapshot up to {}", status.first - 1);
+            let text = [&*long, "snapshot", "snap"].into_iter().find(|text| text.len() <= cells).unwrap_or("s");
+            let style = if skin.is_painted() { skin.surface(Surface::Title) } else { skin.solid(Tone::Dim) };
+            canvas.overlay(self.indent, 0, Span::styled(centred(text, cells), style).into());
+        }
+        for field in &self.fields[compacted..] {
+            let area = Rect {
+                x: canvas.area.x + (self.indent + field.start) as u16,
+                width: field.cells as u16,
+                ..canvas.area
+            };
+            self.draw_entry(row, status, *field, canvas.part(area));
+        }
+
+        let progress_of = |node: &&Node| {
+            let peer = self.leader?.last_status()?.peer(node.id?)?;
+            Some((peer.match_index, peer.next_index))
+        };
+        // Nodes that share a row may have different indexes at the leader.
+        let progress = progress_of(&row.node).filter(|own| row.same.iter().all(|node| progress_of(node) == Some(*own)));
+        let numbers = [Some(status.commit), progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
+        let cell = |(number, title): (Option<u64>, &String)| {
+            let text = number.map(|number| number.to_string()).unwrap_or_default();
+            skin.span(if row.node.live() { Tone::Plain } else { Tone::Dim }, fit(&text, title.len(), true))
+        };
+        canvas.overlay_right(1, 0, Line::from_iter(numbers.into_iter().zip(&self.figures).map(cell)));
+    }
+
+    fn draw_entry(&self, row: &Row<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
+        let (model, skin, node) = (self.model, &self.model.skin, row.node);
+        let index = field.column.index();
+        let own = node.log.term_at(index);
+        let discard =
+            node.last_discard.as_ref().filter(|discard| model.animation(discard.at.run_ms, OVERWRITTEN_MS) < 1.0);
+        let overwritten = discard.and_then(|discard| discard.term_at(index));
+        let Some(term) = overwritten.or(own) else {
+            let mark = if index.0 > status.last { skin.glyphs.missing } else { "?" };
+            return canvas.overlay(0, 0, Span::styled(centred(mark, field.cells), skin.faint()).into());
+        };
+        let is_lit_up = node
+            .last_commit
+            .is_some_and(|(before, at)| index.0 > before && model.shown().age_ms(at.unix_ms) < COMMIT_LIGHT_MS);
+        let fill = if overwritten.is_some() || self.leader.is_some_and(|leader| conflicts(node, leader, index)) {
+            Fill::Conflicting
+        } else if index.0 > status.commit {
+            Fill::Uncommitted
+        } else if is_lit_up {
+            Fill::JustCommitted
+        } else {
+            Fill::Committed
+        };
+        let entry = EntryId { term, index };
+        let cell = match field.column {
+            Column::Fold(_) if fill == Fill::Conflicting => skin.span(Tone::Bad, skin.glyphs.fold).into(),
+            Column::Fold(_) => skin.span(Tone::Term(term.0), skin.glyphs.fold).into(),
+            Column::Entry(_) => {
+                canvas.drawn.entries.push((canvas.area, row.slot, entry));
+                let mut name = model.entry_name(entry, field.cells).filter(|_| field.has_name);
+                // Without colours, the first entry of each term says which it is.
+                let is_first = field.start == 0 || node.log.term_at(Index(index.0.saturating_sub(1))) != Some(term);
+                if let Some(name) = name.as_mut().filter(|_| skin.theme == Theme::Mono && is_first) {
+                    let both = format!("{term} {name}");
+                    *name = if both.len() <= field.cells { both } else { term.to_string() };
+                }
+                log_cell::boxed(skin, term.0, fill, name.as_deref(), field.cells)
+            }
+        };
+        canvas.overlay(0, 0, cell);
+    }
+
+    /// Returns the name and the role of a node, or the names of the nodes that share a row.
+    fn label(&self, row: &Row<'_>) -> Line<'static> {
+        let (model, world, skin) = (self.model, self.model.shown(), &self.model.skin);
+        let cells = self.indent - 3;
+        let all = Vec::from_iter(row.same.iter().map(|node| &*node.name)).join(" ");
+        let names = match row.same.len() {
+            1 => world.short_name(&all, cells.min(12)),
+            count if count == world.nodes.len() => format!("all {count}"),
+            _ if width(&all) + 2 <= cells => all,
+            count => [format!("{} and {} more", row.node.name, count - 1), format!("{count} nodes")]
+                .into_iter()
+                .find(|names| width(names) <= cells)
+                .unwrap_or_default(),
+        };
+        let (role, tone) = node_state::role(model, self.overview, row.slot);
+        let room = cells.saturating_sub(width(&names) + 1);
+        let after = match node_state::mark(model, self.overview, row.node) {
+            _ if row.same.len() > 1 => Span::raw(""),
+            _ if width(&role) <= room && tone == Tone::Plain => skin.span(Tone::Dim, role),
+            _ if width(&role) <= room => skin.strong(tone, role),
+            mark => mark.map(|(mark, tone)| skin.span(tone, mark)).unwrap_or_default(),
+        };
+        let name_tone = if row.same.iter().any(|node| is_lit(model, node)) { Tone::Cursor } else { Tone::Title };
+        let is_chosen = row.slot.0 == model.cursor && model.focus == Pane::Logs;
+        let cursor = skin.span(Tone::You, if is_chosen { skin.glyphs.cursor } else { " " });
+        Line::from(vec![cursor, Span::raw(" "), skin.span(name_tone, names), Span::raw(" "), after])
+    }
+}
+
+/// Returns the rows that fit. In a partition, they are in the order of the picture.
+fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<Row<'a>> {
+    let world = model.shown();
+    let all = listed(model, overview, usize::MAX, |node| world.has_replica(node));
+    let mut all = Vec::from_iter(all.map(|(slot, node)| Row { slot, node, same: vec![node] }));
+    let seated: Vec<NodeId> = world.seating.sides.concat();
+    all.order_by_key(|row| seated.iter().position(|id| Some(*id) == row.node.id));
+    if all.len() <= room {
+        return all;
+    }
+    all.retain(|row| !world.gone(row.node));
+    all.order_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
+    // Under load, the logs of a leader and its followers always differ by what is in flight.
+    let end = |node: &Node| {
+        let keeps_up = !model.is_stage() && keeps_up(world, overview, node);
+        (!keeps_up).then(|| (node.live(), overview.side(node), node.last_status().map(Status::log_end)))
+    };
+    let standing = |node: &Node| node.last_status().map(|status| (status.role() == Role::Leader, status.commit));
+    let mut rows = merged(&all, |a, b| end(a) == end(b) && (!model.is_stage() || standing(a) == standing(b)));
+    if rows.len() > room {
+        rows = merged(&all, |a, b| end(a) == end(b));
+    }
+    if let Some(others) = rows.get_mut(1..) {
+        let is_pointed_at =
+            |node: &&Node| is_lit(model, node) || world.nodes.get(model.cursor).is_some_and(|at| at.id == node.id);
+        if others.len() >= room {
+            others.order_by_key(|row| !row.same.iter().any(is_pointed_at));
+        }
+    }
+    rows.truncate(room);
+    rows
+}
+
+fn merged<'a>(all: &[Row<'a>], may_share: impl Fn(&Node, &Node) -> bool) -> Vec<Row<'a>> {
+    let mut rows: Vec<Row<'_>> = Vec::new();
+    for &Row { slot, node, .. } in all {
+        match rows.iter_mut().find(|known| may_share(known.node, node)) {
+            Some(known) => known.same.push(node),
+            None => rows.push(Row { slot, node, same: vec![node] }),
+        }
+    }
+    rows
+}

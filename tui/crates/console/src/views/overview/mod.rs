@@ -1,0 +1,128 @@
+//! The overview. It answers, in this order: is anything wrong, who leads, do the logs agree, is work flowing?
+//!
+//! The nodes and the queues get their rows first. If the queues leave enough room, the picture stands beside them.
+
+pub(super) mod bands;
+pub(super) mod depth;
+pub(super) mod groups;
+pub(super) mod nodes;
+pub(super) mod problems;
+pub(super) mod queues;
+pub(super) mod work;
+
+use raftdeck_cluster::world::work::queues::Queue;
+use ratatui::layout::{Constraint::Length, Layout, Rect};
+
+use super::{
+    FILL,
+    panes::{Panes, Spare},
+    picture::Picture,
+    rows,
+    widgets::canvas::Canvas,
+};
+use crate::model::view::Pane;
+
+/// The upper and the lower border of a panel.
+const BORDERS: usize = 2;
+
+/// From this height on, the problems and the graph have more rows.
+const HEIGHT_TALL: usize = 34;
+
+/// The smallest picture that is worth showing, and the least width of the panels beside it.
+const PICTURE_WIDTH_MIN: u16 = 56;
+const PICTURE_HEIGHT_MIN: usize = 22;
+const TABLES_WIDTH_MIN: u16 = 60;
+
+/// The table of groups takes the place of the picture if it gets this width.
+const GROUPS_WIDTH_MIN: u16 = 72;
+
+const EVENTS_HEIGHT_MIN: usize = 5;
+
+/// The heights of the graph: the least on a low screen and on a tall one, and the greatest.
+const GRAPH_HEIGHT_LOW: usize = 5;
+const GRAPH_HEIGHT_TALL: usize = 7;
+const GRAPH_HEIGHT_MAX: usize = 19;
+
+pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
+    let Panes { model, overview, .. } = panes;
+    let findings = panes.findings.unwrap_or_default();
+    let is_tall = canvas.height() >= HEIGHT_TALL;
+    let banner = Rect { height: if is_tall { 5 } else { 2 }, ..canvas.area };
+    let problem_rows = problems::draw(model, overview, findings, canvas.part(banner));
+    let mut canvas = canvas.below(problem_rows);
+
+    let queues = model.shown().worst_queues_first(findings);
+    match side_pane(panes, queues.len(), canvas.area) {
+        Some((pane, area)) if [Pane::Nodes, pane].contains(&model.focus) => {
+            panes.draw(pane, canvas.part(area));
+            draw_beside(panes, &queues, area, canvas);
+        }
+        _ => draw_stacked(panes, &queues, if is_tall { GRAPH_HEIGHT_TALL } else { GRAPH_HEIGHT_LOW }, canvas),
+    }
+}
+
+fn nodes_height(panes: Panes<'_>) -> usize {
+    panes.model.shown().nodes.len().max(1) + BORDERS
+}
+
+fn queues_height(queues: usize) -> usize {
+    queues.max(2) + BORDERS
+}
+
+/// Returns the picture or the groups with their place, if all nodes and all queues fit beside them.
+fn side_pane(panes: Panes<'_>, queues: usize, area: Rect) -> Option<(Pane, Rect)> {
+    let all = usize::from(area.height);
+    let needed = (nodes_height(panes) + queues_height(queues) + EVENTS_HEIGHT_MIN).max(PICTURE_HEIGHT_MIN);
+    if area.width < TABLES_WIDTH_MIN + PICTURE_WIDTH_MIN || needed + GRAPH_HEIGHT_TALL > all {
+        return None;
+    }
+    let height = needed.max(all - (all * 41 / 100).min(GRAPH_HEIGHT_MAX)) as u16;
+    let width = (area.width * 49 / 100).min(area.width - TABLES_WIDTH_MIN);
+    let place = Rect { x: area.right() - width, width, height, ..area };
+    if panes.model.shown().has_groups() && width >= GROUPS_WIDTH_MIN {
+        return Some((Pane::Groups, place));
+    }
+    Picture::new(panes.model, panes.overview, place).map(|_| (Pane::Links, place))
+}
+
+fn draw_beside(panes: Panes<'_>, queues: &[Queue<'_>], side: Rect, mut canvas: Canvas<'_>) {
+    let left = Rect { width: side.x - canvas.area.x, height: side.height, ..canvas.area };
+    let heights = [Length(nodes_height(panes) as u16), Length(queues_height(queues.len()) as u16), FILL];
+    let [nodes, queues_area, events] = rows(left, heights);
+    panes.draw(Pane::Nodes, canvas.part(nodes));
+    queues::draw(panes.model, queues, canvas.part(queues_area));
+    panes.draw(Pane::Events, canvas.part(events));
+    work::draw(panes.model, queues, canvas.below(side.height.into()));
+}
+
+/// Hands out the rows in rounds, so that each panel has its essentials before another gets more.
+fn draw_stacked(panes: Panes<'_>, queues: &[Queue<'_>], graph_height_min: usize, mut canvas: Canvas<'_>) {
+    let all = canvas.height();
+    let all_nodes = nodes_height(panes);
+    let [mut nodes, mut middle, mut graph] = [0; 3];
+    let mut spare = Spare(all);
+    spare.grow(&mut nodes, all_nodes.min(3 + BORDERS));
+    spare.grow(&mut middle, 2 + BORDERS);
+    spare.grow_fully(&mut graph, 2 + BORDERS);
+    spare.grow(&mut nodes, all_nodes.min(5 + BORDERS));
+    spare.grow(&mut middle, 5 + BORDERS);
+    spare.grow_fully(&mut graph, graph_height_min);
+    spare.grow(&mut nodes, all_nodes.min(all * 3 / 10));
+    spare.grow(&mut middle, queues_height(queues.len()));
+    spare.grow(&mut nodes, all_nodes.min(all / 2));
+    if graph > 0 {
+        spare.grow(&mut graph, (all * 41 / 100).min(GRAPH_HEIGHT_MAX));
+    }
+
+    let [nodes, middle, graph] = rows(canvas.area, [Length(nodes as u16), FILL, Length(graph as u16)]);
+    panes.draw(Pane::Nodes, canvas.part(nodes));
+    // Any other pane takes all the room below the nodes while it has the focus.
+    if panes.model.focus != Pane::Nodes {
+        return panes.draw(panes.model.focus, canvas.below(nodes.height.into()));
+    }
+    let events_width = if middle.width >= 100 { (middle.width / 3).max(35) } else { middle.width * 2 / 5 };
+    let [left, right] = Layout::horizontal([FILL, Length(events_width)]).areas(middle);
+    queues::draw(panes.model, queues, canvas.part(left));
+    panes.draw(Pane::Events, canvas.part(right));
+    work::draw(panes.model, queues, canvas.part(graph));
+}

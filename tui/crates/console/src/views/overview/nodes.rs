@@ -1,0 +1,492 @@
+//! The nodes, one row each. A node that is gone keeps its last row, marked.
+//!
+//! The overview has few columns. Enlarged, the pane has all figures of Raft.
+
+use raftdeck_cluster::{
+    diagnosis::Kind,
+    faults,
+    health::quorum::{Nodes, VoteCount},
+    world::{
+        fact::{NEVER, Slot},
+        log::replication::{Difference, difference, log_ends},
+        node::{Conn, Disconnect, Node},
+        order::{Order, most_important},
+        overview::Overview,
+        status::{SLOW_MS, Status},
+    },
+};
+use raftdeck_shared::{ids::NodeId, wire::Role};
+use raftdeck_text::{
+    cells::{natural, width},
+    span_ms,
+    tone::Tone,
+    values,
+};
+use raftdeck_types::{JobState, ordered::Order as _};
+use ratatui::layout::Margin;
+
+use super::groups;
+use crate::{
+    model::{Hit, Model, view::Pane},
+    style::{
+        text::{count, grouped, shorten, span_us},
+        theme::Surface,
+    },
+    views::{
+        SLOW_US, is_lit, logs,
+        node_state::{self, side},
+        widgets::{
+            canvas::{Canvas, Line},
+            table::{self, Table, tint_row},
+        },
+    },
+};
+
+/// Cells of the election bar.
+const BAR: usize = 8;
+
+/// The greatest width of a column. Only the last one can be wider.
+const COLUMN_MAX: usize = 17;
+
+/// A text and its meaning.
+type Cell = (String, Tone);
+
+struct Column {
+    title: &'static str,
+    /// If not all columns fit, the one with the greatest weight is left out first, one of weight 0 never.
+    weight: u8,
+    /// Its least width.
+    width: usize,
+    is_number: bool,
+    cell: fn(&Row<'_>) -> Cell,
+}
+
+const fn text(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>) -> Cell) -> Column {
+    Column { title, weight, width, is_number: false, cell }
+}
+
+const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>) -> Cell) -> Column {
+    Column { title, weight, width, is_number: true, cell }
+}
+
+const LOG: &str = "log";
+const STATE: &str = "state";
+
+/// The bar of the log takes the width that the other columns leave, up to this.
+const LOG_CELLS_MAX: usize = 44;
+const LOG_CELLS_USUAL: usize = 12;
+
+const NAME: Column = text("", 0, 2, |row| row.name());
+const ROLE: Column = text("role", 0, 8, |row| node_state::role(row.model, row.overview, row.slot));
+const TERM: Column = number("term", 0, 4, |row| row.term());
+const LOG_BAR: Column = text(LOG, 0, 8, |_| none());
+const COMMIT: Column = number("commit", 1, 6, |row| row.commit());
+const TROUBLE: Column = text(STATE, 0, 7, |row| row.state());
+
+const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
+
+/// Role, term and log are those of the selected group.
+const BRIEF_WITH_GROUPS: [Column; 7] =
+    [NAME, text("leads", 2, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
+
+/// The columns in the order of the screen. The last one gets the remaining width.
+const DETAILED: [Column; 17] = [
+    NAME,
+    ROLE,
+    TERM,
+    text("voted", 10, 5, |row| row.voted()),
+    number("last", 2, 4, |row| row.reported(|s| plain(s.last.to_string()))),
+    COMMIT,
+    number("applied", 8, 7, |row| row.reported(|s| plain(s.applied.to_string()))),
+    number("match", 9, 5, |row| {
+        row.progress().filter(|(matched, _)| *matched > 0).map_or_else(none, |(matched, _)| plain(matched.to_string()))
+    }),
+    number("lag", 3, 4, |row| row.lag()),
+    number("contact", 5, 7, |row| row.last_contact()),
+    text("election", 4, BAR, |row| row.election_bar()),
+    number("", 7, 5, |row| (row.until_election().map_or(String::new(), |(left, _)| span_ms(left)), Tone::Dim)),
+    number("queue", 4, 5, |row| row.waiting()),
+    number("run", 6, 3, |row| row.node.last_status().map_or_else(none, |s| plain(count(s.executing)))),
+    number("fsync", 6, 5, |row| row.fsync()),
+    text("conn", 1, 9, |row| row.conn()),
+    text(STATE, 1, 14, |row| row.fault()),
+];
+
+fn plain(text: String) -> Cell {
+    (text, Tone::Plain)
+}
+
+fn none() -> Cell {
+    ("-".to_owned(), Tone::Dim)
+}
+
+pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
+    let world = model.shown();
+    let row = |(slot, node)| Row { model, overview, slot, node, has_replica: world.has_replica(node) };
+    let rows = Vec::from_iter(listed(model, overview, canvas.height().saturating_sub(2), |_| true).map(row));
+    let hidden = world.slots().filter(|(slot, _)| rows.iter().all(|shown| shown.slot != *slot));
+    let (tone, summary) = summary(model, overview, &Vec::from_iter(hidden.map(row)));
+    canvas.frame(Pane::Nodes.title(), Tone::Dim, "");
+    let mut canvas = canvas.part(canvas.area.inner(Margin::new(1, 0)));
+    let table = fitted(model, &rows, canvas.width());
+    table.draw_titles_in_border(Pane::Nodes.title(), "", &mut canvas);
+    for (at, row) in rows.iter().enumerate() {
+        let is_selected = row.slot.0 == model.cursor;
+        if is_selected {
+            canvas.row(1 + at).fill(model.skin.surface(Surface::Card));
+        }
+        tint_row(&mut canvas, 1 + at, row.tone());
+        let margin = table::margin(&model.skin, is_selected, model.marked.contains(&row.slot));
+        canvas.line(1 + at, table.row(margin, |column| row.cell(column)));
+        canvas.hit(1 + at, 0..usize::MAX, Hit::Node(row.slot));
+    }
+    if !summary.is_empty() {
+        canvas.overlay_right(
+            1,
+            canvas.height().saturating_sub(1),
+            model.skin.span(tone, format!(" {summary} ")).into(),
+        );
+    }
+}
+
+/// Returns the text in the lower border.
+fn summary(model: &Model, overview: &Overview, hidden: &[Row<'_>]) -> (Tone, String) {
+    let troubled = hidden.iter().filter(|row| matches!(row.state().1, Tone::Warn | Tone::Bad)).count();
+    if !model.marked.is_empty() {
+        (Tone::You, format!("{} marked", model.marked.len()))
+    } else if let Some(change) = change_of_members(model, overview) {
+        (Tone::Warn, change)
+    } else if troubled > 0 {
+        (Tone::Warn, format!("{} more, {troubled} not ok", hidden.len()))
+    } else if model.order != Order::default() {
+        (Tone::Dim, format!("by {}{}", model.order.by.name(), if model.order.reversed { ", reversed" } else { "" }))
+    } else if hidden.is_empty() {
+        (Tone::Dim, String::new())
+    } else {
+        (Tone::Plain, format!("{} more, all ok", hidden.len()))
+    }
+}
+
+/// Describes a change of members that is in flight: the old and the new ones, and what is missing to a majority of each.
+pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
+    let voters = &overview.network.voters;
+    let reached = overview.network.strongest();
+    let set = |label, nodes: &Nodes| {
+        let names: Vec<String> = nodes.iter().map(|node| model.shown().name(*node)).collect();
+        let share = VoteCount { have: nodes.intersection(&reached).count(), of: nodes.len() };
+        let missing = match share.needed().saturating_sub(share.have) {
+            0 => String::new(),
+            missing => format!(", {missing} MISSING"),
+        };
+        format!("{label} {}: {} of {}{missing}", names.join(" "), share.have, share.of)
+    };
+    (!voters.outgoing.is_empty()).then(|| format!("{}; {}", set("old", &voters.outgoing), set("new", &voters.current)))
+}
+
+fn fitted(model: &Model, rows: &[Row<'_>], room: usize) -> Table<&'static Column> {
+    let world = model.shown();
+    let widest = |column: &Column| rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
+    let all: &[Column] = if model.zoom {
+        &DETAILED
+    } else if world.has_groups() {
+        &BRIEF_WITH_GROUPS
+    } else {
+        &BRIEF
+    };
+    let measured = all.iter().map(|column| table::Column {
+        key: column,
+        title: match column.title {
+            LOG | "role" if world.has_groups() => format!("{} {}", world.group(), column.title),
+            title => title.to_owned(),
+        },
+        width: widest(column).clamp(column.width, COLUMN_MAX),
+        is_number: column.is_number,
+        weight: column.weight,
+    });
+    let mut table = Table::new(measured.collect(), 2, room);
+    table.widen(|column| column.title == LOG, LOG_CELLS_USUAL);
+    table.widen(|column| column.title == STATE, all.last().map_or(0, widest));
+    table.widen(|column| column.title == LOG, LOG_CELLS_MAX);
+    table
+}
+
+/// Returns the nodes that fit into so many rows, in the chosen order.
+pub(crate) fn listed<'a>(
+    model: &'a Model,
+    overview: &Overview,
+    rows: usize,
+    is_wanted: impl Fn(&Node) -> bool,
+) -> impl Iterator<Item = (Slot, &'a Node)> {
+    let mut order = model.order.of(model.shown(), overview);
+    order.retain(|slot| model.shown().node(*slot).is_some_and(&is_wanted));
+    most_important(model.shown(), overview, &mut order, Slot(model.cursor), rows);
+    order.into_iter().filter_map(|slot| Some((slot, model.shown().node(slot)?)))
+}
+
+/// A node, and what its cells depend on.
+struct Row<'a> {
+    model: &'a Model,
+    overview: &'a Overview,
+    slot: Slot,
+    node: &'a Node,
+    has_replica: bool,
+}
+
+impl Row<'_> {
+    /// The tone of the whole row.
+    fn tone(&self) -> Tone {
+        match node_state::role(self.model, self.overview, self.slot) {
+            (_, Tone::Bad) => Tone::Bad,
+            _ => self.state().1,
+        }
+    }
+
+    fn cell(&self, column: &table::Column<&'static Column>) -> Line<'static> {
+        let (model, skin) = (self.model, &self.model.skin);
+        if column.key.title == LOG
+            && self.difference().is_some()
+            && let Some(bar) = logs::bar::spans(model, self.overview, self.node, column.width)
+        {
+            return bar.into();
+        }
+        let (text, tone) = (column.key.cell)(self);
+        let is_name = tone == Tone::Title;
+        let is_selected = self.slot.0 == model.cursor;
+        Line::from(match tone {
+            // Without a background for the row, the cursor covers only the name, so that the row keeps its colours.
+            _ if is_name && (is_lit(model, self.node) || (is_selected && !skin.is_painted())) => {
+                skin.span(Tone::Cursor, text)
+            }
+            _ if is_name && self.tone() == Tone::Bad => skin.span(Tone::Bad, text),
+            // The values of a node that does not report are old.
+            Tone::Plain if !self.node.live() => skin.span(Tone::Dim, text),
+            Tone::Good => skin.strong(tone, text),
+            _ if column.key.title == STATE && self.tone() == Tone::Bad => {
+                skin.span(Tone::Bad, shorten(&text, column.width))
+            }
+            _ => skin.span(tone, shorten(&text, column.width)),
+        })
+    }
+
+    fn reported(&self, cell: impl Fn(&Status) -> Cell) -> Cell {
+        self.replica().map_or_else(none, cell)
+    }
+
+    fn commit(&self) -> Cell {
+        let ends = log_ends(self.model.shown(), self.overview, self.node).filter(|_| self.has_replica);
+        ends.map_or_else(none, |(_, commit)| plain(grouped(commit)))
+    }
+
+    fn replica(&self) -> Option<&Status> {
+        self.node.last_status().filter(|_| self.has_replica)
+    }
+
+    fn is_gone(&self) -> bool {
+        self.model.shown().gone(self.node)
+    }
+
+    fn name(&self) -> Cell {
+        (self.model.shown().short_name(&self.node.name, COLUMN_MAX), Tone::Title)
+    }
+
+    fn led_groups(&self) -> Cell {
+        match groups::sums(&self.overview.groups, self.node) {
+            [_, 0] => none(),
+            [_, led] => plain(values::count(led, "group")),
+        }
+    }
+
+    fn difference(&self) -> Option<Difference> {
+        if !self.has_replica || self.is_gone() {
+            return None;
+        }
+        difference(self.model.shown(), self.overview, self.node)
+    }
+
+    /// Says in words what is wrong with the node and its log.
+    fn state(&self) -> Cell {
+        let has_only_cuts = self
+            .node
+            .live_status()
+            .is_some_and(|status| self.has_faults() && status.faults.iter().all(|own| faults::cut(own).is_some()));
+        let trouble = match side(self.overview, self.node) {
+            Some(Tone::Bad) if self.node.live() => ("cut off".into(), Tone::Bad),
+            // The majority has the other ends of the cut links, and works.
+            Some(_) if has_only_cuts => none(),
+            _ => self.fault(),
+        };
+        let mut parts = Vec::from_iter((trouble != none()).then_some(trouble));
+        match self.difference() {
+            Some(Difference { conflicting: entries @ 1.., .. }) => {
+                parts.push((format!("{} in conflict", count(entries)), Tone::Bad));
+            }
+            Some(Difference { behind: entries @ 1.., .. }) => {
+                parts.push((format!("{} behind", grouped(entries)), Tone::Warn));
+            }
+            Some(_) if parts.is_empty() => return ("in sync".into(), Tone::Dim),
+            _ => {}
+        }
+        let Some((_, tone)) = parts.first() else { return none() };
+        (Vec::from_iter(parts.iter().map(|(text, _)| text.as_str())).join(", "), *tone)
+    }
+
+    /// The jobs that wait in the replicas of the node.
+    fn waiting(&self) -> Cell {
+        let of_groups = |s: &Status| {
+            s.groups
+                .iter()
+                .filter_map(|own| own.job_counts.get(JobState::Available as usize))
+                .fold(0, |sum: u64, jobs| sum.saturating_add(*jobs))
+        };
+        self.node
+            .last_status()
+            .map_or_else(none, |s| plain(count(of_groups(s).max(s.jobs().count(JobState::Available)))))
+    }
+
+    fn term(&self) -> Cell {
+        self.reported(|status| (status.term.to_string(), Tone::Term(status.term)))
+    }
+
+    /// Whether a node reports this problem of this one. Short peaks of lag and latency are normal under load.
+    fn has_problem(&self, kind: Kind) -> bool {
+        let mut all = self.model.shown().nodes.iter().filter_map(Node::live_status).flat_map(|status| &status.problems);
+        all.any(|problem| Some(NodeId(problem.node)) == self.node.id && Kind::of(problem) == kind)
+    }
+
+    fn has_faults(&self) -> bool {
+        self.node.last_status().is_some_and(|status| !status.faults.is_empty())
+    }
+
+    fn voted(&self) -> Cell {
+        self.reported(|s| {
+            if s.voted_for == 0 {
+                none()
+            } else {
+                plain(self.model.shown().short_name(&self.model.shown().name(NodeId(s.voted_for)), COLUMN_MAX))
+            }
+        })
+    }
+
+    /// Returns up to which entry the leader knows this node's log to match its own, and how many entries it is behind.
+    fn progress(&self) -> Option<(u64, u64)> {
+        let status = self.replica()?;
+        let leader = self.model.shown().node(self.overview.leader?)?.last_status()?;
+        let matched = leader.peer(status.id())?.match_index;
+        // The node's own status may be newer than what the leader knows. Its entries beyond its commit may be of another leader.
+        let (term, last) = status.log_end();
+        let is_same = leader.tail.term_at(last) == Some(term) || term.0 == leader.term;
+        let has = matched.max(if is_same { status.last } else { status.commit });
+        Some((matched, leader.last.saturating_sub(has)))
+    }
+
+    fn lag(&self) -> Cell {
+        match self.progress().filter(|_| !self.is_gone()) {
+            None => none(),
+            Some((_, 0)) => plain("0".into()),
+            Some((_, lag)) if !self.node.live() || self.has_faults() || self.has_problem(Kind::FollowerBehind) => {
+                (count(lag), Tone::Warn)
+            }
+            Some((_, lag)) => plain(count(lag)),
+        }
+    }
+
+    /// Returns how long ago the node heard the leader; if it is silent itself, how long ago it was heard.
+    fn last_contact(&self) -> Cell {
+        self.reported(|status| match status.role() {
+            _ if self.is_gone() => none(),
+            _ if !self.node.live() => (span_ms(self.node.age_ms(self.model.shown().now)), Tone::Warn),
+            Role::Leader => none(),
+            _ => (span_ms(status.heard_ms), if status.heard_ms > SLOW_MS { Tone::Warn } else { Tone::Plain }),
+        })
+    }
+
+    fn until_election(&self) -> Option<(u64, u64)> {
+        node_state::until_election(self.replica().filter(|_| self.node.live())?)
+    }
+
+    fn election_bar(&self) -> Cell {
+        let status = self.replica().filter(|_| self.node.live());
+        let Some((filled, tone)) = status.and_then(|status| node_state::election_bar(self.model, status, BAR)) else {
+            return none();
+        };
+        let glyphs = &self.model.skin.glyphs;
+        (glyphs.gauge.repeat(filled) + &glyphs.missing.repeat(BAR - filled), tone)
+    }
+
+    fn fsync(&self) -> Cell {
+        self.node.last_status().map_or_else(none, |status| match status.fsync_latency.filter(|_| self.node.live()) {
+            None => none(),
+            Some(latency) if latency.p99_us >= SLOW_US && (self.has_faults() || self.has_problem(Kind::SlowDisk)) => {
+                (span_us(latency.p99_us), Tone::Bad)
+            }
+            Some(latency) => plain(span_us(latency.p99_us)),
+        })
+    }
+
+    fn conn(&self) -> Cell {
+        let now = self.model.shown().now;
+        match &self.node.conn {
+            _ if self.is_gone() => none(),
+            Conn::Live => plain("live".into()),
+            Conn::Silent { .. } => (format!("{} ago", span_ms(self.node.age_ms(now))), Tone::Warn),
+            Conn::Connecting => ("connect".into(), Tone::Warn),
+            // A simulated node, which its scenario restarts.
+            Conn::Retrying { at_run_ms: NEVER, .. } => none(),
+            Conn::Retrying { at_run_ms, .. } => {
+                (format!("try {}", span_ms(at_run_ms.saturating_sub(now.run_ms))), Tone::Warn)
+            }
+            Conn::Foreign(_) => ("refused".into(), Tone::Bad),
+        }
+    }
+
+    fn fault(&self) -> Cell {
+        let world = self.model.shown();
+        match (&self.node.conn, &self.node.status) {
+            _ if self.is_gone() => ("left the cluster".into(), Tone::Dim),
+            (Conn::Retrying { cause: Some(Disconnect::OtherCluster), .. }, _) => ("other cluster".into(), Tone::Bad),
+            (Conn::Retrying { cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired), .. }, _) => {
+                ("access refused".into(), Tone::Warn)
+            }
+            (Conn::Retrying { .. }, _) if !world.is_down(self.overview, self.node) && self.node.failed => {
+                ("not reachable from here".into(), Tone::Warn)
+            }
+            (Conn::Retrying { cause: Some(Disconnect::NoProcess), .. }, _) => ("no process".into(), Tone::Warn),
+            (Conn::Retrying { why, .. }, _) => (why.clone(), Tone::Warn),
+            (Conn::Silent { .. }, _) => ("no contact".into(), Tone::Warn),
+            (Conn::Foreign(cluster), _) => (format!("belongs to {cluster}"), Tone::Bad),
+            (Conn::Live, Some((status, at))) if !status.faults.is_empty() => {
+                let is_cut = |peer| status.faults.iter().any(|fault| faults::cut(fault) == Some(NodeId(peer)));
+                let mut faults: Vec<String> = status
+                    .faults
+                    .iter()
+                    .map(|fault| match (faults::cut(fault), faults::peer(fault)) {
+                        (Some(peer), _) => world.name(peer),
+                        (None, Some(peer)) => format!("{}: {}", world.name(peer), faults::describe(fault)),
+                        (None, None) => faults::describe(fault),
+                    })
+                    .collect();
+                faults.order_by_key(|name| natural(name));
+                if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
+                    faults = vec!["all".into()];
+                }
+                let tone =
+                    side(self.overview, self.node).filter(|tone| *tone == Tone::Good).map_or(Tone::Bad, |_| Tone::Warn);
+                let age = world.now.run_ms.saturating_sub(at.run_ms);
+                let left = match status.faults.iter().map(|fault| fault.left_ms).max() {
+                    None | Some(NEVER) => String::new(),
+                    Some(left_ms) => format!("{} ", span_ms(left_ms.saturating_sub(age))),
+                };
+                (format!("{} {left}{}", self.model.skin.glyphs.cut, faults.join(" ")), tone)
+            }
+            (Conn::Live, Some((status, _))) if status.clock_ahead_ms != 0 => {
+                (format!("clock off by {}", span_ms(status.clock_ahead_ms.unsigned_abs())), Tone::Bad)
+            }
+            (Conn::Live, Some((status, _))) if status.disk_space.is_some_and(|space| space.is_low()) => {
+                ("low on disk space".into(), Tone::Bad)
+            }
+            (Conn::Live, _) if self.has_problem(Kind::SlowDisk) => ("slow disk".into(), Tone::Warn),
+            (Conn::Live, Some((status, _))) if status.draining.contains(&status.node) => ("draining".into(), Tone::Dim),
+            (Conn::Connecting | Conn::Live, _) => none(),
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! The first lines of the overview: the worst problems. Each line says who has the problem, what it is, and what to do.
+
+use std::collections::BTreeMap;
+
+use raftdeck_cluster::{
+    diagnosis::{Finding, Kind, Object},
+    faults,
+    world::{
+        fact::Slot,
+        log::replication::difference,
+        node::{Conn, Disconnect, Node},
+        overview::Overview,
+    },
+};
+use raftdeck_text::{cells::width, span_ms, tone::Tone};
+
+use crate::{
+    lists::{
+        nodes::RESTART,
+        problems::{LIST, row_id},
+    },
+    model::{Hit, Model, bindings::Action},
+    style::text::{fit, fit_name, shorten},
+    views::{
+        bars::verdict,
+        widgets::{
+            canvas::{Canvas, Line, Span},
+            table::tint_row,
+        },
+    },
+};
+
+const OBJECT_CELLS_MAX: usize = 16;
+
+/// The cells before the object, for the mark.
+const INDENT: usize = 3;
+
+/// The cells of the age with the spaces around it: `  for 1.2s `.
+const AGE_CELLS: usize = 11;
+
+/// The line of a new problem is solid for this long.
+const NEW_MS: u64 = 1_000;
+
+struct Row {
+    tone: Tone,
+    /// The problem to which it belongs.
+    id: String,
+    /// None if it continues the row above.
+    object: Option<String>,
+    text: String,
+    advice: String,
+    age: Option<String>,
+}
+
+/// Draws as many rows as the problems need and the canvas has. Returns their number.
+pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut canvas: Canvas<'_>) -> usize {
+    let skin = &model.skin;
+    let broken = model.shown().checks.broken.first();
+    if let Some(evidence) = broken {
+        tint_row(&mut canvas, 0, Tone::Bad);
+        canvas.text(0, Tone::Bad, &format!(" {} BROKEN {evidence}", skin.glyphs.down));
+    }
+    let above = usize::from(broken.is_some());
+    let first_seen = first_seen(model, findings);
+    let shown = &findings[..findings.len().min(canvas.height().saturating_sub(above))];
+    let names = Vec::from_iter(shown.iter().map(|finding| who_and_what(model, overview, finding).0));
+    let object_cells = names.iter().map(|name| width(name)).max().unwrap_or(0).min(OBJECT_CELLS_MAX);
+    let arrow = format!("  {} ", skin.glyphs.leads_to);
+    let room = canvas.width().saturating_sub(INDENT + object_cells + 2 + width(&arrow) + 1);
+    let rows = rows(model, overview, findings, room, canvas.height().saturating_sub(above));
+
+    // The remedies stand in a column if that cuts no text, and the ages come last.
+    let text_cells = rows.iter().filter(|row| row.object.is_some()).map(|row| width(&row.text)).max().unwrap_or(0);
+    let advice_cells = rows.iter().map(|row| width(&row.advice)).max().unwrap_or(0);
+    for (at, row) in rows.iter().enumerate() {
+        let own_cells = if text_cells + advice_cells <= room { text_cells } else { width(&row.text) };
+        let own_cells = own_cells.min(room.saturating_sub(width(&row.advice)));
+        let mark = if row.tone == Tone::Bad { skin.glyphs.down } else { "!" };
+        let mut line = match &row.object {
+            Some(object) => Line::from(vec![
+                skin.strong(row.tone, format!(" {mark} {}  ", fit_name(object, &names, object_cells, false))),
+                skin.span(
+                    if row.tone == Tone::Bad { Tone::Title } else { Tone::Plain },
+                    fit(&shorten(&row.text, own_cells), own_cells, false),
+                ),
+                skin.span(row.tone, arrow.clone()),
+                Span::raw(row.advice.clone()),
+            ]),
+            None => " ".repeat(INDENT + object_cells + 2).into(),
+        };
+        if row.object.is_none() {
+            line.push_span(shorten(&row.text, room + width(&arrow)));
+        }
+        if let Some(age) = row.age.as_ref().filter(|_| line.width() + AGE_CELLS <= canvas.width()) {
+            line.push_span(skin.span(Tone::Dim, fit(&format!("for {age} "), canvas.width() - line.width(), true)));
+        }
+        tint_row(&mut canvas, above + at, row.tone);
+        canvas.line(above + at, line);
+        if first_seen.get(&row.id).copied().flatten().is_some_and(|at_ms| model.now.run_ms < at_ms + NEW_MS) {
+            canvas.row(above + at).fill(skin.solid(row.tone));
+        }
+        canvas.hit(above + at, 0..usize::MAX, Hit::Row(&LIST, row.id.clone()));
+    }
+    canvas.drawn.problems_seen = model.is_live().then_some(first_seen);
+    above + rows.len()
+}
+
+/// Returns when each problem first appeared on the screen. One that was there when the overview opened has no such time.
+fn first_seen(model: &Model, findings: &[Finding]) -> BTreeMap<String, Option<u64>> {
+    let before = model.last_frame.problems_seen.as_ref().filter(|_| model.is_live());
+    let seen = |id: &String| before?.get(id).copied().unwrap_or(Some(model.now.run_ms));
+    findings.iter().map(row_id).map(|id| (id.clone(), seen(&id))).collect()
+}
+
+/// `room` is what a line has for the text and the advice together.
+fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, rows_max: usize) -> Vec<Row> {
+    let (shown, hidden) = findings.split_at(findings.len().min(rows_max));
+    let key = model.keys.label(LIST.name);
+    let mut rows = Vec::new();
+    // Each problem gets one line before any gets a second.
+    let mut spare = rows_max - shown.len();
+    for (at, finding) in shown.iter().enumerate() {
+        let (who, text) = who_and_what(model, overview, finding);
+        let mut below = Vec::from_iter(effects(model, finding));
+        let mut advice = remedy(model, finding, room.saturating_sub(width(&text)));
+        if at + 1 == shown.len() && !hidden.is_empty() {
+            advice = format!("{} more: press {key}", hidden.len());
+        } else if width(&text) + width(&advice) > room && finding.kind != Kind::FaultInjected {
+            below.insert(0, format!("{} {}", model.skin.glyphs.leads_to, remedy(model, finding, room)));
+            advice = format!("press {key}");
+        }
+        below.truncate(spare);
+        spare -= below.len();
+
+        let (tone, id) = (verdict::tone(finding), row_id(finding));
+        let age =
+            finding.since_ms.map(|since_ms| span_ms(model.shown().now.unix_ms.saturating_sub(since_ms).max(1000)));
+        rows.push(Row { tone, id: id.clone(), object: Some(who), text, advice, age });
+        let continued = |text| Row { tone, id: id.clone(), object: None, text, advice: String::new(), age: None };
+        rows.extend(below.into_iter().map(continued));
+    }
+    rows
+}
+
+fn who_and_what(model: &Model, overview: &Overview, finding: &Finding) -> (String, String) {
+    partition(model, overview, finding).unwrap_or_else(|| (finding.object.name().to_owned(), finding.headline()))
+}
+
+/// Describes an injected partition by its outcome. Returns `None` if there are other faults too, or more than two sides.
+fn partition(model: &Model, overview: &Overview, finding: &Finding) -> Option<(String, String)> {
+    let world = model.shown();
+    let [_, minority] = &overview.sides[..] else { return None };
+    let mut faults = world.nodes.iter().filter_map(Node::live_status).flat_map(|status| &status.faults);
+    let is_plain = world.health().has_quorum() && faults.all(|own| faults::cut(own).is_some());
+    if finding.kind != Kind::FaultInjected || !is_plain {
+        return None;
+    }
+    let nodes = Vec::from_iter(minority.iter().filter_map(|id| world.by_id(*id)));
+    let names = Vec::from_iter(nodes.iter().map(|node| &*node.name)).join(" ");
+    let differences = nodes.iter().filter_map(|node| difference(world, overview, node));
+    let doomed = match differences.map(|difference| difference.conflicting).max() {
+        None | Some(0) => String::new(),
+        Some(1) => "; 1 entry will be overwritten".to_owned(),
+        Some(entries) => format!("; {entries} entries will be overwritten"),
+    };
+    let who = if width(&names) <= OBJECT_CELLS_MAX { names } else { format!("{} nodes", nodes.len()) };
+    Some((who, format!("cut off (injected){doomed}")))
+}
+
+/// What follows from an injected fault is intended, and left out.
+fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
+    finding.effects.iter().filter(|_| finding.kind != Kind::FaultInjected).map(|effect| {
+        let object = if effect.object == finding.object { String::new() } else { format!("{}: ", effect.object) };
+        format!("{} {object}{}", model.skin.glyphs.border.bottom_left, effect.headline())
+    })
+}
+
+fn remedy(model: &Model, finding: &Finding, room: usize) -> String {
+    if finding.kind == Kind::FaultInjected && model.allows(Action::Heal) {
+        return format!("{} heals", model.keys.label("heal"));
+    }
+    // The line of the faults may be out of sight below that of the quorum.
+    if finding.kind == Kind::NoQuorum && model.shown().health().has_faults() && model.allows(Action::Heal) {
+        return format!("{} heals the faults", model.keys.label("heal"));
+    }
+    if let Object::Node(name) = &finding.object
+        && let Some(advice) = model.shown().called(name).and_then(|slot| restart_advice(model, slot))
+    {
+        return advice;
+    }
+    let remedy = finding.remedy();
+    if width(&remedy) <= room { remedy } else { finding.kind.hint().to_owned() }
+}
+
+/// Nothing needs to be investigated about a node that this console has killed, or can start.
+pub(crate) fn restart_advice(model: &Model, slot: Slot) -> Option<String> {
+    let node = model.shown().node(slot).filter(|node| !node.connected())?;
+    let is_killed = model.killed.contains(&slot);
+    let has_ended = is_killed || matches!(node.conn, Conn::Retrying { cause: Some(Disconnect::NoProcess), .. });
+    if !has_ended || !model.is_live() {
+        None
+    } else if !model.is_local || !model.allows(Action::OnNodes(RESTART)) {
+        is_killed.then(|| "you killed it; start it on its machine".to_owned())
+    } else if slot.0 == model.cursor && model.marked.is_empty() {
+        Some(format!("{} restarts it", model.keys.label("restart")))
+    } else {
+        Some(format!(":restart {}", node.name))
+    }
+}

@@ -1,0 +1,137 @@
+//! The graph of the overview. Completed jobs grow upwards and submitted ones downwards, on one scale, above a strip of failures.
+//!
+//! While the workers keep up, the two areas mirror each other. A low graph leaves out the submitted jobs.
+
+use raftdeck_cluster::world::work::{
+    queues::{Queue, failed},
+    throughput::Work,
+};
+use raftdeck_look::font;
+use raftdeck_text::tone::Tone;
+use ratatui::layout::{Constraint::Length, Margin, Rect};
+
+use super::bands;
+use crate::{
+    model::{Model, range::Range},
+    style::text::{count, fit, rate},
+    views::{
+        FILL,
+        bars::tally,
+        rows,
+        widgets::{
+            canvas::{Canvas, Line, Span},
+            graph::{self, Growth},
+        },
+    },
+};
+
+const TITLE: &str = "Jobs per second";
+
+/// The cells at the left for the present rates, and then for the numbers of the vertical axis.
+const LEGEND_CELLS: u16 = 17;
+const AXIS_CELLS: u16 = 5;
+
+/// The least rows of a graph that has the submitted jobs, and of one whose legend has large digits.
+const ROWS_MIRRORED: u16 = 9;
+const ROWS_LARGE_DIGITS: u16 = 11;
+
+/// The backlog grows if this much more is submitted than completed, and at least one job a second more.
+const GROWTH_FACTOR: f64 = 1.3;
+
+pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) {
+    let world = model.shown();
+    let present = world.work_per_s().filter(|_| world.live() > 0);
+    let inside = canvas.area.inner(Margin::new(1, 1));
+    if inside.is_empty() {
+        return;
+    }
+    let is_mirrored = inside.height >= ROWS_MIRRORED;
+    let note = match (&model.tally, present) {
+        (Some(tally), _) => tally::line(model, tally, canvas.width().saturating_sub(TITLE.len() + 9)),
+        (None, Some(work)) if !is_mirrored => submitted_note(model, work),
+        (None, _) => Line::default(),
+    };
+    canvas.panel(TITLE, note);
+
+    // A mirrored graph keeps its first row for the labels of the bands.
+    let labels_height = u16::from(is_mirrored);
+    let submitted_height = if is_mirrored { (inside.height - 2) / 2 } else { 0 };
+    let [_, completed, submitted, failures] =
+        rows(inside, [Length(labels_height), FILL, Length(submitted_height), Length(1)]);
+    // A few attempts fail in any healthy cluster.
+    let is_failing =
+        queues.iter().any(|queue| queue.problem.is_some() && queue.status.is_some_and(|status| failed(status) > 0));
+    if let Some(work) = present {
+        let legend = |area: Rect| Rect { x: area.x + 2, width: LEGEND_CELLS - 2, ..area };
+        let is_large = inside.height >= ROWS_LARGE_DIGITS;
+        draw_rate("completed", work.completed, Tone::Good, is_large, canvas.part(legend(completed)));
+        draw_rate("submitted", work.submitted, Tone::Dim, is_large, canvas.part(legend(submitted)));
+        let tone = if is_failing { Tone::Warn } else { Tone::Dim };
+        draw_rate("failed", work.failed, tone, false, canvas.part(legend(failures)));
+    }
+
+    let left = LEGEND_CELLS + AXIS_CELLS;
+    let plot = |area: Rect| Rect { x: area.x + left, width: area.width.saturating_sub(left + 1), ..area };
+    let range = Range::of_overview(world);
+    let series = world.work_series(range.ms / 1000, plot(inside).width.into());
+    let values = |of: fn(&Work) -> f64| series.iter().map(move |work| work.as_ref().map(of));
+    let highest = |work: &Work| if is_mirrored { work.completed.max(work.submitted) } else { work.completed };
+    let top = scale(graph::ceiling(series.iter().flatten().map(highest)));
+
+    let bands = bands::Bands::new(model, range, plot(inside));
+    bands.draw_faults(&mut canvas);
+    graph::draw_area(values(|work| work.completed), top, Tone::Good, Growth::Up, canvas.part(plot(completed)));
+    graph::draw_area(values(|work| work.submitted), top, Tone::Dim, Growth::Down, canvas.part(plot(submitted)));
+    let failures_top = values(|work| work.failed).flatten().fold(top / 2.0, f64::max);
+    graph::draw_area(values(|work| work.failed), failures_top, Tone::Warn, Growth::Up, canvas.part(plot(failures)));
+    bands.draw_elections(&mut canvas);
+    bands.draw_labels(is_mirrored, &mut canvas);
+
+    if series.iter().flatten().any(|work| *work != Work::default()) {
+        let top = count(top as u64);
+        let mut ticks = vec![(completed.bottom().saturating_sub(1), "0"), (completed.y, &*top)];
+        ticks.extend(is_mirrored.then(|| (submitted.bottom() - 1, &*top)));
+        for (y, text) in ticks {
+            let place = Rect { x: inside.x + LEGEND_CELLS, y, width: AXIS_CELLS - 1, height: 1 };
+            canvas.part(place).text(0, Tone::Dim, &fit(text, place.width.into(), true));
+        }
+    } else if series.iter().any(Option::is_some) {
+        let text = model.skin.span(Tone::Dim, format!("no work in the last {}", range.name));
+        canvas.part(plot(completed)).overlay_centred(usize::from(completed.height) / 2, text.into());
+    }
+}
+
+fn submitted_note(model: &Model, work: Work) -> Line<'static> {
+    let skin = &model.skin;
+    let mut note = Line::from(vec![skin.span(Tone::Title, rate(work.submitted)), skin.span(Tone::Dim, " submitted")]);
+    if work.submitted > (work.completed * GROWTH_FACTOR).max(work.completed + 1.0) {
+        note.push_span(skin.span(Tone::Warn, ", so the backlog grows"));
+    }
+    note
+}
+
+/// Draws a present rate with its name, in the middle of the rows of its area.
+fn draw_rate(name: &'static str, per_s: f64, tone: Tone, is_large: bool, mut canvas: Canvas<'_>) {
+    let skin = canvas.skin;
+    let number = rate(per_s);
+    let digits = font::large(&number, 1).filter(|_| is_large && skin.glyphs.has_blocks);
+    let lines = match digits {
+        Some(digits) => {
+            let digits = digits.into_iter().map(|row| Span::styled(row, skin.shade(tone, 100)).into());
+            Vec::from_iter(std::iter::once(skin.span(tone, name).into()).chain(digits))
+        }
+        None => {
+            let number = fit(&number, canvas.width().saturating_sub(name.len() + 1), true);
+            vec![Line::from(vec![skin.span(tone, name), skin.strong(tone, number)])]
+        }
+    };
+    let top = canvas.height().saturating_sub(lines.len()) / 2;
+    canvas.below(top).lines(lines);
+}
+
+/// Rounds a rate up to a whole number with at most two significant digits.
+fn scale(ceiling: f64) -> f64 {
+    let ceiling = (ceiling.ceil() as u64).max(1);
+    let decade = 10_u64.pow(ceiling.ilog10().saturating_sub(1));
+    ceiling.div_ceil(decade).saturating_mul(decade) as f64
+}

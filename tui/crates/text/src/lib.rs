@@ -1,0 +1,17 @@
+//! What people type and read: durations, times, sizes, names and payloads, and how wide a text is in a terminal.
+
+pub mod abbreviation;
+pub mod cells;
+pub mod excerpt;
+pub mod nearest;
+pub mod tone;
+pub mod values;
+pub mod zone;
+
+pub use self::{
+    excerpt::{add_bytes, excerpt},
+    values::{
+        clock, count, day, duration, format_duration, host, ms, now_ms, offset_ms, percent_ppm, shell_line, shell_path,
+        short_ms, span_ms,
+    },
+};

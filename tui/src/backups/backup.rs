@@ -1,0 +1,524 @@
+//! `backup`: copies the state of a running cluster to a file.
+//!
+//! The leader only says which entry was the last one at the time of the call. A follower that has it makes the copy; the
+//! leader does so if no follower can. The file gets its name when it is complete, checked and on the disk.
+//!
+//! Several groups are copied one after the other, each as of its own index.
+//!
+//! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
+//! a replica is left out. If no replica is intact, with or without a quorum, corrupt jobs are left out. The file records all this, so that
+//! `restore` reports it, too. Such a copy never replaces a file, which may be the last complete backup.
+
+mod room;
+mod rotation;
+
+use std::{
+    cmp::Reverse,
+    fs::File,
+    io::{self, IsTerminal as _, Seek as _, SeekFrom, Write as _},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+
+use anyhow::Context as _;
+use clap::Args;
+use futures_util::future::join_all;
+use raftdeck_admin::{
+    caller::Caller,
+    command::{Context, Execute, Impact, Outcome, Roles, roles},
+    connect::{CALL_TIMEOUT, Target, View, one_node},
+    failure::Failure,
+    members::read::name,
+    out::Out,
+    progress::ProgressLine,
+    signals::Signals,
+};
+use raftdeck_cluster::health::{groups::State, reports::selected_replica};
+use raftdeck_replica::storage::{Directory, rescue::salvage::Losses, snapshot::backup};
+use raftdeck_shared::{
+    client::ClientError,
+    ids::GroupId,
+    plain::plain,
+    wire::{BackupHeader, BackupRequest, BackupSource, Member, MembersReply, backup_part::Part},
+};
+use raftdeck_text::{ms, now_ms};
+use raftdeck_types::ordered::Order as _;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+use tonic::{Code, Status};
+
+use self::room::Room;
+use super::salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank};
+
+/// A command that takes longer says what it waits for.
+const SILENT_MAX: Duration = Duration::from_secs(1);
+
+/// A busy node may have the newest log, so it gets more time than for `status`.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A group that seems to have no quorum gets this time to show that it has one.
+const NO_QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A node that sends no part for so long hangs.
+const PART_TIMEOUT: Duration = Duration::from_secs(60);
+
+const DRAFT_PREFIX: &str = ".raftdeck-backup-";
+
+#[derive(Debug, Args)]
+pub struct Backup {
+    /// File to write, or `-` for stdout; with --keep, a folder
+    file: PathBuf,
+    /// Replace the file if it exists, unless the copy is incomplete or was made without a quorum
+    #[arg(long)]
+    force: bool,
+    /// Fail and write nothing if the copy is incomplete or was made without a quorum
+    #[arg(long)]
+    require_complete: bool,
+    /// Add a dated file to the folder, and keep the newest N of this cluster; implies --require-complete
+    #[arg(long, value_name = "N", conflicts_with = "force", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
+}
+
+impl Execute for Backup {
+    const ROLES: Roles = roles::OPERATORS;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&context.target()?, self, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// A backup that has reached its destination.
+struct Stored {
+    path: PathBuf,
+    headers: Vec<BackupHeader>,
+    view: View,
+}
+
+async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
+    let start = Instant::now();
+    let is_stdout = matches!(args.file.to_str(), Some("-" | "/dev/stdout"));
+    let Stored { path, headers, view } =
+        if is_stdout { to_stdout(target, args).await? } else { to_file(target, args).await? };
+    if first_defect(&headers).is_none() {
+        record(target, &view, out).await;
+    }
+    let path = path.display().to_string();
+    let (jobs, bytes): (u64, u64) = (headers.iter().map(|h| h.jobs).sum(), headers.iter().map(|h| h.bytes).sum());
+    let (BackupHeader { groups, node, cluster_id, .. }, index) = (&headers[0], source_index(&headers[0]));
+    let (node, cluster, took_ms) = (plain(node), plain(cluster_id), ms(start.elapsed()));
+    let (gaps, lines) = gaps(&headers);
+    let json = json!({
+        "file": path, "cluster": cluster, "node": node, "index": index, "jobs": jobs, "bytes": bytes, "took_ms": took_ms,
+        "complete": gaps.is_empty(), "incomplete_groups": gaps,
+    });
+    let text = match groups {
+        0 => format!(
+            "{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms{lines}"
+        ),
+        _ => format!("{path}: {jobs} jobs of {groups} groups, {bytes} bytes, copied in {took_ms} ms{lines}"),
+    };
+    if is_stdout {
+        let summary = if out.json { json.to_string() } else { text };
+        summary.lines().for_each(|line| target.caller.tell(line));
+        return Ok(());
+    }
+    out.print(&json, || text)
+}
+
+async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
+    let name = args.file.display().to_string();
+    if args.keep.is_none() && !args.force && args.file.exists() {
+        let how = if args.file.is_dir() { "--keep N writes into a folder" } else { "--force replaces it" };
+        return Err(format!("{name} exists; {how}").into());
+    }
+    if args.force && args.file.exists() && !args.file.is_file() {
+        return Err(format!("{name}: --force replaces only a regular file; `-` writes to stdout").into());
+    }
+    let mut signals = Signals::of(&target.caller)?;
+    // A file that is not complete is removed when this ends, also by a signal.
+    let draft = if args.keep.is_some() { rotation::new_draft(&args.file) } else { new_draft(&args.file) };
+    let mut draft = draft.with_context(|| name.clone())?;
+    let view = signals.or("backup", copy_all(target, draft.as_file_mut(), &name)).await?;
+    let headers = verify(draft.as_file_mut(), args).with_context(|| name.clone())?;
+    let series = args.keep.map(|keep| rotation::Series::new(&args.file, &headers[0].cluster_id, keep as usize));
+    let path = series.as_ref().map_or_else(|| args.file.clone(), |series| series.path_at(now_ms()));
+    put_in_place(draft, &path, &headers, args.force).with_context(|| name.clone())?;
+    if let Some(series) = series {
+        series.prune(&path).with_context(|| format!("{} is written, but older backups remain", path.display()))?;
+    }
+    Ok(Stored { path, headers, view })
+}
+
+/// The copy goes to a temporary file first. So another node can take over from one that fails, a slow reader keeps no database
+/// frozen, and the reader gets nothing of a copy that is refused.
+async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
+    if args.keep.is_some() {
+        return Err(Failure::Usage("--keep needs a folder, not stdout".into()));
+    }
+    if !target.caller.is_command_line() || io::stdout().is_terminal() {
+        return Err(Failure::Usage("a backup is binary: redirect stdout, or name a file".into()));
+    }
+    let mut file = tempfile::tempfile().with_context(no_temporary_file)?;
+    let view = copy_all(target, &mut file, &no_temporary_file()).await?;
+    let headers = verify(&mut file, args)?;
+    file.rewind()?;
+    // Other commands end silently when their reader leaves. Here that would pass off a truncated backup as a success.
+    let mut stdout = io::stdout().lock();
+    io::copy(&mut file, &mut stdout).and_then(|_| stdout.flush()).context("cannot write the backup to stdout")?;
+    Ok(Stored { path: args.file.clone(), headers, view })
+}
+
+pub(super) fn no_temporary_file() -> String {
+    format!("cannot write a temporary copy in {} (TMPDIR names another folder)", std::env::temp_dir().display())
+}
+
+/// Tells the nodes of a complete backup, for their metric. One is enough, because the others learn it from that one.
+async fn record(target: &Target, view: &View, out: &Out) {
+    let mut calls = Vec::new();
+    for row in view.rows.iter().filter(|row| row.status.is_some()) {
+        calls.push(one_node::record_backup(&target.credentials, &row.member.api));
+    }
+    let replies = join_all(calls).await;
+    if replies.iter().any(Result::is_ok) {
+        return;
+    }
+    // Nodes of earlier releases have neither the call nor the metric.
+    if let Some(status) =
+        replies.into_iter().filter_map(Result::err).find(|status| status.code() != Code::Unimplemented)
+    {
+        out.warn(&format!("the backup is complete, but no node has recorded its time: {}", one_node::why(&status)));
+    }
+}
+
+/// The last entry of what was copied. The copy has one more for each corrupt job.
+pub(super) fn source_index(header: &BackupHeader) -> u64 {
+    header.index.saturating_sub(header.corrupt_jobs)
+}
+
+/// Describes the groups of a backup that may lack something: as JSON, and as lines that follow a text.
+pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
+    let (mut json, mut lines) = (Vec::new(), String::new());
+    for (header, id) in headers.iter().zip(1..) {
+        let (node, index) = (plain(&header.node), source_index(header));
+        let group = if headers.len() > 1 { format!("group {id}") } else { "the cluster".to_owned() };
+        match header.source() {
+            BackupSource::Quorum | BackupSource::Etcd => {}
+            BackupSource::Replica => {
+                let mut gap = json!({ "group": id, "left_out": false, "node": node, "index": index });
+                let losses = losses_of(header);
+                let how = if losses.is_empty() { "without a quorum" } else { "from a corrupt replica" };
+                lines += &format!(
+                    "\n{group} was copied {how}: the backup has the log of {node} up to index {index}; \
+                     what only other replicas have is missing"
+                );
+                if !losses.is_empty() {
+                    gap["corrupt_jobs"] = json!(header.corrupt_jobs);
+                    gap["corrupt_ids"] = json!(header.corrupt_ids);
+                    gap["corrupt_tables"] = json!(header.corrupt_tables);
+                    lines.extend(loss_lines(&losses, IDS_SHOWN).iter().map(|line| format!("\n  {line}")));
+                }
+                json.push(gap);
+            }
+            BackupSource::None => {
+                json.push(json!({ "group": id, "left_out": true, "node": null, "index": null }));
+                let what = if id == 1 { "users and keys" } else { "jobs" };
+                lines += &format!("\n{group} had no healthy replica to copy and is left out: its {what} are missing");
+            }
+        }
+    }
+    (json, lines)
+}
+
+fn losses_of(header: &BackupHeader) -> Losses {
+    Losses::from_wire(header.corrupt_jobs, &header.corrupt_ids, &header.corrupt_tables)
+}
+
+/// Creates a file in the same folder, which only its owner can read.
+pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
+    let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(directory)?)
+}
+
+/// Reads the copy as a restore would.
+fn verify(file: &mut File, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
+    file.rewind()?;
+    let headers = backup::read(file, |_, _, _| Ok(()))?;
+    if let Some(defect) = first_defect(&headers)
+        && (args.require_complete || args.keep.is_some())
+    {
+        anyhow::bail!("{defect}; a complete backup is required, so nothing was written");
+    }
+    Ok(headers)
+}
+
+fn put_in_place(draft: NamedTempFile, path: &Path, headers: &[BackupHeader], force: bool) -> anyhow::Result<()> {
+    draft.as_file().sync_all()?;
+    let defect = first_defect(headers);
+    if let Some(defect) = &defect {
+        anyhow::ensure!(!path.exists(), "{defect}, so this file is not replaced; name a new one");
+    }
+    let directory = draft.path().parent().map(File::open).transpose()?;
+    if force && defect.is_none() {
+        draft.persist(path)?
+    } else {
+        draft.persist_noclobber(path)?
+    };
+    directory.map_or(Ok(()), |directory| directory.sync_all())?;
+    Ok(())
+}
+
+fn first_defect(headers: &[BackupHeader]) -> Option<String> {
+    headers.iter().zip(1..).find_map(|(header, group)| defect(header, group))
+}
+
+/// Says why the copy of a group may have less than an earlier backup.
+fn defect(header: &BackupHeader, group: u64) -> Option<String> {
+    if header.source() == BackupSource::None || !losses_of(header).is_empty() {
+        Some(format!("the copy lacks data of group {group}"))
+    } else if header.source() == BackupSource::Replica {
+        Some(format!("group {group} was copied without a quorum and may be stale"))
+    } else {
+        None
+    }
+}
+
+/// Returns the nodes as they were at the start. Errors of the file begin with `place`.
+async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View, Failure> {
+    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?;
+    let health = view.health();
+    let room = Room::of(file, &view)?;
+    let mut has_copy = false;
+    for group in health.groups() {
+        let target = Target { group: health.has_several_groups().then_some(group.id), ..target.clone() };
+        let timeout = if group.state >= State::NoQuorum { NO_QUORUM_TIMEOUT } else { CALL_TIMEOUT };
+        let is_copied = copy(&target, timeout, file, place, &room).await.map_err(|why| match target.group {
+            Some(group) => format!("group {}: {}", group.0, why.message()).into(),
+            None => why,
+        })?;
+        if !is_copied {
+            leave_out(&target, &view, group.id, file)?;
+        }
+        has_copy |= is_copied;
+    }
+    if has_copy {
+        Ok(view)
+    } else {
+        Err("no node that answers has intact data to copy; if the cluster is new, wait for its first leader; \
+             otherwise, `raftdeck recover NODE --merge --to FILE` reads corrupt files"
+            .into())
+    }
+}
+
+/// A node to copy from, and what to ask it for.
+struct Source {
+    name: String,
+    api: String,
+    request: BackupRequest,
+}
+
+/// Appends one group. Returns false if no node has a replica that can be read.
+async fn copy(
+    target: &Target,
+    quorum_timeout: Duration,
+    file: &mut File,
+    place: &str,
+    room: &Room,
+) -> Result<bool, Failure> {
+    let mut failures = Vec::new();
+    match target.client_of_caller()?.members(quorum_timeout).await {
+        Ok(members) => {
+            let request = BackupRequest { min_index: members.index, ..BackupRequest::default() };
+            let source = |member: &Member| Source { name: name(member), api: member.api.clone(), request };
+            let sources = Vec::from_iter(in_order(&members).into_iter().map(source));
+            if try_sources(target, &sources, file, place, room, &mut failures).await? {
+                return Ok(true);
+            }
+            // A node that is only busy may make a complete copy later, so that is no reason for an incomplete one.
+            let is_down = |failure: &SourceFailure| failure.code == Some(Code::Unavailable);
+            let is_all_corrupt = failures.iter().all(|failure| failure.is_corrupt() || is_down(failure));
+            let Some(corrupt) = failures.iter().find(|failure| is_all_corrupt && failure.is_corrupt()) else {
+                return Err(no_node_can(&failures));
+            };
+            target.caller.tell(&format!("no replica is intact, so this copy does without a quorum; {}", corrupt.text));
+            failures.clear();
+        }
+        Err(ClientError::Refused { code: Code::PermissionDenied | Code::Unauthenticated, message }) => {
+            return Err(message.into());
+        }
+        Err(_) => {}
+    }
+    let sources = replicas(&View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?);
+    if try_sources(target, &sources, file, place, room, &mut failures).await? {
+        return Ok(true);
+    }
+    if !failures.iter().all(SourceFailure::is_corrupt) {
+        return Err(no_node_can(&failures));
+    }
+    failures.iter().for_each(|failure| target.caller.tell(&failure.text));
+    Ok(false)
+}
+
+/// Why a node has sent no copy.
+#[derive(PartialEq)]
+struct SourceFailure {
+    node: String,
+    code: Option<Code>,
+    text: String,
+}
+
+impl SourceFailure {
+    fn is_corrupt(&self) -> bool {
+        self.code == Some(Code::DataLoss)
+    }
+}
+
+fn no_node_can(failures: &[SourceFailure]) -> Failure {
+    let texts = Vec::from_iter(failures.iter().map(|failure| failure.text.as_str()));
+    format!("no node can make a backup: {}", texts.join("; ")).into()
+}
+
+/// Asks one source after the other, and returns whether one has sent everything.
+async fn try_sources(
+    target: &Target,
+    sources: &[Source],
+    file: &mut File,
+    place: &str,
+    room: &Room,
+    failures: &mut Vec<SourceFailure>,
+) -> Result<bool, Failure> {
+    let start = file.stream_position()?;
+    for source in sources {
+        let is_corrupt = failures.iter().any(|failure| failure.node == source.name && failure.is_corrupt());
+        if source.request.without_corrupt_jobs && !is_corrupt {
+            continue;
+        }
+        let Err(why) = copy_from(target, source, file, room).await else {
+            if source.request.with_log {
+                let of_others = failures.iter().filter(|failure| failure.node != source.name);
+                of_others.for_each(|failure| target.caller.tell(&failure.text));
+            }
+            return Ok(true);
+        };
+        if why.is::<io::Error>() {
+            return Err(format!("{place}: {why}").into());
+        }
+        file.set_len(start)?;
+        file.seek(SeekFrom::Start(start))?;
+        let status = why.downcast_ref::<Status>();
+        let text = format!("{}: {}", source.name, status.map_or_else(|| format!("{why:#}"), one_node::why));
+        let failure = SourceFailure { node: source.name.clone(), code: status.map(Status::code), text };
+        if !failures.contains(&failure) {
+            failures.push(failure);
+        }
+    }
+    Ok(false)
+}
+
+/// The nodes that have entries of a group, the best source first.
+/// Those with equal logs are asked for a whole copy, and then for one without corrupt jobs, before an older log is taken.
+fn replicas(view: &View) -> Vec<Source> {
+    let all = Vec::from_iter(view.rows.iter().filter_map(|row| Some((row, selected_replica(row.status.as_ref()?)))));
+    let usable = all.iter().filter(|(_, own)| has_data(own) && !own.second_copy);
+    let mut asked = Vec::from_iter(usable.flat_map(|(row, own)| [(row, own, false), (row, own, true)]));
+    asked.order_by_key(|(_, own, is_partial)| (Reverse(rank(own)), *is_partial));
+    let sources = asked.into_iter().map(|(row, own, without_corrupt_jobs)| {
+        let log_node =
+            longer_log(own, all.iter().filter_map(|(row, its)| Some((row.id()?, its)))).map(|(node, _)| node);
+        Source {
+            name: row.name(),
+            api: row.member.api.clone(),
+            request: BackupRequest { min_index: own.commit.max(1), with_log: true, without_corrupt_jobs, log_node },
+        }
+    });
+    sources.collect()
+}
+
+/// Appends an empty database for a group.
+fn leave_out(target: &Target, view: &View, group: GroupId, file: &mut File) -> anyhow::Result<()> {
+    let health = view.health();
+    let groups = health.groups();
+    let directory = tempfile::tempdir()?;
+    let files = Directory::open(directory.path())?;
+    let at_ms = view.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
+    backup::make_empty(&files, group, at_ms, groups.iter().map(|group| group.commit).max().unwrap_or(0))?;
+    let (sealed, header) = backup::seal(&files)?;
+    let header = BackupHeader {
+        cluster_id: view.cluster_id().unwrap_or_default(),
+        at_ms,
+        group: group.0,
+        groups: groups.len() as u32,
+        replicas: groups.iter().map(|group| group.replicas.len()).max().unwrap_or(0) as u32,
+        nodes: view.rows.len() as u32,
+        source: BackupSource::None.into(),
+        ..header
+    };
+    file.write_all(&preface(target, header))?;
+    sealed.write_to(&files, file)?;
+    Ok(())
+}
+
+/// If no node has sent its settings, those of the caller's cluster file are recorded.
+fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
+    if let Some(file) = target.file.as_ref().filter(|_| header.group <= 1 && header.cluster_file.is_empty()) {
+        header.cluster_file = file.to_toml();
+    }
+    backup::preface(&header)
+}
+
+/// The followers with the most complete log first, and the leader last.
+fn in_order(members: &MembersReply) -> Vec<&Member> {
+    let mut order: Vec<&Member> = members.members.iter().filter(|member| !member.damaged).collect();
+    order.order_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
+    order
+}
+
+async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Room) -> anyhow::Result<()> {
+    let mut admin = one_node::admin(&target.credentials, &source.api)?;
+    let first = async {
+        let mut parts =
+            admin.backup(one_node::for_group(tonic::Request::new(source.request), target.group)).await?.into_inner();
+        Ok::<_, Status>((parts.message().await?, parts))
+    };
+    let (first, mut parts) = patiently(&target.caller, &format!("{} copies its state", source.name), first).await?;
+    let Some(Part::Header(mut header)) = first.and_then(|first| first.part) else {
+        anyhow::bail!("expected a header first");
+    };
+    if source.request.with_log {
+        header.set_source(BackupSource::Replica); // A node of release 0.2.0 does not say so.
+    }
+    room.check(file, header.bytes)?;
+    let (progress, mut done, total) = (ProgressLine::new(&target.caller), 0, header.bytes);
+    let group = target.group.map(|group| format!(" of group {}", group.0)).unwrap_or_default();
+    let what = format!("copying MB{group} from {}", source.name);
+    file.write_all(&preface(target, header))?;
+    while let Some(part) =
+        tokio::time::timeout(PART_TIMEOUT, parts.message()).await.context("it has stopped sending")??
+    {
+        if let Some(Part::Data(bytes)) = part.part {
+            file.write_all(&bytes)?;
+            done += bytes.len() as u64;
+            progress.count(&what, done / 1_000_000, Some(total.div_ceil(1_000_000)));
+        }
+    }
+    Ok(())
+}
+
+/// Waits for `work`, and says so if it takes long: on a terminal, with the time so far.
+pub async fn patiently<T>(caller: &Caller, what: &str, work: impl Future<Output = T>) -> T {
+    let (mut work, progress, start) = (std::pin::pin!(work), ProgressLine::new(caller), Instant::now());
+    while progress.is_shown() {
+        match tokio::time::timeout(SILENT_MAX, &mut work).await {
+            Ok(done) => return done,
+            Err(_) => progress.show(|| format!("waiting, {what}: {}s", start.elapsed().as_secs())),
+        }
+    }
+    match tokio::time::timeout(SILENT_MAX, &mut work).await {
+        Ok(done) => done,
+        Err(_) => {
+            caller.tell(&format!("waiting, {what}"));
+            work.await
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Refuses a backup that would fill its disk, or take the space of a node on the same disk.
+
+use std::{fs::File, io};
+
+use raftdeck_admin::connect::View;
+use raftdeck_shared::{
+    plain::plain,
+    wire::{DiskSpace, MB},
+};
+
+/// A node may have another view of the mounts, so its disk is recognized by its free space. Its measurement is up to a second old.
+const SAME_DISK_TOLERANCE_BYTES: u64 = 256 * MB;
+
+#[derive(Debug, Default)]
+pub(super) struct Room {
+    /// A node on the same disk, and the space that stays free for it.
+    neighbour: Option<(String, u64)>,
+}
+
+impl Room {
+    pub(super) fn of(file: &File, view: &View) -> io::Result<Room> {
+        let disks = view.statuses().filter_map(|status| Some((plain(&status.name).to_string(), status.disk_space?)));
+        Ok(Room::beside(free_bytes(file)?, disks))
+    }
+
+    fn beside(free_bytes: u64, disks: impl Iterator<Item = (String, DiskSpace)>) -> Room {
+        let neighbours = disks.filter(|(_, disk)| disk.free_bytes.abs_diff(free_bytes) <= SAME_DISK_TOLERANCE_BYTES);
+        // With only its limit left, the node would refuse the next submit.
+        let kept = neighbours.map(|(node, disk)| (node, disk.limit_bytes.saturating_add(disk.limit_bytes / 2)));
+        Room { neighbour: kept.max_by_key(|(_, bytes)| *bytes) }
+    }
+
+    pub(super) fn check(&self, file: &File, bytes: u64) -> io::Result<()> {
+        self.check_against(free_bytes(file)?, bytes)
+    }
+
+    fn check_against(&self, free_bytes: u64, bytes: u64) -> io::Result<()> {
+        let (kept_bytes, for_whom) = match &self.neighbour {
+            Some((node, kept)) => (*kept, format!(", of which {node} on the same disk needs {} MB", kept / MB)),
+            None => (0, String::new()),
+        };
+        if free_bytes.saturating_sub(kept_bytes) >= bytes {
+            return Ok(());
+        }
+        let why = format!(
+            "no room for a copy of {} MB: {} MB are free{for_whom}; delete older backups, or use another disk",
+            bytes.div_ceil(MB),
+            free_bytes / MB
+        );
+        Err(io::Error::new(io::ErrorKind::StorageFull, why))
+    }
+}
+
+/// Some network file systems report no size.
+fn free_bytes(file: &File) -> io::Result<u64> {
+    let disk = rustix::fs::fstatvfs(file)?;
+    Ok(if disk.f_blocks == 0 { u64::MAX } else { disk.f_bavail.saturating_mul(disk.f_frsize) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn space_is_kept_only_for_a_node_on_the_same_disk() {
+        let check = |node_free_mb: u64, copy_mb: u64| {
+            let disk = DiskSpace { free_bytes: node_free_mb * MB, limit_bytes: 200 * MB };
+            Room::beside(1_000 * MB, [("n1".into(), disk)].into_iter()).check_against(1_000 * MB, copy_mb * MB)
+        };
+        assert!(check(1_010, 700).is_ok());
+        assert!(check(1_010, 701).unwrap_err().to_string().contains("n1 on the same disk needs 300 MB"));
+        assert!(check(50_000, 1_000).is_ok());
+        assert!(check(50_000, 1_001).unwrap_err().to_string().contains("1001 MB: 1000 MB are free;"));
+    }
+}

@@ -1,0 +1,195 @@
+//! `recover NODE --set-aside`: lists the data that a node has given up, and writes it to a backup. The node may run.
+//! `--merge --to` does the same for all files of several nodes.
+
+use std::{io::Write as _, path::Path};
+
+use anyhow::Context as _;
+use raftdeck_admin::{failure::Failure, out::Out};
+use raftdeck_raft::Index;
+use raftdeck_replica::storage::{
+    Directory, Files, MARK, acknowledged_in_mark,
+    rescue::{salvage::Scope, set_aside},
+    snapshot::{
+        backup::{self, Exported},
+        sealed::Sealed,
+    },
+};
+use raftdeck_shared::{
+    cluster::{ClusterFile, ClusterSettings, RetentionScope},
+    ids::GroupId,
+    wire::{BackupHeader, BackupSource},
+};
+use raftdeck_text::{count, now_ms};
+use serde_json::{Value, json};
+
+use crate::backups::{
+    backup::{gaps, new_draft},
+    salvage::{IDS_SHOWN, loss_lines},
+};
+
+/// The node writes this file beside data that comes from release 0.2.0.
+const PER_GROUP_MARKER: &str = "keep-finished-per-group";
+
+/// The files to read.
+pub(super) struct Export {
+    pub(super) file: ClusterFile,
+    pub(super) name: String,
+    /// That of the node is the first.
+    pub(super) directories: Vec<Directory>,
+    pub(super) scope: Scope,
+}
+
+impl Export {
+    pub(super) fn of_set_aside(file: ClusterFile, name: String, directory: Directory) -> Export {
+        Export { file, name, directories: vec![directory], scope: Scope::SetAside }
+    }
+
+    /// The last entry that the node has acknowledged. Files that were set aside are not expected to reach it.
+    fn acknowledged(&self, group: GroupId) -> Option<Index> {
+        if self.scope != Scope::All {
+            return None;
+        }
+        let own = &self.directories[0];
+        let mark = own.read_at(MARK, 0, own.size(MARK).ok()??.try_into().ok()?).ok()?;
+        acknowledged_in_mark(&mark, self.file.groups.count)?.get(group.position()).copied()
+    }
+
+    /// Whether there are files of any group.
+    pub(super) fn has_files(&self) -> Result<bool, Failure> {
+        for group in GroupId::all(self.file.groups.count) {
+            if self.scope == Scope::All || set_aside::has(&self.directories[0], group)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// What was read of one group, as JSON and as text.
+struct Row {
+    json: Value,
+    text: String,
+}
+
+pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), Failure> {
+    let Export { file, name, directories, .. } = export;
+    let mut file = file.clone();
+    if directories[0].size(PER_GROUP_MARKER)?.is_some() {
+        file.jobs.keep_finished_per.get_or_insert(RetentionScope::Group);
+    }
+    let mut draft = to.map(|to| new_draft(to).with_context(|| to.display().to_string())).transpose()?;
+    let (mut rows, mut headers) = (Vec::new(), Vec::new());
+    for group in GroupId::all(file.groups.count) {
+        let temp_dir = tempfile::tempdir()?;
+        let mut copy = Directory::open(&temp_dir.path().join("copy"))?;
+        let (sealed, header) = match describe(export, group, &copy, &mut file) {
+            Ok(Some((row, sealed, header))) => {
+                rows.push(row);
+                (sealed, BackupHeader { node: name.to_owned(), source: BackupSource::Replica.into(), ..header })
+            }
+            nothing => {
+                rows.extend(nothing.err().map(|why| Row {
+                    json: json!({ "group": group.0, "error": why.to_string() }),
+                    text: format!("group {}: cannot be read: {why}", group.0),
+                }));
+                copy.clear();
+                copy = Directory::open(&temp_dir.path().join("copy"))?;
+                backup::make_empty(&copy, group, now_ms(), 0)?;
+                let (sealed, header) = backup::seal(&copy)?;
+                (sealed, BackupHeader { source: BackupSource::None.into(), ..header })
+            }
+        };
+        headers.push(of_cluster(&file, group, header));
+        if let Some(draft) = &mut draft {
+            draft.write_all(&backup::preface(&headers[group.position()]))?;
+            sealed.write_to(&copy, draft)?;
+        }
+    }
+    let has_data = headers.iter().any(|header| header.source() == BackupSource::Replica);
+    let written = to.filter(|_| has_data);
+    if let Some((draft, to)) = draft.zip(written) {
+        draft.as_file().sync_all()?;
+        draft.persist_noclobber(to).with_context(|| to.display().to_string())?;
+    }
+    let json = json!({ "node": name, "set_aside": Vec::from_iter(rows.iter().map(|row| &row.json)), "file": written });
+    out.print(&json, || {
+        let mut text = Vec::from_iter(rows.iter().map(|row| row.text.clone()));
+        text.push(match written {
+            Some(to) => format!("{}: `raftdeck restore` makes a cluster of it{}", to.display(), left_out(&headers)),
+            None if has_data => {
+                "--to FILE writes them to a backup; --group N continues a group without a quorum from them".into()
+            }
+            None => format!("{name} has set aside no entries that can be read"),
+        });
+        text.join("\n")
+    })?;
+    if to.is_some() && !has_data { Err("no backup was written".into()) } else { Ok(()) }
+}
+
+/// Also takes the settings of the log into `file`, because a restored cluster follows the file in its backup.
+fn describe(
+    export: &Export,
+    group: GroupId,
+    copy: &Directory,
+    file: &mut ClusterFile,
+) -> anyhow::Result<Option<(Row, Sealed, BackupHeader)>> {
+    let directories = Vec::from_iter(export.directories.iter().map(|directory| directory as &dyn Files));
+    let Some(Exported { machine, end, losses }) = backup::export(&directories, export.scope, group, copy)? else {
+        return Ok(None);
+    };
+    let (sealed, header) = backup::seal(copy)?;
+    let state = machine.service();
+    let applied = state.placement.config();
+    let logged = if applied.version > 0 { &applied.settings } else { &state.placement.agreed().settings };
+    if group == GroupId::FIRST
+        && let Ok(settings) = ClusterSettings::parse(logged)
+    {
+        // Where the two differ, counting for each group keeps more jobs.
+        let counts_per_group = file.jobs.keep_finished_per == Some(RetentionScope::Group);
+        *file = settings.laid_over(file);
+        if counts_per_group {
+            file.jobs.keep_finished_per = Some(RetentionScope::Group);
+        }
+    }
+    let generation = state.placement.origin().generation;
+    let live_jobs = state.jobs.live_count();
+    let mut json = json!({
+        "group": group.0, "last": end.index.0, "term": end.term.0, "generation": generation,
+        "jobs": header.jobs, "live_jobs": live_jobs,
+        "corrupt_jobs": Vec::from_iter(losses.jobs.iter().map(|job| job.0)),
+        "unnamed_jobs": losses.unnamed_jobs, "corrupt_tables": losses.tables,
+    });
+    let mut lines = vec![format!(
+        "group {}: up to index {} of term {}, generation {generation}; {} jobs, {live_jobs} unfinished",
+        group.0, end.index.0, end.term.0, header.jobs
+    )];
+    lines.extend(loss_lines(&losses, IDS_SHOWN));
+    if export.scope == Scope::All && generation > 0 && set_aside::has(&export.directories[0], group)? {
+        lines.push(format!(
+            "what {} has set aside from before a recovery is left out; `--set-aside --to FILE` exports that",
+            export.name
+        ));
+    }
+    if let Some(acknowledged) = export.acknowledged(group).filter(|last| *last > end.index) {
+        json["acknowledged"] = acknowledged.0.into();
+        lines.push(format!("INCOMPLETE: {} had acknowledged entries up to index {}", export.name, acknowledged.0));
+    }
+    Ok(Some((Row { json, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
+}
+
+fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
+    let cluster_file = if group == GroupId::FIRST { file.to_toml() } else { String::new() };
+    let mut header = BackupHeader { cluster_id: file.cluster_id.clone(), at_ms: now_ms(), cluster_file, ..header };
+    if file.groups.count > 1 {
+        (header.group, header.groups) = (group.0, file.groups.count as u32);
+        (header.replicas, header.nodes) = (file.groups.replicas as u32, file.nodes.len() as u32);
+    }
+    header
+}
+
+fn left_out(headers: &[BackupHeader]) -> String {
+    match gaps(headers).0.iter().filter(|gap| gap["left_out"] == true).count() {
+        0 => String::new(),
+        empty => format!(", with {}", count(empty, "empty group")),
+    }
+}

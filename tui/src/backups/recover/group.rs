@@ -1,0 +1,352 @@
+//! `recover --group`: continues groups that have lost their quorum, while the nodes that are left run.
+
+use std::time::Duration;
+
+use raftdeck_admin::{
+    caller::Caller,
+    connect::{
+        CALL_TIMEOUT, Target, View, one_node,
+        poll::{self, Seen},
+    },
+    failure::{Failure, print_to_stderr},
+    out::Out,
+};
+use raftdeck_cluster::health::{
+    groups::{Group, State},
+    reports,
+};
+use raftdeck_replica::storage::rescue::salvage::Losses;
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{GroupStatus, NodeStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},
+};
+use raftdeck_text::count;
+use serde_json::json;
+
+use super::Recover;
+use crate::backups::{
+    backup::patiently,
+    salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank},
+};
+
+/// A busy node may have the newest log, so it gets more time than for `status`.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time for a node to learn of the new generation, and for the group to elect it.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How one group is to continue.
+struct Plan {
+    request: RecoverRequest,
+    name: String,
+    api: String,
+    /// The replica that the node has now.
+    own: GroupStatus,
+    /// The replicas that may have more.
+    lost: Vec<String>,
+    /// The running replica with the newest log, if the group is to continue from something else.
+    passed_over: Option<(String, GroupStatus)>,
+    /// A replica without its state whose log is longer, and its last entry.
+    other_log: Option<(String, u64)>,
+}
+
+/// The plan of each group, with what its trial has kept.
+pub(super) struct Tried(Vec<(Plan, RecoverReply)>);
+
+pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Failure> {
+    let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    let view = gather(target).await?;
+    let mut plans = ids.iter().map(|id| plan(&view, *id, args, args.node.as_deref())).collect::<Result<Vec<_>, _>>()?;
+    if ids[0] != GroupId::FIRST && !view.health().first().state.can_commit() {
+        return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
+    }
+    // An announcement cannot be taken back, so all sources are tried first.
+    let mut trials = Vec::new();
+    for plan in &mut plans {
+        trials.push(try_out(target, &view, args, plan).await?);
+    }
+    Ok(Tried(plans.into_iter().zip(trials).collect()))
+}
+
+impl Tried {
+    pub(super) fn report(&self, out: &Out) -> Result<(), Failure> {
+        self.0.iter().try_for_each(|(plan, kept)| report(plan, kept, false, out))
+    }
+
+    pub(super) async fn recover(&self, target: &Target, out: &Out) -> Result<(), Failure> {
+        for (plan, _) in &self.0 {
+            let group = plan.request.group;
+            let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
+            let kept = execute(target, plan).await.map_err(halted)?;
+            report(plan, &kept, true, out)?;
+        }
+        Ok(())
+    }
+}
+
+async fn gather(target: &Target) -> Result<View, Failure> {
+    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached();
+    Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?)
+}
+
+/// Tries a plan without changing anything. If it fails or would leave out corrupt jobs, a better equal replica takes its place.
+async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan) -> Result<RecoverReply, Failure> {
+    let (first, id) = (trial(target, chosen).await?, GroupId(chosen.request.group));
+    if args.node.is_some() || chosen.request.source() != RecoverySource::Replica {
+        return first;
+    }
+    let others = view.rows.iter().filter_map(|row| plan(view, id, args, Some(&row.name())).ok());
+    let equals = others
+        .filter(|other| other.name != chosen.name && !other.own.second_copy && rank(&other.own) == rank(&chosen.own));
+    let (mut kept, mut whys) = first.map_or_else(|why| (None, vec![why]), |kept| (Some(kept), Vec::new()));
+    for other in Vec::from_iter(equals) {
+        let losses = kept.as_ref().map(losses_of);
+        // The followers of a leader that cannot commit would refuse.
+        if losses.as_ref().is_some_and(Losses::is_empty) || is_stuck_leader(chosen, &chosen.own) {
+            break;
+        }
+        match trial(target, &other).await? {
+            Ok(its) if losses.is_none_or(|losses| losses_of(&its).weight() < losses.weight()) => {
+                (*chosen, kept) = (other, Some(its));
+            }
+            Ok(_) => {}
+            Err(why) => whys.push(why),
+        }
+    }
+    let (name, group) = (&chosen.name, id.0);
+    let failed = Vec::from_iter(whys.iter().map(Failure::message)).join("; ");
+    let kept = kept.ok_or_else(|| format!("group {group}: {failed}"))?;
+    if whys.is_empty() {
+        return Ok(kept);
+    }
+    if losses_of(&kept).is_empty() {
+        print_to_stderr(&format!("group {group}: not used: {failed}"));
+        return Ok(kept);
+    }
+    let jobs = match kept.corrupt_jobs {
+        0 => "corrupt tables".to_owned(),
+        jobs => count(jobs as usize, "corrupt job"),
+    };
+    let how = format!("try again, or recover this group alone from {name}: `raftdeck recover {name} --group {group}`");
+    Err(format!("group {group}: {name} has {jobs}, and an equal replica failed: {failed}; {how}").into())
+}
+
+/// The inner error is a failure of this replica. The outer one means that the group may have a leader, so that no replica is used.
+async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Failure>, Failure> {
+    let has_no_leader =
+        || until(target, plan, "still hears a leader", |own| !own.in_touch || is_stuck_leader(plan, own));
+    has_no_leader().await?;
+    let tried = ask_node(target, plan, true).await;
+    if tried.is_err() {
+        has_no_leader().await?;
+    }
+    Ok(tried)
+}
+
+/// The node decides; this only ends the wait for it.
+fn is_stuck_leader(plan: &Plan, own: &GroupStatus) -> bool {
+    own.leader == plan.request.node && own.commit_stalled_ms > 0
+}
+
+fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
+    let health = view.health();
+    let groups = health.groups();
+    let number = id.0;
+    let group = groups.get(id.position()).ok_or_else(|| format!("--group {number}: expected 1 to {}", groups.len()))?;
+    if group.state < State::NoQuorum {
+        return Err(format!("group {number} has a quorum, and needs no recovery").into());
+    }
+    let reported = Vec::from_iter(view.statuses().filter_map(|status| Some((status, reports::replica(status, id)?))));
+    let replicas = || reported.iter().map(|(status, own)| (*status, &**own));
+    let (status, own) = match node {
+        Some(name) => {
+            let node = view.row(name)?.id();
+            replicas().find(|(status, _)| Some(status.node) == node).ok_or_else(|| format!("{name} does not answer"))?
+        }
+        None => replicas().max_by_key(|(status, own)| preference(group, status, own)).ok_or("no node answers")?,
+    };
+    let name = view.name_of(status.node);
+    let source = match () {
+        () if args.set_aside => RecoverySource::SetAside,
+        () if group.state == State::Lost && id == GroupId::FIRST && !args.empty => {
+            let how = format!(
+                "`raftdeck recover {name} --set-aside --group 1` reads the files that it has set aside; otherwise restore a backup"
+            );
+            return Err(format!("group 1 has no replica, and cannot begin empty: {how}").into());
+        }
+        () if args.empty || group.state == State::Lost => RecoverySource::Empty,
+        () if has_data(own) => RecoverySource::Replica,
+        () if replicas().any(|(_, its)| its.lacks_state) && !replicas().any(|(_, its)| has_data(its)) => {
+            let how = "start one that has, or stop them and run `raftdeck recover NODE --merge`";
+            return Err(format!("no node that answers has the state of group {number}: {how}").into());
+        }
+        () if node.is_some() => return Err(format!("{name} has no entries of group {number}").into()),
+        () => {
+            let last_resort = if number == 1 { "restore a backup" } else { "begin the group again with --empty" };
+            let how = format!("start one that has, name a node with --set-aside, or {last_resort}");
+            return Err(format!("no node that answers has entries of group {number}: {how}").into());
+        }
+    };
+    let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
+    let longer = match source {
+        RecoverySource::Replica => longer_log(own, replicas().map(|(status, its)| (status.node, its))),
+        RecoverySource::SetAside | RecoverySource::Empty => None,
+    };
+    let other_log = longer.map(|(node, its)| (view.name_of(node), its.last));
+    let answering = view.statuses().map(|status| status.node).collect();
+    let request = RecoverRequest {
+        group: number,
+        node: status.node,
+        generation,
+        source: source.into(),
+        answering,
+        trial: false,
+        log_node: longer.map(|(node, _)| node),
+    };
+    // A replica that answers, is whole, and has no more than this one hides nothing.
+    let is_covered = |node: u64| {
+        let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && rank(its) <= rank(own);
+        source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
+    };
+    let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| view.name_of(node.0)).collect();
+    let api = view.row(&name)?.member.api.clone();
+    let passed_over = replicas()
+        .filter(|(_, its)| {
+            has_data(its) && !its.second_copy && (source != RecoverySource::Replica || rank(its) > rank(own))
+        })
+        .max_by_key(|(status, its)| preference(group, status, its))
+        .map(|(status, its)| (view.name_of(status.node), its.clone()));
+    Ok(Plan { request, name, api, own: own.clone(), lost, passed_over, other_log })
+}
+
+/// Of equal sources, the one that the group would keep anyway.
+fn preference(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use<> {
+    let is_placed = group.replicas.iter().any(|node| node.0 == status.node);
+    (rank(own), own.leader == status.node, is_placed, !status.draining.contains(&status.node))
+}
+
+async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverReply, Failure> {
+    let (Plan { name, api, .. }, request) = (plan, RecoverRequest { trial, ..plan.request.clone() });
+    let mut groups = GroupsClient::new(target.credentials.channel(api)?);
+    let reply = patiently(&Caller::CommandLine, &format!("{name} copies its state"), groups.recover(request)).await;
+    Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner())
+}
+
+/// Returns when the group can commit again.
+async fn execute(target: &Target, plan: &Plan) -> Result<RecoverReply, Failure> {
+    let request = &plan.request;
+    if GroupId(request.group) != GroupId::FIRST {
+        target.client_of_caller()?.announce_recovery(request.clone(), CALL_TIMEOUT).await?;
+        until(target, plan, "has not learned of the recovery", |own| own.wanted_generation >= request.generation)
+            .await?;
+    }
+    let kept = ask_node(target, plan, false).await?;
+    until(target, plan, "does not lead the new generation yet", |own| own.in_touch && own.commit == own.last).await?;
+    Ok(kept)
+}
+
+/// Waits for the replica on the chosen node.
+async fn until(
+    target: &Target,
+    plan: &Plan,
+    not_yet: &str,
+    holds: impl Fn(&GroupStatus) -> bool,
+) -> Result<(), Failure> {
+    let id = GroupId(plan.request.group);
+    poll::until(STEP_TIMEOUT, async || {
+        let status = one_node::status(&target.credentials, &plan.api, STATUS_TIMEOUT).await.ok();
+        let own = status.as_ref().and_then(|status| reports::replica(status, id));
+        Ok(match own {
+            Some(own) if holds(&own) => Seen::Done(()),
+            _ => Seen::NotYet(format!("group {}: {} {not_yet}", id.0, plan.name)),
+        })
+    })
+    .await
+}
+
+/// Prints what the group continues with, and what may be missing.
+fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<(), Failure> {
+    let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = kept;
+    let Plan { request, name, own, passed_over, other_log, .. } = plan;
+    let losses = losses_of(kept);
+    let used_log = other_log.as_ref().filter(|(_, its_last)| its_last == last).map(|(node, _)| node);
+    let lost = Vec::from_iter(plan.lost.iter().filter(|node| Some(*node) != used_log).map(String::as_str));
+    let (group, source) = (request.group, request.source());
+    let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
+    let json = json!({
+        "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
+        "recovered": is_done, "corrupt_jobs": corrupt_jobs, "corrupt_ids": corrupt_ids, "corrupt_tables": corrupt_tables,
+        "passed_over": passed_over.as_ref().map(|(node, its)| json!({ "node": node, "last": its.last })),
+        "source": match source {
+            RecoverySource::Replica => "replica",
+            RecoverySource::SetAside => "set aside",
+            RecoverySource::Empty => "empty",
+        },
+    });
+    out.print(&json, || {
+        let continues = if is_done { "continues" } else { "would continue" };
+        let up_to = format!(" up to index {last}");
+        let jobs = |its: &GroupStatus| {
+            if holds_jobs {
+                format!(" (about {})", count(its.live_jobs as usize, "unfinished job"))
+            } else {
+                String::new()
+            }
+        };
+        let (with, missing) = match source {
+            RecoverySource::Replica => {
+                let with = match used_log {
+                    Some(node) => format!("with its state and the log of {node}{up_to}"),
+                    None => format!("with its log{up_to}{}", jobs(own)),
+                };
+                (with, format!("what only {} had", lost.join(", ")))
+            }
+            RecoverySource::SetAside => {
+                (format!("with the files that it set aside{up_to}"), "all that came later".into())
+            }
+            RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
+        };
+        let what = if holds_jobs { "jobs, results, schedules and keys" } else { "keys, locks and users" };
+        let mut lines = vec![
+            format!("group {group} {continues} on {name}, {with}"),
+            format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
+            "  job ids and tokens continue far higher; a lost replica that returns sets its data aside".to_owned(),
+        ];
+        if source == RecoverySource::Empty && !is_done {
+            let command = format!("raftdeck recover NODE --set-aside --group {group}");
+            lines.push(format!("  if a node still has *.damaged files of this group, `{command}` keeps their data"));
+        }
+        if own.damaged && source == RecoverySource::Replica {
+            lines.push(format!("  the disk of {name} has lost entries, too"));
+        }
+        let ids_max = if is_done { usize::MAX } else { IDS_SHOWN };
+        lines.extend(loss_lines(&losses, ids_max).iter().map(|line| format!("  {line}")));
+        if let (Some((node, its_last)), None) = (other_log, used_log) {
+            let how = if is_done {
+                format!("`raftdeck recover {node} --set-aside` reads it")
+            } else {
+                format!("to keep it, stop the nodes and run `raftdeck recover {node} --merge` instead")
+            };
+            lines.push(format!("  not used: the log of {node} up to index {its_last}; {how}"));
+        }
+        if has_data(own) && (source != RecoverySource::Replica || !losses.is_empty()) {
+            lines.push(format!("  the replica of {name} is set aside, and replaces older such data of this group"));
+        }
+        if let Some((node, its)) = passed_over {
+            let how = if is_done {
+                format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
+            } else {
+                format!("to use it, name {node} as the node, and give no other source")
+            };
+            lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
+        }
+        lines.extend(is_done.then(|| "  make a new backup now".into()));
+        lines.join("\n")
+    })
+}
+
+fn losses_of(reply: &RecoverReply) -> Losses {
+    Losses::from_wire(reply.corrupt_jobs, &reply.corrupt_ids, &reply.corrupt_tables)
+}

@@ -1,0 +1,100 @@
+//! `recover NODE --merge`: rebuilds the state of a stopped node from the corrupt files of several nodes.
+
+use std::path::PathBuf;
+
+use raftdeck_admin::{failure::Failure, out::Out};
+use raftdeck_replica::storage::{
+    Directory, Files, Identity,
+    rescue::merge::{GroupOutcome, Merge},
+};
+use raftdeck_shared::cluster::{ClusterFile, NodeEntry};
+use raftdeck_text::count;
+use serde_json::{Value, json};
+
+use crate::backups::salvage::{IDS_SHOWN, loss_lines};
+
+pub(super) fn open_all(others: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
+    if let Some(path) = others.iter().find(|path| !path.is_dir()) {
+        return Err(format!("{}: expected the data directory of a node", path.display()).into());
+    }
+    Ok(others.iter().map(|path| Directory::open(path)).collect::<Result<_, _>>()?)
+}
+
+/// The node's own directory is the first.
+pub(super) fn run(
+    file: &ClusterFile,
+    node: &NodeEntry,
+    directories: &[Directory],
+    accepts_losses: bool,
+    out: &Out,
+) -> Result<(), Failure> {
+    let own = &directories[0];
+    let directories = &Vec::from_iter(directories.iter().map(|directory| directory as &dyn Files));
+    let temp_dir = tempfile::tempdir()?;
+    let scratch = &Directory::open(&temp_dir.path().join("copies"))?;
+    let identity = Identity { cluster_id: file.cluster_id.clone(), node: node.id };
+    let name = &node.name;
+    let outcomes = Merge { directories, scratch, accepts_losses }
+        .install(file.groups.count, &identity)
+        .map_err(|error| format!("{name}: {error}"))?;
+    own.give_to_owner()?;
+
+    out.print(&json!({ "node": name, "merged": Vec::from_iter(outcomes.iter().map(to_json)) }), || {
+        let mut lines = Vec::from_iter(outcomes.iter().map(line));
+        if outcomes.is_empty() {
+            lines.push(format!("{name} has the state of every group; there is nothing to merge"));
+        } else if outcomes.iter().any(is_installed) {
+            lines.push(format!(
+                "start {name} and the other nodes; if they elect no leader, repeat this for another node"
+            ));
+        }
+        lines.join("\n")
+    })?;
+    if outcomes.iter().any(|outcome| outcome.state.is_err()) {
+        return Err("not every group was merged: name more directories, try another node, or restore a backup".into());
+    }
+    if !outcomes.iter().all(is_installed) {
+        return Err(
+            "not every group was merged: name more directories, or give up these records with --accept-data-loss"
+                .into(),
+        );
+    }
+    Ok(())
+}
+
+fn to_json(outcome: &GroupOutcome) -> Value {
+    match &outcome.state {
+        Ok(state) => json!({
+            "group": outcome.group.0,
+            "applied": state.applied.0,
+            "live_jobs": state.live_jobs,
+            "corrupt_jobs": Vec::from_iter(state.losses.jobs.iter().map(|job| job.0)),
+            "unnamed_jobs": state.losses.unnamed_jobs,
+            "corrupt_tables": state.losses.tables,
+            "installed": state.is_installed,
+        }),
+        Err(error) => json!({ "group": outcome.group.0, "error": error.to_string() }),
+    }
+}
+
+fn line(outcome: &GroupOutcome) -> String {
+    let group = outcome.group.0;
+    let state = match &outcome.state {
+        Ok(state) => state,
+        Err(error) => return format!("group {group}: cannot be merged: {error}"),
+    };
+    let jobs = count(state.live_jobs, "unfinished job");
+    let applied = state.applied;
+    let verdict = match (state.is_installed, state.losses.is_empty()) {
+        (true, true) => format!("merged and verified the state as of entry {applied}, with {jobs}"),
+        (true, false) => format!("merged what is left of the state as of entry {applied}, with {jobs}"),
+        (false, _) => format!("cannot be merged without a loss; {jobs} can be saved"),
+    };
+    let mut lines = vec![format!("group {group}: {verdict}")];
+    lines.extend(loss_lines(&state.losses, if state.is_installed { usize::MAX } else { IDS_SHOWN }));
+    lines.join("\n  ")
+}
+
+fn is_installed(outcome: &GroupOutcome) -> bool {
+    outcome.state.as_ref().is_ok_and(|state| state.is_installed)
+}

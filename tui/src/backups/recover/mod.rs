@@ -1,0 +1,332 @@
+//! `recover`: the way back when most nodes of a cluster are lost for good. A node that is left becomes a new cluster of one.
+//! `group` continues single groups instead, `export` writes a backup of what nodes have left, and `merge` rebuilds a state from several nodes.
+//!
+//! What only the lost nodes had is lost. So the command first says what the node has, and changes something only if that is
+//! accepted. The new cluster has another id: lost nodes that return can neither join nor disturb it.
+
+mod export;
+mod group;
+mod merge;
+
+use std::{path::PathBuf, sync::Arc};
+
+use clap::{ArgGroup, Args};
+use futures_util::future::join_all;
+use raftdeck_admin::{
+    caller::{Buffer, Caller},
+    command::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
+    connect::{
+        Target,
+        ready::{self, Answer},
+    },
+    failure::Failure,
+    launch::{ClusterDirectory, new_cluster_id},
+    out::Out,
+};
+use raftdeck_replica::storage::{
+    Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
+    rescue::{
+        restore::{Survivor, recover, survey},
+        salvage::Scope,
+    },
+};
+use raftdeck_shared::{
+    cluster::{ClusterFile, NodeEntry},
+    ids::GroupId,
+};
+use raftdeck_text::count;
+use raftdeck_types::ordered::Collect as _;
+use serde_json::json;
+
+use self::export::Export;
+use super::{
+    restore::{blocking, check_founder, check_id, node_of_file},
+    salvage::{IDS_SHOWN, loss_lines},
+};
+
+#[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("files").args(["set_aside", "merge"]))]
+pub struct Recover {
+    /// Surviving node to recover from. With --group, the default is the one with the newest log
+    #[arg(required_unless_present = "group")]
+    node: Option<String>,
+    /// Recover these groups within the running cluster, instead of creating a new cluster from NODE
+    #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with_all = ["data", "to"])]
+    group: Vec<u64>,
+    /// Restart the groups empty, without any of their data
+    #[arg(long, requires = "group", conflicts_with = "set_aside")]
+    empty: bool,
+    /// List the data files that NODE has set aside (`*.damaged`); with --group, recover from them
+    #[arg(long, requires = "node")]
+    set_aside: bool,
+    /// Write what --set-aside or --merge can read to a backup, and change no node
+    #[arg(long, value_name = "FILE", requires = "files")]
+    to: Option<PathBuf>,
+    /// Rebuild the lost state of the stopped NODE from the corrupt files of several nodes. Name copies of their data directories, unless
+    /// `up` created them
+    #[arg(long, value_name = "DIR", num_args = 0.., conflicts_with_all = ["group", "set_aside"])]
+    merge: Option<Vec<PathBuf>>,
+    /// Data directory of NODE, if `up` did not create it. To create a new cluster, also pass --cluster with a new file that
+    /// lists only this node
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Perform the recovery instead of printing what would be lost; --merge needs it only to give up records, and --to never
+    #[arg(long)]
+    accept_data_loss: bool,
+}
+
+impl Change for Recover {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it gives up data for good, and is run beside the files of a node");
+    const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Arc<Surveyed>;
+    type Plan = Arc<Surveyed>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        if let Some(to) = &self.to
+            && to.exists()
+        {
+            return Err(format!("{} exists", to.display()).into());
+        }
+        let recovery = find_recovery(context, self).await?;
+        // A refusal comes with the report, because the operator needs that to decide.
+        if let Some(why) = recovery.refusal(self)? {
+            recovery.report(&context.out)?;
+            return Err(why.into());
+        }
+        let report = context.for_preview(async { recovery.report_in_one_line() }).await?.unwrap_or_default();
+        Ok(Arc::new(Surveyed { recovery, report }))
+    }
+
+    fn plan(&self, _: &Cluster, surveyed: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let source = self.node.as_deref().unwrap_or("the newest replica");
+        let after = match (&surveyed.recovery, &self.to) {
+            (Recovery::Merge { .. }, _) => {
+                "each group that lacks its state has one again; logs and votes stay".to_owned()
+            }
+            (Recovery::Export(_), Some(file)) => {
+                format!("{} is a backup of all that can be read", file.display())
+            }
+            (Recovery::Export(_), None) => "nothing changes".to_owned(),
+            (Recovery::Groups(_), _) if self.empty => "the groups continue without any data".to_owned(),
+            (Recovery::Groups(_) | Recovery::NewCluster(_), _) => format!("only what {source} has is left"),
+        };
+        Ok((Arc::clone(surveyed), Preview::new(format!("Recover from {source}?"), &surveyed.report, after)))
+    }
+
+    async fn apply(&self, surveyed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let out = &context.out;
+        match &surveyed.recovery {
+            Recovery::Groups(groups) => groups.recover(&context.target()?, out).await?,
+            Recovery::Export(files) => export::run(files, self.to.as_deref(), out)?,
+            Recovery::Merge { file, node, directories } => {
+                merge::run(file, node, directories, self.accept_data_loss, out)?;
+            }
+            Recovery::NewCluster(new) => begin(new, out).await?,
+        }
+        Ok(Outcome::PRINTED)
+    }
+}
+
+pub struct Surveyed {
+    recovery: Recovery,
+    /// What is left, if a preview is shown.
+    report: String,
+}
+
+enum Recovery {
+    Groups(group::Tried),
+    Export(Export),
+    Merge { file: ClusterFile, node: Box<NodeEntry>, directories: Vec<Directory> },
+    NewCluster(Box<NewCluster>),
+}
+
+/// The cluster that one surviving node begins.
+struct NewCluster {
+    cluster_id: String,
+    file: ClusterFile,
+    node: NodeEntry,
+    survivor: Survivor,
+    data: PathBuf,
+    directory: Directory,
+    cluster_dir: Option<ClusterDirectory>,
+}
+
+impl Recovery {
+    fn refusal(&self, args: &Recover) -> Result<Option<&'static str>, Failure> {
+        Ok(match self {
+            Recovery::Groups(_) if !args.accept_data_loss => {
+                Some("nothing was changed; to continue, add --accept-data-loss")
+            }
+            Recovery::NewCluster(_) if !args.accept_data_loss => {
+                Some("nothing was changed; to begin the new cluster, add --accept-data-loss")
+            }
+            Recovery::Export(files) if args.to.is_some() && !files.has_files()? => Some("no backup was written"),
+            _ => None,
+        })
+    }
+
+    /// Prints what is left, without changing it.
+    fn report(&self, out: &Out) -> Result<(), Failure> {
+        match self {
+            Recovery::Groups(groups) => groups.report(out),
+            Recovery::Export(files) => export::run(files, None, out),
+            Recovery::Merge { directories, .. } => {
+                out.note(&format!("the files of {} can be merged", count(directories.len(), "node")))
+            }
+            Recovery::NewCluster(new) => report(&new.survivor, &new.file, &new.node, None, out),
+        }
+    }
+
+    fn report_in_one_line(&self) -> Result<String, Failure> {
+        let buffer = Arc::new(Buffer::default());
+        self.report(&Out::new(Caller::Capturing(buffer.clone()), false))?;
+        Ok(Vec::from_iter(buffer.text().lines()).join("; "))
+    }
+}
+
+/// Finds out which recovery the arguments mean, and checks that it is possible.
+async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Failure> {
+    let cluster_args = &context.cluster_args;
+    let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
+        return Ok(Recovery::Groups(group::try_all(&context.target()?, args).await?));
+    };
+    // The node may have left the cluster file.
+    let only_exports = args.set_aside || (args.merge.is_some() && args.to.is_some());
+    if let Some(data) = args.data.as_ref().filter(|data| only_exports && data.is_dir()) {
+        let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
+        let mut export = Export::of_set_aside(file, name.clone(), Directory::open(data)?);
+        if !args.set_aside {
+            export.directories.extend(merge::open_all(args.merge.as_deref().unwrap_or_default())?);
+            export.scope = Scope::All;
+        }
+        return Ok(Recovery::Export(export));
+    }
+    let cluster_dir = match &args.data {
+        Some(_) => None,
+        None => Some(ClusterDirectory::open(&cluster_args.local_dir("recover")?)?),
+    };
+    let (file, node) = match &cluster_dir {
+        Some(cluster_dir) => (cluster_dir.file.clone(), cluster_dir.node(name)?.clone()),
+        None => node_of_file(cluster_args, name)?,
+    };
+    let data =
+        args.data.clone().or(cluster_dir.as_ref().map(|cluster_dir| cluster_dir.home(&node))).unwrap_or_default();
+    let is_directory =
+        if args.set_aside || args.to.is_some() { data.is_dir() } else { FileMark::exists(&data.join(MARK)) };
+    if !is_directory {
+        return Err(format!("{}: expected the data directory of a node", data.display()).into());
+    }
+    let directory = Directory::open(&data)?;
+    if args.set_aside {
+        return Ok(Recovery::Export(Export::of_set_aside(file, node.name, directory)));
+    }
+    if let Some(named) = &args.merge {
+        let mut others = named.clone();
+        if let Some(cluster_dir) = &cluster_dir {
+            let homes = file.nodes.iter().filter(|other| other.id != node.id).map(|other| cluster_dir.home(other));
+            others.extend(homes.filter(|home| home.is_dir()));
+        }
+        let directories = [vec![directory], merge::open_all(&others)?].concat();
+        if args.to.is_some() {
+            return Ok(Recovery::Export(Export { file, name: node.name, directories, scope: Scope::All }));
+        }
+        return Ok(Recovery::Merge { file, node: Box::new(node), directories });
+    }
+    if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
+        let how = "start the nodes that are left, and name the groups without a quorum with --group";
+        return Err(format!("this cluster has several groups: {how}").into());
+    }
+    if let Some(cluster_dir) = &cluster_dir {
+        check_silent(cluster_dir, &node).await?;
+    }
+    let name = node.name.clone();
+    let failed = move |error| format!("{name}: {error}");
+    let surveyed = directory.clone();
+    let survivor = blocking("the log is read", move || survey(&surveyed).map_err(failed)).await?;
+    if survivor.identity.node != node.id {
+        return Err(format!("{}: it belongs to {}, not to {}", data.display(), survivor.identity, node.name).into());
+    }
+    let cluster_id = match &cluster_dir {
+        Some(_) => new_cluster_id(),
+        None => {
+            check_founder(&node)?;
+            check_id(&file, &survivor.identity.cluster_id)?;
+            if file.founders().count() > 1 {
+                return Err(format!("the cluster file must have {} alone; add the others later", node.name).into());
+            }
+            file.cluster_id.clone()
+        }
+    };
+    let new = NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir };
+    Ok(Recovery::NewCluster(Box::new(new)))
+}
+
+async fn begin(new: &NewCluster, out: &Out) -> Result<(), Failure> {
+    let NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir } = new;
+    let name = node.name.clone();
+    let failed = move |error| format!("{name}: {error}");
+    let (old, id) = (survivor.clone(), cluster_id.clone());
+    let recovered = directory.clone();
+    let new_file = file.clone();
+    blocking("the new cluster is begun", move || recover(&recovered, &old, &id, &new_file).map_err(failed)).await?;
+    directory.give_to_owner().map_err(|error| format!("{}: {error}", data.display()))?;
+    if let Some(cluster_dir) = &cluster_dir {
+        cluster_dir.change(|file| {
+            file.cluster_id.clone_from(cluster_id);
+            file.nodes = vec![NodeEntry { joins: false, ..node.clone() }];
+        })?;
+    }
+    report(survivor, file, node, Some(cluster_id), out)
+}
+
+/// Refuses while another node of the folder runs: the old cluster may be alive.
+async fn check_silent(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> Result<(), Failure> {
+    let others: Vec<&NodeEntry> = cluster_dir.file.nodes.iter().filter(|node| node.id != survivor.id).collect();
+    let answers = join_all(others.iter().map(|node| ready::identify(cluster_dir, node))).await;
+    match others.iter().zip(answers).find(|(_, answer)| matches!(answer, Answer::Node(_))) {
+        Some((node, _)) => {
+            let how = "stop it first; if a majority can run, the cluster needs no recovery";
+            Err(format!("{} still runs: {how}", node.name).into())
+        }
+        None => Ok(()),
+    }
+}
+
+/// Prints what the node has, and what is or would be lost.
+fn report(
+    survivor: &Survivor,
+    file: &ClusterFile,
+    node: &NodeEntry,
+    new_cluster: Option<&str>,
+    out: &Out,
+) -> Result<(), Failure> {
+    let Survivor { identity, last, last_term, committed, members, damage, losses } = survivor;
+    let name = &node.name;
+    let known = if members.is_empty() { file.founders().map(|node| node.id).collect_set() } else { members.clone() };
+    let lost: Vec<String> = known.iter().filter(|id| **id != node.id).map(|id| file.name_of(*id)).collect();
+    let json = json!({
+        "node": name, "cluster": identity.cluster_id, "last": last.0, "term": last_term.0, "committed": committed.0,
+        "lost_entries_up_to": damage.map(|damage| damage.until.0), "lost_members": lost, "new_cluster": new_cluster,
+        "corrupt_jobs": losses.job_count(), "corrupt_ids": losses.listed_ids(), "corrupt_tables": losses.tables,
+    });
+    out.print(&json, || {
+        let mut lines = vec![
+            format!("{name}: its log ends at index {last} of term {}", last_term.0),
+            format!("committed, as far as it knows: up to index {committed}; the entries after that are kept, too"),
+            format!("lost members: {}; jobs and results that only they have are lost", lost.join(", ")),
+        ];
+        lines.extend(damage.map(|d| format!("the disk of {name} has lost entries, too: some up to index {}", d.until)));
+        lines.extend(loss_lines(losses, if new_cluster.is_some() { usize::MAX } else { IDS_SHOWN }));
+        if let Some(cluster) = new_cluster {
+            lines.push(format!(
+                "{name} is now the only member of the new cluster {cluster}; `raftdeck add` adds others"
+            ));
+            lines.push("do not start the lost members again: they would continue the old cluster".into());
+        }
+        lines.join("\n")
+    })
+}

@@ -1,0 +1,402 @@
+//! `restore`: prepares the data directories of a new cluster with the state of a backup, or of a snapshot of etcd.
+//!
+//! Without `--data`, it prepares all nodes of a folder, as `up` creates it; `up` then starts them. With `--data` it prepares
+//! one node of any cluster file, so that it can be called on each machine.
+//!
+//! Invariants: nothing is written over existing data, and the new cluster never has the id of the one that was backed up. It
+//! keeps the settings that protect data, unless the operator drops them (`settings`).
+
+mod etcd;
+mod origin;
+mod settings;
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Instant,
+};
+
+use anyhow::Context as _;
+use clap::Args;
+use raftdeck_admin::{
+    caller::Caller,
+    cluster::up::warn_of_few_replicas,
+    command::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
+    connect::ClusterArgs,
+    failure::Failure,
+    launch::{CLUSTER_FILE, ClusterDirectory, new_cluster_id},
+};
+use raftdeck_replica::storage::{
+    BACKUP, Directory, Files as _, Identity, Outlook, StorageError,
+    rescue::restore,
+    snapshot::backup::{self, BackupError},
+};
+use raftdeck_shared::{
+    cluster::{ClusterFile, GroupSettings, NODES_MAX, NodeEntry},
+    ids::GroupId,
+    task,
+    wire::{BackupHeader, BackupSource},
+};
+use raftdeck_text::{count, ms, now_ms, shell_path};
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+pub use self::origin::Origin;
+use raftdeck_admin::{
+    cluster::up::{NewCluster, existing},
+    out::Out,
+};
+
+use super::backup::{gaps, no_temporary_file, patiently};
+
+#[derive(Clone, Debug, Args)]
+pub struct Restore {
+    /// File written by `backup`, or by `etcdctl snapshot save`; `-` reads stdin
+    file: PathBuf,
+    #[command(flatten)]
+    new: NewCluster,
+    /// Prepare only this node of the --cluster file, for a cluster on several machines
+    #[arg(long, value_name = "NODE", requires = "data")]
+    node: Option<String>,
+    /// Data directory of that node
+    #[arg(long, value_name = "DIR", requires = "node")]
+    data: Option<PathBuf>,
+    /// Restore without the TLS, retention and handlers of the cluster that was backed up
+    #[arg(long)]
+    drop_settings: bool,
+    /// Start the cluster held, to look at it: nothing is claimed, scheduled or deleted until `raftdeck release`
+    #[arg(long)]
+    hold: bool,
+}
+
+impl Change for Restore {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::Changes(ActionKind::Request);
+    const RUNS: Runs = Runs::InShellOnly("it prepares another cluster");
+    const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Arc<Checked>;
+    type Plan = Arc<Checked>;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        Ok(Arc::new(check_all(&context.cluster_args, self, &context.out).await?))
+    }
+
+    fn plan(&self, _: &Cluster, checked: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Checked { plan, headers, .. } = &**checked;
+        let into = plan.cluster_dir.clone().or_else(|| self.data.clone()).unwrap_or_default();
+        let jobs = count(headers.iter().map(|header| header.jobs as usize).sum(), "job");
+        let now = format!("{} without data", count(plan.nodes.len(), "node"));
+        let after =
+            format!("a new cluster has {jobs} in {}, with the keys and users", count(plan.file.groups.count, "group"));
+        let question = format!("Restore {} into {}?", self.file.display(), into.display());
+        Ok((Arc::clone(checked), Preview::new(question, now, after)))
+    }
+
+    async fn apply(&self, checked: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        write(&checked, self.hold, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// The directories to prepare.
+#[derive(Clone)]
+struct Plan {
+    file: ClusterFile,
+    nodes: Vec<(NodeEntry, PathBuf)>,
+    /// The folder that gets the cluster file.
+    cluster_dir: Option<PathBuf>,
+}
+
+/// A backup that fits the directories for which it is meant.
+pub struct Checked {
+    plan: Plan,
+    backup: PathBuf,
+    headers: Vec<BackupHeader>,
+    notes: Vec<String>,
+    of_etcd: Option<etcd::Converted>,
+    /// The copy of stdin is deleted when this is dropped.
+    _of_stdin: Option<NamedTempFile>,
+    start: Instant,
+}
+
+async fn check_all(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<Checked, Failure> {
+    let start = Instant::now();
+    let of_stdin = if args.file == Path::new("-") { Some(copy_stdin()?) } else { None };
+    let source = of_stdin.as_ref().map_or(&*args.file, NamedTempFile::path);
+    let path = source.to_owned();
+    let convert = move || etcd::convert(&path).map_err(|error| format!("{}: {error}", path.display()));
+    let of_etcd = blocking("the snapshot is read", convert).await?;
+    let backup = of_etcd.as_ref().map_or(source, |converted| converted.backup.path()).to_owned();
+    let path = backup.clone();
+    let headers = blocking("the backup is checked", move || check(&path)).await?;
+    let header = &headers[0];
+    let old = settings::of(header).or_else(|why| if args.drop_settings { Ok(None) } else { Err(why) })?;
+    let plan = match (&args.node, &args.data) {
+        (Some(node), Some(data)) => Plan::for_node(cluster_args, node, data, header)?,
+        _ => Plan::for_directory(cluster_args, args, header, old.as_ref().filter(|_| !args.drop_settings))?,
+    };
+    let (has, wanted) = (header.groups.max(1) as usize, plan.file.groups.count);
+    if has != wanted && of_etcd.is_none() {
+        return Err(format!(
+            "the backup has {}, the new cluster has {wanted}; they must be equal",
+            count(has, "group")
+        )
+        .into());
+    }
+    if !args.drop_settings && of_etcd.is_none() {
+        check_settings(args, source, old.as_ref(), &plan, out).await?;
+    }
+    warn_of_few_replicas(&plan.file, out);
+    let has_users = header.source() != BackupSource::None;
+    let notes = of_etcd.as_ref().map_or_else(
+        || settings::describe(old.as_ref(), &plan.file, has_users),
+        |converted| converted.notes(&plan.file),
+    );
+    plan.check()?;
+    Ok(Checked { plan, backup, headers, notes, of_etcd, _of_stdin: of_stdin, start })
+}
+
+async fn write(checked: &Checked, is_held: bool, out: &Out) -> Result<(), Failure> {
+    let Checked { headers, notes, of_etcd, start, .. } = checked;
+    let plan = checked.plan.clone();
+    let backup = checked.backup.clone();
+    let header = &headers[0];
+    let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
+    let (cluster, cluster_dir) = (plan.file.cluster_id.clone(), plan.cluster_dir.clone());
+    let outlooks = blocking("the state is written for each node", move || plan.execute(&backup, is_held)).await?;
+    let outlook = outlooks.values().copied().fold(Outlook::default(), Outlook::plus);
+    let (index, jobs) = (super::backup::source_index(header), headers.iter().map(|header| header.jobs).sum::<u64>());
+    let (gaps, mut lines) = gaps(headers);
+    lines.extend(notes.iter().map(|note| format!("\n{note}")));
+    if is_held {
+        lines += "\nheld: nothing is claimed, scheduled or deleted until you run `raftdeck release`";
+    }
+    if outlook != Outlook::default() {
+        lines += &outlook_line(outlook, is_held, outlooks.len() == headers.len());
+    }
+    let took_ms = ms(start.elapsed());
+    let json = json!({
+        "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms,
+        "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes, "etcd": of_etcd.as_ref().map(etcd::Converted::json),
+        "held": is_held, "due_jobs": outlook.due_jobs, "schedules": outlook.schedules,
+        "expired_jobs": outlook.expired_jobs, "deleted_jobs": outlook.deleted_jobs,
+    });
+    out.print(&json, || {
+        let nodes = count(names.len(), "node");
+        let what = of_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
+        let done = format!("{nodes} of cluster {cluster} prepared with {what} in {took_ms} ms");
+        match cluster_dir {
+            Some(cluster_dir) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&cluster_dir)),
+            None => done + &lines,
+        }
+    })
+}
+
+fn outlook_line(outlook: Outlook, is_held: bool, has_all_groups: bool) -> String {
+    let effects = [
+        ("run", outlook.due_jobs, "job"),
+        ("follow", outlook.schedules, "schedule"),
+        ("discard", outlook.expired_jobs, "expired job"),
+        ("delete", outlook.deleted_jobs, "finished job"),
+    ];
+    let effects = effects.into_iter().filter(|(_, number, _)| *number > 0);
+    let effects =
+        Vec::from_iter(effects.map(|(verb, number, noun)| format!("{verb} {}", count(number as usize, noun))))
+            .join(", ");
+    let subject = if has_all_groups { "the cluster" } else { "the groups of this node" };
+    if is_held {
+        format!("\nonce released, {subject} will {effects}")
+    } else {
+        format!("\nonce started, {subject} will {effects}; to look first, restore elsewhere with --hold")
+    }
+}
+
+/// A restore reads its backup several times, which a pipe does not allow.
+fn copy_stdin() -> Result<NamedTempFile, Failure> {
+    if io::stdin().is_terminal() {
+        return Err(Failure::Usage("expected a backup on stdin: redirect it, or name a file".into()));
+    }
+    let mut copy = NamedTempFile::with_prefix("stdin-").with_context(no_temporary_file)?;
+    io::copy(&mut io::stdin().lock(), copy.as_file_mut()).with_context(no_temporary_file)?;
+    Ok(copy)
+}
+
+/// Runs `work` on a thread that may block.
+pub async fn blocking<T: Send + 'static>(
+    what: &str,
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, Failure> {
+    Ok(patiently(&Caller::CommandLine, what, task::spawn_blocking(work)).await??)
+}
+
+fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
+    let failed = |error: BackupError| format!("{}: {error}", path.display());
+    let file = File::open(path).map_err(|e| failed(e.into()))?;
+    backup::read(file, |_, _, _| Ok(())).map_err(failed)
+}
+
+/// Refuses a new cluster that protects less than the old one did, and warns of other differences.
+async fn check_settings(
+    args: &Restore,
+    source: &Path,
+    old: Option<&ClusterFile>,
+    plan: &Plan,
+    out: &Out,
+) -> Result<(), Failure> {
+    let mut losses = old.map(|old| settings::losses(old, &plan.file)).unwrap_or_default();
+    // Handlers that the operator names replace those of the backup.
+    losses.retain(|loss| args.new.handlers.is_none() || !matches!(loss, settings::Loss::Handler(_)));
+    if old.is_none() && plan.file.tls.is_none() {
+        let path = source.to_owned();
+        let count = move || count_users(&path).map_err(|error| format!("{}: {error}", path.display()));
+        let users = blocking("the users of the backup are read", count).await?;
+        losses.extend((users > 0).then_some(settings::Loss::Users(users)));
+    }
+    if !losses.iter().any(settings::Loss::is_refused) {
+        losses.iter().for_each(|loss| out.warn(&loss.to_string()));
+        return Ok(());
+    }
+    let losses = losses.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    let how = if old.is_none() && plan.cluster_dir.is_some() { "add --tls" } else { "change the new cluster file" };
+    Err(format!("{losses}: {how}, or restore anyway with --drop-settings").into())
+}
+
+fn count_users(path: &Path) -> Result<usize, BackupError> {
+    let temp_dir = tempfile::tempdir()?;
+    let files = Directory::open(temp_dir.path())?;
+    backup::read(File::open(path)?, |group, at, part| match group {
+        GroupId::FIRST => files.write_at(BACKUP, at, part).map_err(|source| StorageError::Io { file: BACKUP, source }),
+        _ => Ok(()),
+    })?;
+    Ok(backup::count_users(&files)?)
+}
+
+/// The node of the cluster file that --cluster names, for a command with --data.
+pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFile, NodeEntry), Failure> {
+    let path = cluster_args.cluster.as_ref();
+    let path =
+        path.ok_or_else(|| Failure::Usage("--data needs --cluster with the file that the node will run with".into()))?;
+    let file = ClusterFile::load(path)?;
+    let node = file.node(name).cloned().ok_or_else(|| format!("{}: there is no node {name:?}", path.display()))?;
+    Ok((file, node))
+}
+
+/// Refuses a node that cannot begin a new cluster.
+pub fn check_founder(node: &NodeEntry) -> Result<(), Failure> {
+    if !node.joins {
+        return Ok(());
+    }
+    let how = "delete that line on all machines, or write new files with `raftdeck init --from BACKUP`";
+    Err(format!("in the cluster file, {} has joins = true, but must be one of the first members; {how}", node.name)
+        .into())
+}
+
+/// Refuses a cluster file with the id of the old cluster: their nodes could talk to each other.
+pub fn check_id(file: &ClusterFile, old: &str) -> Result<(), Failure> {
+    if file.cluster_id != old {
+        return Ok(());
+    }
+    Err(format!("the old cluster has cluster_id {old:?}, too: choose another one for the new cluster").into())
+}
+
+impl Plan {
+    fn for_node(cluster_args: &ClusterArgs, name: &str, data: &Path, header: &BackupHeader) -> Result<Plan, Failure> {
+        let (file, node) = node_of_file(cluster_args, name)?;
+        check_founder(&node)?;
+        check_id(&file, &header.cluster_id)?;
+        Ok(Plan { file, nodes: vec![(node, data.to_owned())], cluster_dir: None })
+    }
+
+    /// All nodes of a folder become founders. A new folder gets as many nodes as the old cluster had voters or, with
+    /// several groups, nodes, and the settings of `old`.
+    fn for_directory(
+        cluster_args: &ClusterArgs,
+        args: &Restore,
+        header: &BackupHeader,
+        old: Option<&ClusterFile>,
+    ) -> Result<Plan, Failure> {
+        let dir = cluster_args.local_dir("restore")?;
+        let mut file = if ClusterDirectory::exists(&dir) {
+            existing(&dir, &args.new, true)?.file
+        } else {
+            let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
+            let usual = old.map(|old| old.groups).unwrap_or_default();
+            // A backup of one group names no number of replicas.
+            let replicas = if header.replicas == 0 { usual.replicas } else { header.replicas as usize };
+            let groups = GroupSettings { count: header.groups as usize, replicas, ..usual };
+            let mut file = args.new.file(nodes.clamp(1, NODES_MAX as u8), groups)?;
+            if let Some(old) = old {
+                settings::take_over(old, &mut file, args.new.handlers.is_none());
+            }
+            file
+        };
+        if file.cluster_id == header.cluster_id {
+            file.cluster_id = new_cluster_id();
+        }
+        file.nodes.iter_mut().for_each(|node| node.joins = false);
+        let cluster_dir = ClusterDirectory::planned(&dir, file)?;
+        let nodes = cluster_dir.file.nodes.iter().map(|node| (node.clone(), cluster_dir.home(node))).collect();
+        Ok(Plan { file: cluster_dir.file, nodes, cluster_dir: Some(dir) })
+    }
+
+    /// Fails if a node cannot be prepared. It creates no directory.
+    fn check(&self) -> Result<(), Failure> {
+        for (node, data) in &self.nodes {
+            restore::founders(&self.file, node.id)?;
+            if data.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+                open_new(data)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
+    fn execute(&self, backup: &Path, is_held: bool) -> Result<BTreeMap<GroupId, Outlook>, String> {
+        let mut outlooks = BTreeMap::new();
+        let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
+        let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
+        let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
+        let directories = self.nodes.iter().map(|(_, data)| open_new(data)).collect::<Result<Vec<_>, _>>()?;
+        for (place, (node, data)) in self.nodes.iter().enumerate() {
+            let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
+            let finished_bytes_max = settings::finished_bytes_max(&self.file, node, data);
+            let start = restore::Start { is_held, keep: self.file.jobs.clone(), now_ms: now_ms(), finished_bytes_max };
+            let restored = File::open(backup)
+                .map_err(Into::into)
+                .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file, &start));
+            match restored {
+                Ok(of_node) => outlooks.extend(of_node),
+                Err(error) => {
+                    directories[..place].iter().for_each(Directory::clear);
+                    return Err(failed(data, &error));
+                }
+            }
+        }
+        for (directory, (_, data)) in directories.iter().zip(&self.nodes) {
+            directory.give_to_owner().map_err(|e| failed(data, &e))?;
+        }
+        match &self.cluster_dir {
+            Some(dir) if ClusterDirectory::open(dir).map_or(true, |cluster_dir| cluster_dir.file != self.file) => {
+                ClusterDirectory::create(dir, &self.file)
+                    .map(|_| outlooks)
+                    .map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
+            }
+            Some(_) | None => Ok(outlooks),
+        }
+    }
+}
+
+/// Opens or creates a data directory, unless it has the data of a node.
+fn open_new(data: &Path) -> Result<Directory, String> {
+    let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
+    let directory = Directory::open(data).map_err(|error| failed(&error))?;
+    if !directory.is_new().map_err(|error| failed(&error))? {
+        return Err(failed(&BackupError::NotNew));
+    }
+    Ok(directory)
+}

@@ -1,0 +1,269 @@
+//! The settings of the cluster that was backed up: which of them a new cluster takes over, and which it must not lose.
+
+use std::{collections::BTreeSet, fmt, path::Path};
+
+use raftdeck_admin::{certificates, launch::ports};
+use raftdeck_platform::resources::{free_space, memory};
+use raftdeck_replica::config::ConfigSources;
+use raftdeck_shared::{
+    cluster::{ClusterFile, Handler, JobSettings, NodeEntry, RetentionScope, Text, Timing, TlsSettings},
+    plain::plain,
+    wire::{BackupHeader, MB},
+};
+use raftdeck_text::{count, shell_line};
+use raftdeck_types::ordered::Collect as _;
+
+/// Returns the cluster file in a backup. One of format 1 has none.
+pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
+    let parsed =
+        (!header.cluster_file.is_empty()).then(|| ClusterFile::from_toml_unchecked(&header.cluster_file)).transpose();
+    parsed.map_err(|error: toml::de::Error| {
+        let why = plain(error.message());
+        format!("the settings in the backup cannot be read: {why}; --drop-settings restores without them")
+    })
+}
+
+/// Gives a new cluster on this machine the settings of the old one, except those that options have set. Addresses, certificates
+/// and the permission to inject faults are never taken over.
+pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers: bool) {
+    if old.tls.is_some() {
+        new.tls = Some(TlsSettings { certificates: certificates::DIRECTORY.into(), ..TlsSettings::default() });
+    }
+    if new.timing == Timing::default() {
+        new.timing = old.timing;
+    }
+    if with_handlers {
+        new.handlers.clone_from(&old.handlers);
+    }
+    (new.jobs, new.keys, new.log) = (old.jobs.clone(), old.keys, old.log);
+    (new.disk, new.executor) = (old.disk, old.executor);
+    new.groups.sessions_need_group = old.groups.sessions_need_group;
+    let keeps_zones = new.nodes.len() == old.nodes.len() && new.nodes.iter().all(|node| node.zone.is_empty());
+    for (node, before) in new.nodes.iter_mut().zip(&old.nodes) {
+        node.labels.clone_from(&before.labels);
+        if keeps_zones {
+            node.zone.clone_from(&before.zone);
+        }
+    }
+}
+
+/// Something that the old cluster had, and the new one lacks.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    Tls,
+    /// The backup has no settings, but its users show that there was TLS.
+    Users(usize),
+    LogCompaction {
+        setting: String,
+        old: u64,
+        new: u64,
+    },
+    /// `keep_finished` counted for each group.
+    RetentionScope,
+    SizeBound(u64),
+    Handler(String),
+}
+
+impl Loss {
+    /// Whether it stops a restore. Jobs without their handler only wait.
+    pub(super) fn is_refused(&self) -> bool {
+        !matches!(self, Loss::Handler(_))
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Loss::Tls => f.write_str("the old cluster had TLS, and the new one would check no caller"),
+            Loss::Users(users) => {
+                write!(f, "the backup has {}, and a cluster without TLS would check no caller", count(*users, "user"))
+            }
+            Loss::LogCompaction { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
+            Loss::RetentionScope => f.write_str("keep_finished_per was \"group\" and would be \"cluster\""),
+            Loss::SizeBound(mb) => write!(f, "keep_finished_mb was {mb}, and its default may be lower"),
+            Loss::Handler(name) => write!(f, "the new cluster has no handler {}", plain(name)),
+        }
+    }
+}
+
+pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
+    let mut losses = Vec::from_iter((old.tls.is_some() && new.tls.is_none()).then_some(Loss::Tls));
+    let queues: BTreeSet<&String> = old.jobs.queues.keys().chain(new.jobs.queues.keys()).collect_set();
+    for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
+        for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
+            let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
+            losses.extend((new < old).then_some(Loss::LogCompaction { setting, old, new }));
+        }
+    }
+    match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
+        (Some(old), Some(new)) if new < old => {
+            losses.push(Loss::LogCompaction { setting: "keep_finished_mb".to_owned(), old, new });
+        }
+        (Some(old), None) => losses.push(Loss::SizeBound(old)),
+        _ => {}
+    }
+    if counts_per_group(old) && !counts_per_group(new) {
+        losses.push(Loss::RetentionScope);
+    }
+    let handlers = old.handlers.keys().filter(|name| !new.handlers.contains_key(*name));
+    losses.extend(handlers.cloned().map(Loss::Handler));
+    losses
+}
+
+fn counts_per_group(file: &ClusterFile) -> bool {
+    file.jobs.keep_finished_per == Some(RetentionScope::Group)
+}
+
+fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64); 2] {
+    let own = queue.and_then(|queue| jobs.queues.get(queue)).copied().unwrap_or_default();
+    [
+        ("keep_finished", own.keep_finished.unwrap_or(jobs.keep_finished)),
+        ("keep_finished_days", own.keep_finished_days.unwrap_or(jobs.keep_finished_days).into()),
+    ]
+}
+
+/// The disk space that the finished jobs of one group get on a node.
+pub(super) fn finished_bytes_max(file: &ClusterFile, node: &NodeEntry, data: &Path) -> Option<u64> {
+    let budget = memory::budget(file);
+    let of_node = match file.jobs.keep_finished_mb {
+        Some(mb) => mb.saturating_mul(MB),
+        None => ConfigSources::finished_bytes_of_disk(
+            file,
+            node,
+            free_space::usable_bytes(data, &file.disk)?,
+            budget.all_logs_bytes_max(),
+        ),
+    };
+    Some(of_node / budget.replicas_with_jobs())
+}
+
+/// Lines for the operator. Each handler is shown, because the nodes will run what the backup says.
+pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: bool) -> Vec<String> {
+    let JobSettings { keep_finished, keep_finished_days, queues, .. } = &new.jobs;
+    let scope = if counts_per_group(new) { " in each group" } else { "" };
+    let own =
+        if queues.is_empty() { String::new() } else { format!("; other limits for {}", count(queues.len(), "queue")) };
+    let size = new.jobs.keep_finished_mb.map(|mb| format!(", in {mb} MB")).unwrap_or_default();
+    let tokens = if has_users { "tokens stay valid" } else { "new tokens" };
+    let mut lines = vec![
+        match new.tls {
+            Some(_) => format!("TLS: on; callers need the certificates of the new cluster, and {tokens}"),
+            None => "TLS: off".to_owned(),
+        },
+        format!("retention: {keep_finished} finished jobs{scope}, for {keep_finished_days} days{size}{own}"),
+    ];
+    lines.extend(new.handlers.iter().map(|(name, handler)| plain(&format!("handler {name}: {}", action(handler)))));
+    let Some(old) = old else {
+        lines.push("the backup has no settings: check those above before the start, which deletes older jobs".into());
+        return lines;
+    };
+    let (had, has) = (labels(old), labels(new));
+    lines.extend(losses(old, new).iter().map(|loss| format!("dropped: {loss}")));
+    lines.extend(had.difference(&has).map(|label| format!("dropped: no node has the label {}", plain(label))));
+    if let Some(mb) = old.memory.budget_mb.filter(|_| new.memory.budget_mb.is_none()) {
+        lines.push(format!("dropped: the memory budget of {mb} MB, which was for the old machines"));
+    }
+    let kept = machine_settings(new);
+    for setting in machine_settings(old).difference(&kept) {
+        lines.push(format!("dropped: the setting {setting}; add it to the new cluster file if you still need it"));
+    }
+    for extra in [ports::ETCD, ports::HTTP] {
+        let serves = |file: &ClusterFile| file.nodes.iter().find_map(extra.of).is_some();
+        if serves(old) && !serves(new) {
+            lines.push(format!("dropped: the port for {}; `raftdeck up {} P` adds one", extra.serves, extra.option));
+        }
+    }
+    lines
+}
+
+/// The names of the settings in a file that depend on its machines or their clients, and are never taken over.
+fn machine_settings(file: &ClusterFile) -> BTreeSet<&'static str> {
+    let tls = file.tls.as_ref();
+    let settings = [
+        ("cpu.threads", file.cpu.threads.is_some()),
+        ("http_hosts", !file.http_hosts.is_empty()),
+        ("tls.etcd_allow_1_2", tls.is_some_and(|tls| tls.etcd_allow_1_2)),
+        ("tls.etcd_authorities", tls.is_some_and(|tls| tls.etcd_authorities.is_some())),
+    ];
+    settings.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect_set()
+}
+
+fn labels(file: &ClusterFile) -> BTreeSet<&String> {
+    file.nodes.iter().flat_map(|node| node.labels.keys()).collect_set()
+}
+
+fn action(handler: &Handler) -> String {
+    let Handler { command, url, secret_file, proxy, user, working_directory, env, headers, .. } = handler;
+    let mut text = match url {
+        Some(url) => format!("posts to {url}"),
+        None if handler.external => "external".to_owned(),
+        None => format!("runs {}", shell_line(command)),
+    };
+    text.extend(user.iter().map(|user| format!(" as {user}")));
+    text.extend(working_directory.iter().map(|directory| format!(" in {}", directory.display())));
+    text.extend(
+        proxy
+            .iter()
+            .filter_map(|proxy| Some(format!(", through {}", proxy.rsplit('@').next().filter(|at| !at.is_empty())?))),
+    );
+    text.extend(secret_file.iter().map(|file| format!(", signed with {}", file.display())));
+    text.extend(env.iter().chain(headers).map(|(name, value)| match value {
+        Text::InFile { file } => format!(", with {name} from {}", file.display()),
+        Text::Given(value) => format!(", with {name}={value}"),
+    }));
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(settings: &str) -> ClusterFile {
+        toml::from_str(&format!("cluster_id = \"c\"\nnodes = []\n{settings}")).unwrap()
+    }
+
+    #[test]
+    fn a_limit_for_each_group_does_not_become_one_for_the_cluster() {
+        let old = file("[jobs]\nkeep_finished_per = 'group'");
+        assert_eq!(losses(&old, &file("")), [Loss::RetentionScope]);
+        assert_eq!(losses(&file(""), &old), []);
+    }
+
+    #[test]
+    fn a_size_bound_does_not_silently_return_to_its_default() {
+        let mut old = file("");
+        old.jobs.keep_finished_mb = Some(9_000);
+        assert_eq!(losses(&old, &file("")), [Loss::SizeBound(9_000)]);
+    }
+
+    #[test]
+    fn settings_that_clients_depend_on_are_named_when_they_are_dropped() {
+        let old = file("http_hosts = ['jobs.example']\n[tls]\ncertificates = 'certs'\netcd_authorities = 'etcd.crt'");
+        let mut new = file("");
+        take_over(&old, &mut new, true);
+        let text = describe(Some(&old), &new, true).join("\n");
+        assert!(text.contains("the setting http_hosts") && text.contains("the setting tls.etcd_authorities"), "{text}");
+        assert!(!describe(Some(&old), &old, true).join("\n").contains("dropped"));
+    }
+
+    #[test]
+    fn what_protects_data_is_taken_over_or_named_as_lost() {
+        let old = file(
+            "[tls]\ncertificates = \"/etc/certs\"\n[jobs.queues.audit]\nkeep_finished_days = 365\n\
+             [handlers.count]\ncommand = [\"wc\", \"\\u001b[2J\"]",
+        );
+        let mut new = file("[jobs]\nkeep_finished_days = 30");
+        let lost: Vec<String> = losses(&old, &new).iter().map(Loss::to_string).collect();
+        let expected = [
+            "the old cluster had TLS, and the new one would check no caller",
+            "keep_finished_days of queue audit was 365 and would be 30",
+            "the new cluster has no handler count",
+        ];
+        assert_eq!(lost, expected);
+        take_over(&old, &mut new, true);
+        assert_eq!(losses(&old, &new), []);
+        let lines = describe(Some(&old), &new, true);
+        assert!(lines[2].starts_with("handler count: runs wc ") && !lines[2].contains('\u{1b}'), "{lines:?}");
+        assert!(lines[0].ends_with("tokens stay valid") && describe(None, &new, false)[0].ends_with("and new tokens"));
+    }
+}

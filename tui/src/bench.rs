@@ -1,0 +1,216 @@
+//! `bench`: starts or finds the clusters that `raftdeck_bench` measures, and prints the results.
+//!
+//! Invariant: however the call ends, the processes and the folder of a temporary cluster are removed ([`Temporary`]).
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Instant,
+};
+
+use anyhow::Context as _;
+use futures_util::future::LocalBoxFuture;
+use raftdeck_admin::{
+    command::{self, ANYBODY, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
+    connect::{Target, View, ready},
+    failure::Failure,
+    launch::{ClusterDirectory, binary, new_file, ports, process, temporary::Temporary},
+    out::Out,
+    signals::Signals,
+};
+use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
+use raftdeck_shared::{client::ClusterCredentials, cluster::Handler};
+use raftdeck_types::ordered::Collect as _;
+
+#[derive(Clone, Debug, clap::Args)]
+pub struct Bench {
+    #[command(flatten)]
+    args: Args,
+}
+
+/// The cluster to measure.
+#[derive(Debug)]
+pub enum Subject {
+    Throwaway,
+    Running { quorum: String },
+}
+
+impl Change for Bench {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ChangesIfNamed;
+    const RUNS: Runs = Runs::InShellOnly("the console would distort its figures");
+    const SHOWN: Shown = Shown::Page;
+    const STATUSES: Statuses = Statuses::Unused;
+
+    type Facts = Subject;
+    type Plan = Plan;
+
+    async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
+        // The environment does not count: a running cluster gets load only if this very call names it.
+        if !context.cluster_args.name_running() {
+            return Ok(Subject::Throwaway);
+        }
+        let cluster = context.for_preview(async { command::Cluster::gather(&context.target()?).await }).await?;
+        Ok(Subject::Running { quorum: cluster.map(|cluster| cluster.quorum()).unwrap_or_default() })
+    }
+
+    fn plan(&self, _: &command::Cluster, subject: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let plan =
+            raftdeck_bench::plan(&self.args, matches!(subject, Subject::Running { .. })).map_err(Failure::Usage)?;
+        let preview = match subject {
+            Subject::Throwaway => {
+                Preview::new("Run a benchmark?", "a throwaway cluster is started", "that cluster is removed")
+            }
+            Subject::Running { quorum } => Preview {
+                note: "Its finished jobs count against retention, so older ones may be deleted.".into(),
+                ..Preview::new(
+                    "Put the load of a benchmark on this cluster?",
+                    quorum,
+                    "other clients are slower until it ends",
+                )
+            },
+        };
+        Ok((plan, preview))
+    }
+
+    async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+        let cluster_args = &context.cluster_args;
+        let running = if cluster_args.name_running() { Some(Target::find(cluster_args)?) } else { None };
+        let measured = measure_all(&plan, running.as_ref(), cluster_args.dir.as_deref(), &context.out);
+        Signals::listen().context("bench")?.or("bench", measured).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path>, out: &Out) -> Result<(), Failure> {
+    let (mut violations, mut is_first) = (0, true);
+    let mut measure = async |case: &Case| -> Result<Measured, Failure> {
+        let site = match running {
+            Some(target) => Site::of_running(target).await?,
+            None => Site::start(case, parent).await?,
+        };
+        if std::mem::take(&mut is_first) {
+            warn_if_unoptimized(&site.view);
+        }
+        let measured = raftdeck_bench::measure(case, &site).await.map_err(|error| error.to_string())?;
+        violations += measured.violations();
+        Ok(measured)
+    };
+    match plan {
+        Plan::Cases(cases) => {
+            for case in cases {
+                let measured = measure(case).await?;
+                out.print(&measured, || measured.to_string())?;
+            }
+        }
+        Plan::Tables(tables) => {
+            for table in tables {
+                let mut rows = Vec::new();
+                for case in &table.cases {
+                    rows.push(measure(case).await?);
+                    if out.json {
+                        out.print(rows.last().expect("just added"), String::new)?;
+                    }
+                }
+                out.note(&table.format(&rows))?;
+            }
+        }
+    }
+    if violations > 0 {
+        return Err(format!("bench: {violations} acknowledged jobs were lost or completed twice").into());
+    }
+    Ok(())
+}
+
+fn warn_if_unoptimized(view: &View) {
+    let nodes = view.rows.iter().filter(|row| row.status.as_ref().is_some_and(|status| status.unoptimized));
+    let names: Vec<String> =
+        nodes.map(|row| row.name()).chain(cfg!(debug_assertions).then(|| "bench".into())).collect();
+    if !names.is_empty() {
+        eprintln!(
+            "warning: not optimized, so these figures are far too slow: {}; build with --release",
+            names.join(", ")
+        );
+    }
+}
+
+/// The cluster that a case is measured on.
+struct Site {
+    target: Target,
+    view: View,
+    /// The nodes, if they were started for the case.
+    own: Option<Temporary>,
+}
+
+impl Site {
+    async fn of_running(target: &Target) -> Result<Site, Failure> {
+        Ok(Site { target: target.clone(), view: View::gather(target).await.reached()?, own: None })
+    }
+
+    /// Starts a cluster in a new folder below `parent`.
+    async fn start(case: &Case, parent: Option<&Path>) -> Result<Site, Failure> {
+        let mut file = new_file(ports::free(usize::from(case.nodes))?);
+        file.groups.count = case.groups.into();
+        // The bench completes the jobs itself.
+        file.executor.concurrency = 0;
+        file.handlers.insert(WAITING_HANDLER.to_owned(), Handler { external: true, ..Handler::default() });
+        let nodes = Temporary::create("bench", parent, &file)?;
+        let view = nodes.start().await?;
+        Ok(Site { target: Target::of_directory(&nodes.directory), view, own: Some(nodes) })
+    }
+
+    fn directory(&self) -> Result<&ClusterDirectory, String> {
+        self.own.as_ref().map(|own| &own.directory).ok_or_else(|| "a running cluster is left as it is".to_owned())
+    }
+}
+
+impl Cluster for Site {
+    fn addresses(&self) -> Vec<String> {
+        self.target.addresses().collect()
+    }
+
+    fn credentials(&self) -> ClusterCredentials {
+        self.target.credentials.clone()
+    }
+
+    fn voters(&self) -> usize {
+        self.view.health().first().network.voters.current.len()
+    }
+
+    fn pids(&self) -> BTreeMap<String, u32> {
+        if let Ok(directory) = self.directory() {
+            let nodes = directory.file.nodes.iter();
+            return nodes.filter_map(|node| Some((node.name.clone(), directory.process(node)?.pid))).collect_map();
+        }
+        let is_local = |api: &str| api.parse::<SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
+        let local = self.view.rows.iter().filter(|row| is_local(&row.member.api));
+        let pids = local.filter_map(|row| Some((row.name(), row.status.as_ref()?.pid)));
+        pids.filter(|(_, pid)| process::program(*pid).as_deref() == Some(binary::NAME)).collect_map()
+    }
+
+    fn data_dir(&self) -> Option<PathBuf> {
+        self.directory().ok().map(|directory| directory.dir.clone())
+    }
+
+    fn kill_leader(&self) -> LocalBoxFuture<'_, Result<(String, Instant), String>> {
+        Box::pin(async {
+            let view = View::gather(&self.target).await;
+            let name = view.name_of(view.leader_id().ok_or("no leader to kill")?);
+            let directory = self.directory()?;
+            let process = directory.process(directory.node(&name)?).ok_or_else(|| format!("{name} is not running"))?;
+            let killed = Instant::now();
+            process.kill();
+            Ok((name, killed))
+        })
+    }
+
+    fn restart(&self, node: String) -> LocalBoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let directory = self.directory()?;
+            let started = directory.restart_node(&node)?;
+            ready::one(directory, directory.node(&node)?, &started).await?;
+            ready::caught_up(directory, &node).await
+        })
+    }
+}

@@ -1,0 +1,275 @@
+//! What an operator does to the nodes of a throwaway cluster: replaces disks, and drains, adds and removes nodes.
+//!
+//! An act begins before the faults of its round and is finished after them, so the faults hit its moves and resyncs.
+//!
+//! Invariant: a disk is replaced only while all groups are whole, so each has a majority of disks left.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    time::{Duration, Instant},
+};
+
+use raftdeck_admin::{
+    caller::Caller,
+    command::Command,
+    connect::{
+        Target, View,
+        poll::{self, Seen},
+    },
+    failure::Failure,
+    groups::placing,
+    launch::ClusterDirectory,
+};
+use raftdeck_cluster::health::{groups::State, quorum::Nodes, reports};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{GroupStatus, place_request::Change},
+};
+
+use super::plan::{Act, Kind};
+
+/// A node of an overloaded machine gets this time to answer.
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Pause after a command has failed.
+const PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) struct Operator {
+    /// The cluster as it is now.
+    pub(super) target: Target,
+    /// Time for each step.
+    timeout: Duration,
+    /// The nodes that the cluster began with.
+    founders: Vec<NodeId>,
+    /// The nodes on which each group began.
+    first_nodes: Vec<Vec<String>>,
+    /// The number of the newest node.
+    newest: u64,
+}
+
+/// An act with its nodes.
+pub(super) struct Begun {
+    act: Act,
+    nodes: Vec<String>,
+}
+
+impl Begun {
+    pub(super) fn kind(&self) -> Kind {
+        self.act.kind
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let nodes = self.nodes.join(" ");
+        match self.act.kind {
+            Kind::NewDisk if self.act.keeps_id => format!("empty the data directory of {nodes}"),
+            Kind::NewDisk => format!("replace the disk of {nodes}"),
+            Kind::DrainedDisks => format!("drain {nodes}, then replace their disks in turn"),
+            kind => format!("{} {nodes}", kind.name()),
+        }
+    }
+}
+
+impl Operator {
+    pub(super) fn new(target: &Target, view: &View, timeout: Duration) -> Operator {
+        let founders: Vec<NodeId> = view.rows.iter().filter_map(|row| row.id().map(NodeId)).collect();
+        let names = |nodes: &Nodes| nodes.iter().map(|id| view.name_of(id.0)).collect();
+        let first_nodes = view.health().groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
+        let newest = founders.iter().map(|id| id.0).max().unwrap_or_default();
+        Operator { target: target.clone(), timeout, founders, first_nodes, newest }
+    }
+
+    fn directory(&self) -> Result<&ClusterDirectory, Failure> {
+        self.target.local("chaos")
+    }
+
+    /// Chooses the nodes of an act. Returns none if the cluster is too small for it.
+    pub(super) fn choose(&mut self, act: Act) -> Option<Begun> {
+        let file = self.target.file.as_ref()?;
+        let all: Vec<String> = file.nodes.iter().map(|node| node.name.clone()).collect();
+        let has_groups = file.groups.count > 1;
+        let voters = if has_groups { file.groups.replicas } else { all.len() };
+        let spare = all.len().saturating_sub(voters);
+        let any = vec![all[act.choice % all.len()].clone()];
+        let nodes = match act.kind {
+            Kind::NewDisk if voters >= 3 => any,
+            Kind::Drain if spare > 0 => any,
+            Kind::DrainedDisks if spare > 0 => {
+                let first = self.first_nodes.get(act.choice % self.first_nodes.len().max(1))?;
+                first.iter().filter(|name| all.contains(name)).take(spare).cloned().collect()
+            }
+            Kind::Add if all.len() <= self.founders.len() => {
+                self.newest += 1;
+                vec![format!("n{}", self.newest)]
+            }
+            // Mostly the node that was added: once a founder is removed, no node with a new disk takes itself for one.
+            Kind::Remove if all.len() > self.founders.len() && act.hits_any => any,
+            Kind::Remove if all.len() > self.founders.len() => all.last().into_iter().cloned().collect(),
+            _ => Vec::new(),
+        };
+        (!nodes.is_empty()).then_some(Begun { act, nodes })
+    }
+
+    /// Does the part of an act that precedes the faults.
+    pub(super) async fn begin(&mut self, Begun { act, nodes }: &Begun) -> Result<(), Failure> {
+        self.await_whole().await?;
+        match act.kind {
+            Kind::NewDisk => self.replace_disk(&nodes[0], act.keeps_id),
+            Kind::Add => self.insist(&format!("add {}", nodes[0])).await,
+            _ if self.first_nodes.is_empty() => Ok(()),
+            _ => {
+                for name in nodes {
+                    let (id, target) = (self.directory()?.node(name)?.id, self.quiet());
+                    retry(self.timeout, async || placing::change(&target, Change::Drain(id.0)).await).await?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Does the rest of an act, and waits until all groups are whole again.
+    pub(super) async fn finish(&mut self, Begun { act, nodes }: &Begun) -> Result<(), Failure> {
+        if act.kind == Kind::Remove {
+            self.remove(&nodes[0]).await?;
+        }
+        if matches!(act.kind, Kind::Drain | Kind::DrainedDisks) {
+            for name in nodes {
+                self.insist(&format!("drain {name} --within 30s")).await?;
+            }
+            for name in nodes.iter().filter(|_| act.kind == Kind::DrainedDisks) {
+                self.await_whole().await?;
+                self.replace_disk(name, false)?;
+            }
+            self.await_whole().await?;
+            for name in nodes {
+                self.insist(&format!("drain {name} --undo")).await?;
+            }
+        }
+        self.await_whole().await
+    }
+
+    async fn remove(&mut self, name: &str) -> Result<(), Failure> {
+        let node = self.directory()?.node(name)?.clone();
+        self.insist(&format!("remove {name}")).await?;
+        let directory = self.directory()?;
+        directory.forget(&node);
+        if self.founders.iter().all(|id| directory.file.by_id(*id).is_some()) {
+            directory
+                .change(|file| file.nodes.iter_mut().for_each(|node| node.joins = !self.founders.contains(&node.id)))?;
+        }
+        self.reload()
+    }
+
+    /// Kills a node, deletes its data, and starts it again. Its log stays, as `NAME.log`.
+    fn replace_disk(&self, name: &str, keeps_id: bool) -> Result<(), Failure> {
+        let directory = self.directory()?;
+        let node = directory.node(name)?;
+        while directory.process(node).is_some() {
+            let _ = directory.kill(name); // It fails if the process takes long to end.
+        }
+        fs::rename(directory.log(node), directory.dir.join(format!("{name}.log")))?;
+        directory.wipe(node, !keeps_id)?;
+        if !keeps_id {
+            let _ = fs::remove_file(directory.dir.join(format!("{name}.generation"))); // It may not be written yet.
+        }
+        Ok(directory.start(node, None).map(drop)?)
+    }
+
+    /// Runs a command until it succeeds. Each continues where an earlier call has stopped.
+    async fn insist(&mut self, line: &str) -> Result<(), Failure> {
+        let (command, dir) = (Command::parse(line.split(' '))?, self.directory()?.dir.clone());
+        let run = async || {
+            let target = Target { caller: Caller::Silent, ..Target::of_directory(&ClusterDirectory::open(&dir)?) };
+            command.run(&target).await.map(drop)
+        };
+        let done = retry(self.timeout, run).await;
+        self.reload()?;
+        done.map_err(|why| format!("{line}: {}", why.message()).into())
+    }
+
+    fn quiet(&self) -> Target {
+        Target { caller: Caller::Silent, ..self.target.clone() }
+    }
+
+    /// Reads the cluster file again, if the nodes run in a folder.
+    pub(super) fn reload(&mut self) -> Result<(), Failure> {
+        if let Some(directory) = &self.target.directory {
+            self.target = Target {
+                credentials: self.target.credentials.clone(),
+                ..Target::of_directory(&ClusterDirectory::open(&directory.dir)?)
+            };
+        }
+        Ok(())
+    }
+
+    pub(super) async fn await_whole(&self) -> Result<(), Failure> {
+        whole(&self.target, self.timeout).await.map(drop)
+    }
+}
+
+/// Waits until all members answer, each group is ok, and each replica has what was committed before.
+pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<View, Failure> {
+    let mut commits = BTreeMap::new();
+    poll::until(timeout, async || {
+        let asked = Instant::now();
+        let view = look(target).await;
+        let Some(why) = gap(&view, &mut commits) else { return Ok(Seen::Done(view)) };
+        rest(asked).await;
+        Ok(Seen::NotYet(why))
+    })
+    .await
+}
+
+/// Asks all nodes, and gives those of an overloaded machine the time to answer.
+pub(super) async fn look(target: &Target) -> View {
+    View::gather_with_timeout(target, STATUS_TIMEOUT).await
+}
+
+/// Pauses after a look that began at `asked`. The slower the machine, the less of it goes into looks.
+pub(super) async fn rest(asked: Instant) {
+    tokio::time::sleep((2 * asked.elapsed()).min(STATUS_TIMEOUT)).await;
+}
+
+/// Says why a cluster is not whole. `commits` keeps what each group had committed when it was first seen with a leader.
+fn gap(view: &View, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
+    let members: Vec<_> = view.rows.iter().filter(|row| !view.is_removed(row)).collect();
+    if let Some(row) = members.iter().find(|row| row.status.is_none()) {
+        return Some(format!("{} does not answer", row.name()));
+    }
+    let mut learners =
+        view.newest().and_then(|status| status.membership.as_ref()).into_iter().flat_map(|all| &all.learners);
+    if let Some(learner) = learners.find(|learner| learner.promote) {
+        return Some(format!("{} has no vote", view.name_of(learner.node)));
+    }
+    for group in view.health().groups() {
+        let id = group.id.0;
+        if group.state != State::Ok || !group.network.voters.outgoing.is_empty() {
+            return Some(format!(
+                "group {id} is not whole: {}",
+                raftdeck_admin::groups::rows::state(&|id| view.name_of(id.0), group)
+            ));
+        }
+        let commit = *commits.entry(id).or_insert(group.commit);
+        let statuses = members.iter().filter_map(|row| row.status.as_ref());
+        let mut replicas = statuses.filter(|status| id == 1 || group.uses(NodeId(status.node)));
+        let is_behind = |own: &GroupStatus| own.commit < commit.max(1);
+        if let Some(status) =
+            replicas.find(|status| reports::replica(status, group.id).as_deref().is_none_or(is_behind))
+        {
+            return Some(format!("{} has not caught up with group {id}", view.name_of(status.node)));
+        }
+    }
+    None
+}
+
+/// Repeats `work` until it succeeds, and returns its last error when the time is over.
+pub(super) async fn retry<T>(timeout: Duration, work: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    poll::until(timeout, async || match work().await {
+        Ok(done) => Ok(Seen::Done(done)),
+        Err(why) => {
+            tokio::time::sleep(PAUSE).await;
+            Ok(Seen::NotYet(why.message().to_owned()))
+        }
+    })
+    .await
+}

@@ -1,0 +1,75 @@
+//! Reads finished jobs again, long after their end: a group that has lost its data or has run a job again shows it only so.
+//!
+//! Retention must not look like a loss, so this needs a cluster that is known to keep [`KEPT_PER_GROUP`] jobs.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use raftdeck_admin::{connect::CALL_TIMEOUT, failure::Failure, load::Clients};
+use raftdeck_shared::{
+    client::{Client, ClientError},
+    groups::group_of_job,
+    ids::{GroupId, JobId},
+    wire::ListRequest,
+};
+use raftdeck_text::count;
+use tonic::Code;
+
+use super::acts::retry;
+
+/// Jobs are audited and forgotten when there are so many.
+pub(super) const JOBS_MAX: usize = 20_000;
+
+/// Far more finished jobs than one audit covers, and than end while it runs.
+pub(super) const KEPT_PER_GROUP: u64 = 10 * JOBS_MAX as u64;
+
+/// The time at which each job has finished, by id.
+pub(super) type Finished = BTreeMap<u64, u64>;
+
+/// Returns the violations.
+pub(super) async fn run(clients: &Clients, finished: Finished, timeout: Duration) -> Vec<String> {
+    let mut groups: BTreeMap<GroupId, Finished> = BTreeMap::new();
+    for (id, at_ms) in finished {
+        groups.entry(group_of_job(id)).or_default().insert(id, at_ms);
+    }
+    let mut violations = Vec::new();
+    for (group, finished) in groups {
+        let audit = async || {
+            let client = clients.borrow().in_group(group);
+            of_group(&client, finished.clone()).await
+        };
+        match retry(timeout, audit).await {
+            Ok(found) => violations.extend(found),
+            Err(why) => violations.push(format!("the jobs of group {} cannot be read: {}", group.0, why.message())),
+        }
+    }
+    violations
+}
+
+async fn of_group(client: &Client, mut unseen: Finished) -> Result<Vec<String>, Failure> {
+    let mut before_id = unseen.keys().last().map_or(0, |id| id + 1);
+    while unseen.keys().next().is_some_and(|id| *id < before_id) {
+        let request = ListRequest { before_id, limit: 1_000, allow_empty: true, ..ListRequest::default() };
+        let page = client.list(request, CALL_TIMEOUT).await?;
+        for job in page.jobs {
+            if unseen.get(&job.id).copied() == job.finished_at_ms {
+                unseen.remove(&job.id);
+            }
+        }
+        before_id = if page.more { page.next_before } else { 0 };
+    }
+    let (mut gone, mut changed) = (Vec::new(), Vec::new());
+    for (id, at_ms) in unseen {
+        match client.get(JobId(id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {
+            Ok(Some(job)) => changed.extend((job.finished_at_ms != Some(at_ms)).then_some(id)),
+            Ok(None) | Err(ClientError::Refused { code: Code::NotFound, .. }) => gone.push(id),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let say = |(ids, what): (Vec<u64>, &str)| {
+        Some(format!("{} {what}, the first: {}", count(ids.len(), "job"), ids.first()?))
+    };
+    Ok([(gone, "had finished, and cannot be found"), (changed, "had finished, and ran again")]
+        .into_iter()
+        .filter_map(say)
+        .collect())
+}

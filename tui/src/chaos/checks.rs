@@ -1,0 +1,362 @@
+//! The load of `chaos` beside its jobs, each with its promise: schedules, keys and locks.
+//!
+//! A call that fails proves nothing, so only replies are judged. No check compares the clocks of two nodes.
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    fmt,
+    time::{Duration, Instant},
+};
+
+use futures_util::future::join_all;
+use raftdeck_admin::{
+    connect::{CALL_TIMEOUT, Target},
+    failure::Failure,
+    load::{Clients, VIOLATIONS_MAX},
+};
+use raftdeck_shared::{
+    client::{KeyRange, Keys},
+    etcd::etcdserverpb::KeyValue,
+    wire::{
+        ChangeScheduleRequest, ListRequest, NewJob, Schedule, ScheduleFire, SetScheduleRequest,
+        change_schedule_request::Change,
+    },
+};
+use raftdeck_text::{ms, now_ms};
+use raftdeck_types::ordered::Collect as _;
+use serde::Serialize;
+use tokio::{sync::watch, time::sleep};
+
+use super::acts::retry;
+
+const SCHEDULES: usize = 3;
+
+/// Far less than the time for which the history of a schedule reaches back.
+const FIRES_LOOK_EACH: Duration = Duration::from_secs(10);
+
+/// A schedule ends by itself this long after the run, if this program cannot remove it.
+const SCHEDULE_SPARE: Duration = Duration::from_secs(600);
+
+const KEYS: usize = 32;
+
+const CONTENDERS: usize = 3;
+
+const LOCK_TTL: Duration = Duration::from_secs(5);
+
+/// A holder relies on its lock for so long after it has asked for the lease. The rest is the margin that any client needs.
+const LOCK_TRUSTED: Duration = Duration::from_secs(4);
+
+const PAUSE: Duration = Duration::from_millis(300);
+
+/// How much was checked.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(super) struct Checked {
+    /// Jobs that have waited for another one.
+    pub(super) children: u64,
+    /// Jobs that were read again long after their end.
+    pub(super) audited: u64,
+    pub(super) fires: u64,
+    pub(super) puts: u64,
+    pub(super) locks: u64,
+}
+
+impl fmt::Display for Checked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Checked { children, audited, fires, puts, locks } = self;
+        write!(
+            f,
+            "{children} jobs after their parents, {audited} finished jobs read again, {fires} fires of schedules, {puts} puts, \
+             {locks} holds of a lock"
+        )
+    }
+}
+
+pub(super) struct Checks {
+    /// Of schedules and keys; new for each run.
+    name: String,
+    clients: Clients,
+    targets: watch::Receiver<Target>,
+    pub(super) checked: RefCell<Checked>,
+    pub(super) violations: RefCell<Vec<String>>,
+    fires: RefCell<[Fires; SCHEDULES]>,
+    written: RefCell<[Written; KEYS]>,
+    lock: Cell<Holder>,
+}
+
+/// The job of each time of a schedule, as far as its history reaches.
+#[derive(Default)]
+struct Fires(BTreeMap<u64, u64>);
+
+/// The acknowledged puts of a key.
+#[derive(Clone, Default)]
+struct Written {
+    puts: i64,
+    revision: i64,
+    value: String,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Holder {
+    token: i64,
+    /// None: it has let go.
+    until: Option<Instant>,
+}
+
+impl Fires {
+    /// Returns the number of new fires. `jobs` are the newest of the schedule's queue, listed before the history was read.
+    fn judge(&mut self, jobs: &[u64], history: &[ScheduleFire]) -> Result<u64, String> {
+        let now: BTreeMap<u64, u64> =
+            history.iter().filter_map(|fire| Some((fire.scheduled_at_ms, fire.job?))).collect_map();
+        let before = std::mem::replace(&mut self.0, now.clone());
+        let first_ms = history.first().map_or(0, |fire| fire.scheduled_at_ms);
+        for (time_ms, job) in before.range(first_ms..) {
+            match now.get(time_ms) {
+                Some(same) if same == job => {}
+                Some(other) => return Err(format!("its time {time_ms} has fired twice, as jobs {job} and {other}")),
+                None => return Err(format!("its time {time_ms} had job {job}, and is gone")),
+            }
+        }
+        let oldest = now.values().min().copied().unwrap_or(u64::MAX);
+        if let Some(job) = jobs.iter().find(|job| **job > oldest && now.values().all(|known| known != *job)) {
+            return Err(format!("job {job} has no time of its own, so a time has fired twice"));
+        }
+        Ok(now.keys().filter(|time_ms| !before.contains_key(time_ms)).count() as u64)
+    }
+}
+
+impl Written {
+    /// Puts without a reply may have been done, too, and later.
+    fn is_in(&self, found: Option<&KeyValue>) -> bool {
+        let Some(found) = found else { return self.puts == 0 };
+        let is_newest = found.mod_revision == self.revision && found.value == self.value.as_bytes();
+        found.version >= self.puts && (is_newest || found.mod_revision > self.revision)
+    }
+}
+
+impl Holder {
+    /// Judges the next holder, which relies on the lock at the time `now`.
+    fn judge(self, token: i64, now: Instant) -> Result<(), String> {
+        match self.until.filter(|until| *until > now) {
+            Some(until) => {
+                Err(format!("token {token} got it while token {} held it for {} ms more", self.token, ms(until - now)))
+            }
+            None if token <= self.token => Err(format!("token {token} got it after token {}", self.token)),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Checks {
+    pub(super) fn new(clients: Clients, targets: watch::Receiver<Target>) -> Checks {
+        let (checked, violations, fires, written, lock) = Default::default();
+        Checks { name: format!("chaos-{}", now_ms()), clients, targets, checked, violations, fires, written, lock }
+    }
+
+    fn violated(&self, what: String) {
+        let mut violations = self.violations.borrow_mut();
+        if violations.len() < VIOLATIONS_MAX {
+            violations.push(what);
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub(super) async fn run(&self, length: Duration, rate: u32) {
+        let schedules = join_all((0..SCHEDULES).map(|number| self.run_schedule(number, length)));
+        tokio::join!(schedules, self.write_keys(rate), join_all((0..CONTENDERS).map(|_| self.contend())));
+    }
+
+    /// Checks schedules and keys a last time, and removes them.
+    pub(super) async fn finish(&self, timeout: Duration) -> Result<(), Failure> {
+        for number in 0..SCHEDULES {
+            let client = self.clients.borrow().clone();
+            retry(timeout, async || {
+                let all = client.schedules("", CALL_TIMEOUT).await?.schedules;
+                let name = format!("{}-{number}", self.name);
+                if all.iter().any(|status| status.schedule.as_ref().is_some_and(|own| own.name == name)) {
+                    self.check_fires(number).await?;
+                    self.fires.borrow_mut()[number].0.clear();
+                    let change = Some(Change::Remove(true));
+                    client.call(ChangeScheduleRequest { name, change, ..Default::default() }, CALL_TIMEOUT).await?;
+                } else if !self.fires.borrow()[number].0.is_empty() {
+                    self.violated(format!("schedule {name} has fired, and is gone"));
+                }
+                Ok(())
+            })
+            .await?;
+        }
+        if self.checked.borrow().puts == 0 {
+            return Ok(());
+        }
+        let keys = self.targets.borrow().keys()?;
+        for place in 0..KEYS {
+            retry(timeout, async || self.check_key(&keys, place).await).await?;
+        }
+        retry(timeout, async || Ok(keys.delete(KeyRange::prefix(format!("{}/", self.name))).await?)).await.map(drop)
+    }
+
+    async fn run_schedule(&self, number: usize, length: Duration) {
+        let schedule = Schedule {
+            name: format!("{}-{number}", self.name),
+            cron: "*/3 * * * * *".into(),
+            job: Some(NewJob {
+                retry_delay_ms: Some(300),
+                handler: "echo".into(),
+                queue: fires_queue(number),
+                ..NewJob::default()
+            }),
+            overlap: "allow".into(),
+            catch_up: "all".into(),
+            end_ms: Some(now_ms() + ms(length + SCHEDULE_SPARE)),
+            ..Schedule::default()
+        };
+        let request = SetScheduleRequest { schedule: Some(schedule), replace: false, session: None };
+        loop {
+            let client = self.clients.borrow().clone();
+            if client.call(request.clone(), CALL_TIMEOUT).await.is_ok() {
+                break;
+            }
+            sleep(PAUSE).await;
+        }
+        loop {
+            sleep(FIRES_LOOK_EACH).await;
+            let _ = self.check_fires(number).await; // The next look sees the same.
+        }
+    }
+
+    async fn check_fires(&self, number: usize) -> Result<(), Failure> {
+        let (client, name) = (self.clients.borrow().clone(), format!("{}-{number}", self.name));
+        let newest =
+            ListRequest { queue: fires_queue(number), limit: 200, allow_empty: true, ..ListRequest::default() };
+        let jobs: Vec<u64> = client.list(newest, CALL_TIMEOUT).await?.jobs.iter().map(|job| job.id).collect();
+        let status = client.schedules(&name, CALL_TIMEOUT).await?.schedules.pop().unwrap_or_default();
+        match self.fires.borrow_mut()[number].judge(&jobs, &status.history) {
+            Ok(fires) => self.checked.borrow_mut().fires += fires,
+            Err(why) => self.violated(format!("schedule {name}: {why}")),
+        }
+        Ok(())
+    }
+
+    /// Runs `step` again and again, with a client for the nodes that the cluster has at the time.
+    async fn with_keys(&self, pause: Duration, step: impl AsyncFn(&Keys, usize) -> Result<(), Failure>) {
+        let (mut targets, mut number) = (self.targets.clone(), 0);
+        loop {
+            let Ok(keys) = targets.borrow_and_update().keys() else { return };
+            while !targets.has_changed().unwrap_or(false) {
+                number += 1;
+                let asked = Instant::now();
+                let pause = if step(&keys, number).await.is_ok() { pause } else { PAUSE };
+                sleep(pause.max(asked.elapsed().min(LOCK_TTL))).await;
+            }
+        }
+    }
+
+    /// Reads each key before it writes it again.
+    async fn write_keys(&self, rate: u32) {
+        let newest = Cell::new(0);
+        self.with_keys(Duration::from_secs(4) / rate, async |keys, number| {
+            let (place, value) = (number % KEYS, number.to_string());
+            self.check_key(keys, place).await?;
+            let revision = keys.put(self.key(place), value.clone()).await?;
+            let before = newest.replace(revision);
+            if revision <= before {
+                self.violated(format!("a put got revision {revision} after another one had got {before}"));
+            }
+            let written = &mut self.written.borrow_mut()[place];
+            *written = Written { puts: written.puts + 1, revision, value };
+            self.checked.borrow_mut().puts += 1;
+            Ok(())
+        })
+        .await;
+    }
+
+    fn key(&self, place: usize) -> String {
+        format!("{}/key-{place}", self.name)
+    }
+
+    async fn check_key(&self, keys: &Keys, place: usize) -> Result<(), Failure> {
+        let found = keys.get(self.key(place)).await?;
+        let written = &mut self.written.borrow_mut()[place];
+        if !written.is_in(found.as_ref()) {
+            let Written { puts, revision, .. } = std::mem::take(written);
+            let KeyValue { version, mod_revision, .. } = found.unwrap_or_default();
+            self.violated(format!(
+                "key {} had {puts} acknowledged puts up to revision {revision}, and has {version} up to {mod_revision}",
+                self.key(place)
+            ));
+        }
+        Ok(())
+    }
+
+    /// Takes the lock whenever it is free. Some holders never give it back, so that its lease has to end.
+    async fn contend(&self) {
+        let key = format!("{}/lock", self.name);
+        self.with_keys(PAUSE, async |keys, number| {
+            if keys.get(key.clone()).await?.is_some() {
+                return Ok(());
+            }
+            let until = Instant::now() + LOCK_TRUSTED;
+            let lease = keys.grant(0, LOCK_TTL).await?;
+            let (created, now) = (keys.create(key.clone(), "", lease).await?, Instant::now());
+            if let Some(token) = created.filter(|_| now < until) {
+                if let Err(why) = self.lock.replace(Holder { token, until: Some(until) }).judge(token, now) {
+                    self.violated(format!("lock {key}: {why}"));
+                }
+                self.checked.borrow_mut().locks += 1;
+                if number % 4 == 0 {
+                    return Ok(());
+                }
+                sleep(2 * PAUSE).await;
+                if self.lock.get().token == token {
+                    self.lock.set(Holder { token, until: None });
+                }
+            }
+            Ok(keys.revoke(lease).await?)
+        })
+        .await;
+    }
+}
+
+fn fires_queue(number: usize) -> String {
+    format!("chaos-schedule-{number}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_that_fires_twice_or_is_forgotten_is_noticed() {
+        let after = |jobs: &[u64], history: &[(u64, u64)]| {
+            let fire = |(scheduled_at_ms, job): &(u64, u64)| ScheduleFire {
+                scheduled_at_ms: *scheduled_at_ms,
+                job: Some(*job),
+                ..ScheduleFire::default()
+            };
+            Fires([(10, 1), (20, 2)].into()).judge(jobs, &history.iter().map(fire).collect::<Vec<_>>())
+        };
+        assert_eq!(after(&[3, 2, 1], &[(20, 2), (30, 3), (40, 4)]), Ok(2));
+        assert_eq!(after(&[], &[(10, 1), (20, 3)]).unwrap_err(), "its time 20 has fired twice, as jobs 2 and 3");
+        assert!(after(&[4, 3, 2, 1], &[(10, 1), (20, 2), (30, 4)]).unwrap_err().starts_with("job 3 has no time"));
+        assert_eq!(after(&[], &[(10, 1)]).unwrap_err(), "its time 20 had job 2, and is gone");
+    }
+
+    #[test]
+    fn a_lost_put_is_noticed_and_a_late_one_is_not() {
+        let written = Written { puts: 2, revision: 7, value: "b".into() };
+        let has = |version, mod_revision, value: &'static str| {
+            written.is_in(Some(&KeyValue { version, mod_revision, value: value.into(), ..KeyValue::default() }))
+        };
+        assert!(has(2, 7, "b") && has(3, 9, "a"));
+        assert!(!has(1, 5, "a") && !has(2, 7, "a") && !has(1, 9, "c") && !written.is_in(None));
+    }
+
+    #[test]
+    fn two_holders_at_once_are_noticed() {
+        let now = Instant::now();
+        let holder = Holder { token: 5, until: Some(now + PAUSE) };
+        assert_eq!(holder.judge(6, now).unwrap_err(), "token 6 got it while token 5 held it for 300 ms more");
+        assert_eq!(holder.judge(6, now + PAUSE), Ok(()));
+        assert_eq!(holder.judge(5, now + PAUSE).unwrap_err(), "token 5 got it after token 5");
+    }
+}

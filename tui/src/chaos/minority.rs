@@ -1,0 +1,249 @@
+//! `chaos --broken-minority`: faults that last, and the checks that the healthy majority keeps serving, and that the others return.
+//!
+//! A new kind of fault is a variant of [`Defect`]. The option and the seed take their choices from that list.
+
+use std::{
+    cell::{Cell, RefCell},
+    time::{Duration, Instant},
+};
+
+use clap::ValueEnum;
+use futures_util::future::join_all;
+use raftdeck_admin::{
+    command::Command,
+    connect::{CALL_TIMEOUT, Target, View},
+    failure::Failure,
+    launch::{ClusterDirectory, bit_flip::flip_jobs},
+};
+use raftdeck_shared::{client::KeyRange, groups::group_of_queue, ids::GroupId, wire::NewJob};
+use raftdeck_text::{format_duration, now_ms};
+use raftdeck_types::ordered::Order as _;
+use rand::{
+    RngExt as _, SeedableRng as _,
+    rngs::StdRng,
+    seq::{IndexedRandom as _, SliceRandom as _},
+};
+use tokio::time::sleep;
+
+use super::{
+    acts::retry,
+    plan::{self, Kind},
+};
+
+/// A fault ends after a minute, also if this program is killed. So it is injected again at this interval.
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The pause between two probes of a group.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The bits that flip in each file of a corrupt disk, at each renewal.
+const FLIPS_MAX: usize = 100;
+
+/// A way in which a node stays broken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Defect {
+    FullDisk,
+    HangingDisk,
+    SlowDisk,
+    CorruptDisk,
+    SlowLink,
+    OneWayLink,
+}
+
+impl Defect {
+    fn kind(self) -> Kind {
+        match self {
+            Defect::FullDisk => Kind::FullDisk,
+            Defect::HangingDisk => Kind::HangingDisk,
+            Defect::SlowDisk => Kind::SlowDisk,
+            Defect::CorruptDisk => Kind::CorruptDisk,
+            Defect::SlowLink => Kind::SlowLink,
+            Defect::OneWayLink => Kind::OneWayCut,
+        }
+    }
+}
+
+/// The option with its values.
+#[derive(Clone, Debug)]
+pub(super) struct Minority {
+    /// What the seed draws from; empty for all.
+    pub(super) defects: Vec<Defect>,
+    /// The time in which each group must acknowledge a write.
+    pub(super) max_outage: Duration,
+    /// Only the files of a cluster that this run has made may be corrupted.
+    pub(super) is_throwaway: bool,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Drawn {
+    pub(super) lasting: Vec<plan::Planned>,
+    /// Faults of other nodes, for when the broken ones are back.
+    pub(super) afterwards: Vec<plan::Planned>,
+}
+
+impl Minority {
+    /// Draws faults for as many nodes as each group can lose, wherever its replicas are.
+    pub(super) fn draw(&self, seed: u64, view: &View) -> Result<Drawn, Failure> {
+        if !self.is_throwaway && self.defects.contains(&Defect::CorruptDisk) {
+            return Err("--broken-minority corrupt-disk: expected a temporary cluster; add --nodes".into());
+        }
+        let nodes: Vec<String> = view.rows.iter().map(|row| row.name()).collect();
+        let leader = view.leader_id().map(|id| view.name_of(id));
+        let voters = view.health().groups().iter().map(|group| group.network.voters.current.len()).min().unwrap_or(0);
+        if voters < 3 {
+            return Err(format!("--broken-minority: expected at least 3 voters in each group, found {voters}").into());
+        }
+        Ok(self.draw_among(seed, &nodes, leader.as_deref(), (voters.min(nodes.len()) - 1) / 2))
+    }
+
+    fn draw_among(&self, seed: u64, nodes: &[String], leader: Option<&str>, count: usize) -> Drawn {
+        let mut random = StdRng::seed_from_u64(seed);
+        let mut order: Vec<&str> = nodes.iter().map(String::as_str).collect();
+        order.shuffle(&mut random);
+        // The seed decides whether the leader is hit, whichever node that is.
+        let hits_leader = random.random_bool(0.5);
+        order.order_by_key(|node| (Some(*node) == leader) != hits_leader);
+        let (broken, healthy) = order.split_at(count);
+        let defects = if self.defects.is_empty() { Defect::value_variants() } else { &self.defects };
+        let defects =
+            Vec::from_iter(defects.iter().filter(|defect| self.is_throwaway || **defect != Defect::CorruptDisk));
+        let faults = broken.iter().map(|node| {
+            let kind = defects.choose(&mut random).expect("there are defects").kind();
+            plan::Planned { kind, commands: plan::commands(kind, &[&[*node], healthy].concat(), &mut random) }
+        });
+        let cut = |node| plan::Planned { kind: Kind::Cut, commands: vec![format!("cut {node} --for 1m")] };
+        Drawn { lasting: faults.collect(), afterwards: healthy.iter().take(count).map(cut).collect() }
+    }
+
+    /// The options that repeat the run.
+    pub(super) fn options(&self) -> String {
+        let values = self.defects.iter().filter_map(ValueEnum::to_possible_value);
+        let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
+        let kinds = if names.is_empty() { String::new() } else { format!(" {}", names.join(",")) };
+        format!(" --broken-minority{kinds} --max-outage {}", format_duration(self.max_outage))
+    }
+}
+
+/// Injects a fault, or gives it a new end.
+pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
+    if let Some(node) = line.strip_prefix(plan::FLIP) {
+        let directory = ClusterDirectory::open(&target.local("a corrupt disk")?.dir)?;
+        return Ok(flip_jobs(&directory.home(directory.node(node)?), FLIPS_MAX).map(drop)?);
+    }
+    let command = Command::parse(line.split(' '))?;
+    let injected = retry(2 * RENEW_INTERVAL, async || command.run(target).await.map(drop)).await;
+    injected.map_err(|why| format!("{line}: {}", why.message()).into())
+}
+
+/// Keeps faults active until it is dropped. Returns only if one cannot be renewed.
+pub(super) async fn renew(target: &Target, faults: &[plan::Planned]) -> Failure {
+    loop {
+        sleep(RENEW_INTERVAL).await;
+        for line in faults.iter().flat_map(|fault| &fault.commands) {
+            if let Err(why) = inject(target, line).await {
+                return why;
+            }
+        }
+    }
+}
+
+/// Writes to each group, one request at a time. The load cannot show an outage, because it pauses while jobs are open.
+#[derive(Default)]
+pub(super) struct Probes {
+    /// The longest time that a write took, with its retries.
+    pub(super) longest_outage: Cell<Duration>,
+    pub(super) violations: RefCell<Vec<String>>,
+}
+
+impl Probes {
+    /// Probes all groups for `length`, and each at least once. `queues` has a queue of each group that has queues.
+    pub(super) async fn run(
+        &self,
+        target: &Target,
+        groups: usize,
+        queues: &[String],
+        length: Duration,
+        max_outage: Duration,
+    ) -> Result<(), Failure> {
+        let client = &target.client()?;
+        let keys = &target.keys()?;
+        let key = &format!("chaos-{}/probe", now_ms());
+        let probes = GroupId::all(groups).map(|group| {
+            let queue = queues.iter().find(|queue| group_of_queue(queue, groups) == group);
+            self.probe(group, length, max_outage, async move || {
+                if let Some(queue) = queue {
+                    let job = NewJob { handler: "echo".into(), queue: queue.clone(), ..NewJob::default() };
+                    client.submit(job, CALL_TIMEOUT).await?;
+                } else {
+                    keys.put(key.clone(), "").await?;
+                    keys.delete(KeyRange::prefix(key.clone())).await?;
+                }
+                Ok(())
+            })
+        });
+        join_all(probes).await;
+        Ok(())
+    }
+
+    async fn probe(
+        &self,
+        group: GroupId,
+        length: Duration,
+        max_outage: Duration,
+        write: impl AsyncFn() -> Result<(), Failure>,
+    ) {
+        let start = Instant::now();
+        loop {
+            let asked = Instant::now();
+            let written = retry(max_outage, &write).await;
+            let outage = asked.elapsed();
+            self.longest_outage.set(self.longest_outage.get().max(outage));
+            if written.is_err() || outage > max_outage {
+                let why = written.err().map(|why| format!(": {}", why.message())).unwrap_or_default();
+                let limit = format_duration(max_outage);
+                let what =
+                    format!("group {} has a healthy majority, but acknowledged no write for {limit}{why}", group.0);
+                self.violations.borrow_mut().push(what);
+                return;
+            }
+            if start.elapsed() >= length {
+                return;
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn seeds_draw_every_defect_as_valid_commands() {
+        let minority = Minority { defects: Vec::new(), max_outage: Duration::ZERO, is_throwaway: true };
+        let nodes: Vec<String> = (1..=5).map(|id| format!("n{id}")).collect();
+        let mut kinds = BTreeSet::new();
+        for seed in 0..50 {
+            let faults = minority.draw_among(seed, &nodes, Some("n1"), 2).lasting;
+            assert_eq!(faults, minority.draw_among(seed, &nodes, Some("n1"), 2).lasting);
+            assert_eq!(faults.len(), 2);
+            for line in faults.iter().flat_map(|fault| &fault.commands).filter(|line| !line.starts_with(plan::FLIP)) {
+                Command::parse(line.split(' ')).unwrap_or_else(|why| panic!("{line}: {why}"));
+            }
+            kinds.extend(faults.iter().map(|fault| fault.kind));
+        }
+        assert_eq!(kinds.len(), Defect::value_variants().len());
+    }
+
+    #[tokio::test]
+    async fn a_group_that_refuses_writes_is_a_violation() {
+        let probes = Probes::default();
+        probes.probe(GroupId(2), Duration::MAX, Duration::from_millis(1), async || Err("no room".into())).await;
+        assert_eq!(
+            probes.violations.take(),
+            ["group 2 has a healthy majority, but acknowledged no write for 1ms: no room"]
+        );
+    }
+}

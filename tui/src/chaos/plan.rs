@@ -1,0 +1,226 @@
+//! Draws faults from a seed, as the command lines that inject them.
+//!
+//! A round depends only on the seed, its number, the nodes and the leader: what happened in earlier rounds does not change it.
+
+use std::time::Duration;
+
+use raftdeck_types::ordered::Order as _;
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+
+/// Some faults that are active at the same time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Round {
+    pub faults: Vec<Planned>,
+    pub lasts: Duration,
+    /// The time without faults after it.
+    pub calm: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Planned {
+    pub kind: Kind,
+    /// The words after `raftdeck`, without the duration.
+    pub commands: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Kill,
+    Cut,
+    OneWayCut,
+    SlowLink,
+    FlappingLink,
+    SlowDisk,
+    Freeze,
+    Clock,
+    FullDisk,
+    HangingDisk,
+    CorruptDisk,
+    NewDisk,
+    DrainedDisks,
+    Drain,
+    Add,
+    Remove,
+}
+
+/// An act of an operator. Its nodes follow from `choice` and from the members at the time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Act {
+    pub kind: Kind,
+    pub choice: usize,
+    /// The id file beside the data directory stays.
+    pub keeps_id: bool,
+    /// The node that is removed may be any.
+    pub hits_any: bool,
+}
+
+impl Kind {
+    pub(super) const FAULTS: [Kind; 8] = [
+        Kind::Kill,
+        Kind::Cut,
+        Kind::OneWayCut,
+        Kind::SlowLink,
+        Kind::FlappingLink,
+        Kind::SlowDisk,
+        Kind::Freeze,
+        Kind::Clock,
+    ];
+
+    /// The faults that only a broken minority has.
+    pub(super) const LASTING: [Kind; 3] = [Kind::FullDisk, Kind::HangingDisk, Kind::CorruptDisk];
+
+    /// In the order of their first turn.
+    pub(super) const ACTS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Kind::Kill => "kill",
+            Kind::Cut => "cut",
+            Kind::OneWayCut => "one-way cut",
+            Kind::SlowLink => "slow link",
+            Kind::FlappingLink => "flapping link",
+            Kind::SlowDisk => "slow disk",
+            Kind::Freeze => "freeze",
+            Kind::Clock => "clock",
+            Kind::FullDisk => "full disk",
+            Kind::HangingDisk => "hanging disk",
+            Kind::CorruptDisk => "corrupt disk",
+            Kind::NewDisk => "new disk",
+            Kind::DrainedDisks => "drained disks",
+            Kind::Drain => "drain",
+            Kind::Add => "add",
+            Kind::Remove => "remove",
+        }
+    }
+
+    fn needs_link(self) -> bool {
+        matches!(self, Kind::Cut | Kind::OneWayCut | Kind::SlowLink | Kind::FlappingLink)
+    }
+}
+
+/// Draws a round. `can_restart`: killed nodes can be started again, so nodes are killed, too.
+pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str>, can_restart: bool) -> Round {
+    let mut random = StdRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
+    let mut order: Vec<&str> = nodes.iter().map(String::as_str).collect();
+    order.shuffle(&mut random);
+    // Half of the rounds are aimed at the leader.
+    let at_leader = random.random_bool(0.5);
+    if let Some(place) = order.iter().position(|node| at_leader && Some(*node) == leader) {
+        order.swap(0, place);
+    }
+    let is_possible = |kind: &Kind| (can_restart || *kind != Kind::Kill) && (nodes.len() > 1 || !kind.needs_link());
+    let mut kinds: Vec<Kind> = Kind::FAULTS.into_iter().filter(is_possible).collect();
+    kinds.shuffle(&mut random);
+    kinds.truncate(if random.random_bool(0.3) { 2 } else { 1 });
+    // The other fault could not be injected on a node that was killed before.
+    kinds.order_by(|a, b| b.cmp(a));
+    let faults = kinds.into_iter().map(|kind| Planned { kind, commands: commands(kind, &order, &mut random) });
+    Round {
+        faults: faults.collect(),
+        lasts: Duration::from_millis(random.random_range(1_000..8_000)),
+        calm: Duration::from_millis(random.random_range(2_000..5_000)),
+    }
+}
+
+/// Draws the act of a round. Each kind has its turn, and then there are some rounds in which any act or none comes.
+pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
+    let mut random = StdRng::seed_from_u64(!seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
+    let all = Kind::ACTS.len() as u64;
+    let place =
+        Some(number % (3 * all)).filter(|place| *place < all).unwrap_or_else(|| random.random_range(0..2 * all));
+    Some(Act {
+        kind: *Kind::ACTS.get(place as usize)?,
+        choice: random.random_range(0..1 << 16),
+        keeps_id: random.random_bool(0.3),
+        hits_any: random.random_bool(0.1),
+    })
+}
+
+/// Begins the one fault that is no command, but a statement of scenarios.
+pub(super) const FLIP: &str = "flip ";
+
+/// The first node of the order is the one that is hit.
+pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
+    let (victim, others) = (order[0], &order[1..]);
+    let peers = if random.random_bool(0.5) { others } else { &others[..others.len().min(1)] };
+    let mut ms = |from: u32, to: u32| format!("{}ms", random.random_range(from..to));
+    match kind {
+        Kind::Kill => {
+            // Sometimes a majority, or all of them, as in a power cut.
+            let dies = if random.random_bool(0.25) { random.random_range(1..=order.len()) } else { 1 };
+            order[..dies].iter().map(|node| format!("kill {node}")).collect()
+        }
+        Kind::Cut => {
+            let side = if random.random_bool(0.5) { 1 } else { random.random_range(1..order.len()) };
+            vec![format!("cut {} / {}", order[..side].join(","), order[side..].join(","))]
+        }
+        Kind::OneWayCut => {
+            let (from, to) = (victim.to_owned(), others.join(","));
+            let (from, to) = if random.random_bool(0.5) { (from, to) } else { (to, from) };
+            vec![format!("cut {from} / {to} --one-way")]
+        }
+        Kind::SlowLink => {
+            let (delay, jitter) = (ms(10, 300), ms(1, 100));
+            let loss = random.random_range(1..20);
+            let link = |peer: &&str| format!("link {victim} {peer} --delay {delay} --jitter {jitter} --loss {loss}%");
+            peers.iter().map(link).collect()
+        }
+        Kind::FlappingLink => {
+            let period = ms(200, 3_000);
+            peers.iter().map(|peer| format!("link {victim} {peer} --flap {period}")).collect()
+        }
+        Kind::SlowDisk => vec![format!("disk {victim} --stall {}", ms(20, 1_500))],
+        // With `--full` the node would exit, which is no harder for the others than a kill.
+        Kind::FullDisk => vec![format!("disk {victim} --low")],
+        Kind::HangingDisk => vec![format!("disk {victim} --stall 10m")],
+        Kind::CorruptDisk => vec![format!("{FLIP}{victim}")],
+        Kind::Freeze => vec![format!("freeze {victim}")],
+        Kind::Clock => {
+            let sign = if random.random_bool(0.5) { "-" } else { "" };
+            vec![format!("clock {victim} --offset {sign}{}s", random.random_range(3..90))]
+        }
+        Kind::NewDisk | Kind::DrainedDisks | Kind::Drain | Kind::Add | Kind::Remove => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use raftdeck_admin::command::Command;
+
+    use super::*;
+
+    fn nodes(count: usize) -> Vec<String> {
+        (1..=count).map(|id| format!("n{id}")).collect()
+    }
+
+    #[test]
+    fn every_drawn_command_is_valid_and_a_seed_repeats_it() {
+        let mut kinds = BTreeSet::new();
+        for seed in 0..50 {
+            for (number, count) in (0..10).flat_map(|number| [1, 3, 5].map(|count| (number, count))) {
+                let round = draw(seed, number, &nodes(count), Some("n1"), true);
+                assert_eq!(round, draw(seed, number, &nodes(count), Some("n1"), true));
+                for line in round.faults.iter().flat_map(|fault| &fault.commands) {
+                    Command::parse(line.split(' ')).unwrap_or_else(|why| panic!("{line}: {why}"));
+                }
+                kinds.extend(round.faults.iter().map(|fault| fault.kind));
+            }
+        }
+        assert_eq!(kinds, Kind::FAULTS.into());
+    }
+
+    #[test]
+    fn each_act_has_its_turn_and_some_rounds_have_none() {
+        let kinds: Vec<Option<Kind>> = (0..100).map(|number| Some(draw_act(7, number)?.kind)).collect();
+        assert_eq!(kinds[..5], Kind::ACTS.map(Some));
+        assert!(kinds.contains(&None));
+    }
+
+    #[test]
+    fn nodes_that_cannot_be_restarted_are_not_killed() {
+        let rounds = (0..200).map(|number| draw(1, number, &nodes(3), None, false));
+        assert!(rounds.flat_map(|round| round.faults).all(|fault| fault.kind != Kind::Kill));
+    }
+}

@@ -1,0 +1,663 @@
+//! A run of `chaos`, which is a series of rounds: some faults, then none, and killed nodes start again. What is checked:
+//! - the promises of jobs (`load`, `audit`), and of schedules, keys and locks (`checks`);
+//! - no node ends by itself;
+//! - after each round, killed nodes come back, and each group elects a leader within a stated time;
+//! - after each act of an operator, and at the end, all groups are whole; at the end, their replicas have the same state.
+//!
+//! With a broken minority there is one round, which lasts until the last job has ended.
+//!
+//! Invariants:
+//! - however the run ends, its faults are healed and killed nodes are started;
+//! - disks and members change only in a throwaway cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
+use raftdeck_admin::{
+    command::Command,
+    connect::{
+        Target, View, one_node,
+        poll::{self, Seen},
+    },
+    failure::Failure,
+    load::{Clients, Load, News, Totals},
+    out::Out,
+    signals::Signals,
+};
+use raftdeck_shared::{client::Client, groups::group_of_queue, ids::GroupId};
+use raftdeck_text::{count, format_duration, ms, now_ms};
+use raftdeck_types::ordered::Collect as _;
+use serde::Serialize;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::{
+    acts::{Begun, Operator, STATUS_TIMEOUT, look, rest, whole},
+    audit::{self, Finished},
+    checks::{Checked, Checks},
+    minority::{self, Drawn, Minority, Probes},
+    plan::{self, Kind, Planned, Round},
+};
+
+/// The pause between two questions to the nodes for their leader; longer with several groups.
+const LOOK_EACH: Duration = Duration::from_millis(250);
+
+/// The same while a leader is awaited.
+const LEADER_LOOK_EACH: Duration = Duration::from_millis(50);
+
+/// Faults end by themselves this long after their round, if this program cannot heal them.
+const SPARE: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    pub(super) seed: u64,
+    pub(super) length: Duration,
+    /// Jobs per second.
+    pub(super) rate: u32,
+    /// After each round, a leader is elected within this time.
+    pub(super) leader_within: Duration,
+    /// The time for everything else that the cluster must do by itself.
+    pub(super) recover_within: Duration,
+    pub(super) is_throwaway: bool,
+    pub(super) minority: Option<Minority>,
+}
+
+/// What happened, for the report. Times are since the start.
+#[derive(Debug, Default)]
+pub(super) struct Record {
+    pub(super) cluster: String,
+    /// All that it ever had.
+    pub(super) nodes: Vec<String>,
+    pub(super) first_nodes: usize,
+    pub(super) groups: usize,
+    pub(super) version: String,
+    pub(super) started_at_ms: u64,
+    pub(super) length: Duration,
+    pub(super) faults: Vec<Fault>,
+    pub(super) heals: Vec<Heal>,
+    /// Changes of the leader: its name and its term, or none.
+    pub(super) leaders: Vec<(Duration, Option<(String, u64)>)>,
+    pub(super) submits: Vec<Submit>,
+    /// When jobs have ended.
+    pub(super) ends: Vec<Duration>,
+    /// Measured only with a broken minority.
+    pub(super) longest_outage: Option<Duration>,
+    pub(super) totals: Totals,
+    pub(super) checked: Checked,
+    pub(super) violations: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Fault {
+    pub(super) kind: Kind,
+    pub(super) command: String,
+    pub(super) from: Duration,
+    pub(super) to: Duration,
+    /// Why it was not injected.
+    pub(super) refused: Option<String>,
+}
+
+/// The end of a round.
+#[derive(Debug)]
+pub(super) struct Heal {
+    pub(super) at: Duration,
+    /// None: no leader was elected in time.
+    pub(super) leader_after: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Submit {
+    pub(super) at: Duration,
+    /// None: no answer.
+    pub(super) took: Option<Duration>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Verdict {
+    pub(super) passed: bool,
+    pub(super) seed: u64,
+    pub(super) nodes: usize,
+    pub(super) groups: usize,
+    pub(super) seconds: u64,
+    pub(super) faults: BTreeMap<&'static str, usize>,
+    pub(super) jobs: Totals,
+    pub(super) checked: Checked,
+    /// The longest time from the end of a round to the election of a leader.
+    pub(super) leader_after_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) longest_outage_ms: Option<u64>,
+    pub(super) submit_p50_ms: f64,
+    pub(super) submit_p99_ms: f64,
+    pub(super) submit_max_ms: f64,
+    pub(super) violations: Vec<String>,
+}
+
+/// Runs on a cluster until the time is over, or a signal arrives.
+pub(super) async fn run(
+    target: &Target,
+    settings: &Settings,
+    signals: &mut Signals,
+    out: &Out,
+) -> Result<Record, Failure> {
+    let view = if settings.is_throwaway {
+        signals.or("chaos", whole(target, settings.recover_within)).await?
+    } else {
+        look(target).await
+    };
+    let mut record = Record {
+        cluster: view.cluster_id().unwrap_or_default(),
+        first_nodes: view.rows.len(),
+        groups: target.file.as_ref().map_or(view.health().groups().len(), |file| file.groups.count),
+        version: view.statuses().next().map(|status| status.version.clone()).unwrap_or_default(),
+        started_at_ms: now_ms(),
+        ..Record::default()
+    };
+    let Drawn { lasting, afterwards } = match &settings.minority {
+        Some(minority) => minority.draw(settings.seed, &view)?,
+        None => Drawn::default(),
+    };
+    let probes = Probes::default();
+    let mut rounds = Rounds::new(target, &view, settings, out)?;
+    let (start, clients, targets) = (rounds.start, rounds.clients.subscribe(), rounds.targets.subscribe());
+    let checks = Checks::new(clients.clone(), targets.clone());
+    let mut jobs = Jobs {
+        load: Load::with_children(clients.clone(), settings.rate, queues(record.groups)),
+        clients: &clients,
+        settings,
+        start,
+        started_at_ms: record.started_at_ms,
+        submits: Vec::new(),
+        ends: Vec::new(),
+        finished: Finished::new(),
+        audits: FuturesUnordered::new(),
+        audited: 0,
+        out,
+        told: 0,
+        violations: Vec::new(),
+    };
+    let watching = watch_leader(&targets, start, &mut record.leaders);
+    let working = async {
+        let faults = async {
+            let Some(minority) = &settings.minority else { return jobs.during(&checks, rounds.run()).await };
+            rounds.inject_lasting(&lasting).await?;
+            let queues = queues(record.groups);
+            let probe_for = |length| probes.run(target, record.groups, &queues, length, minority.max_outage);
+            let serving = async {
+                jobs.during(&checks, probe_for(settings.length)).await?;
+                out.note("the minority stays broken until the last jobs have ended")?;
+                jobs.drain().await;
+                Ok::<_, Failure>(())
+            };
+            tokio::select! {
+                done = serving => done?,
+                why = minority::renew(target, &lasting) => rounds.violated(format!("cannot renew {}", why.message())),
+            }
+            rounds.repair().await;
+            rounds.await_leaders().await?;
+            tokio::select! {
+                // The probes end only with a violation.
+                probed = probe_for(Duration::MAX) => return probed,
+                back = whole(target, settings.recover_within) => if let Err(why) = back {
+                    rounds.violated(format!("a broken node has not come back: {}", why.message()));
+                    return Ok(());
+                },
+            }
+            rounds.inject_lasting(&afterwards).await?;
+            probe_for(Duration::ZERO).await
+        };
+        let done = tokio::select! {
+            done = faults => done,
+            _ = signals.next() => Ok(()),
+        };
+        jobs.load.stop();
+        signals.or("chaos", rounds.repair().map(Ok::<_, Failure>)).await?;
+        done?;
+        out.note("no more faults; waiting for the last jobs to end")?;
+        let end = async {
+            jobs.finish().await;
+            if let Err(why) = checks.finish(settings.recover_within).await {
+                rounds.violations.push(format!("schedules and keys cannot be read at the end: {}", why.message()));
+            }
+            rounds.check_nodes().await;
+            Ok::<_, Failure>(())
+        };
+        signals.or("chaos", end).await
+    };
+    tokio::select! {
+        done = working => done?,
+        () = watching => {}
+    }
+    let checked = Checked { children: jobs.load.children, audited: jobs.audited, ..checks.checked.take() };
+    let totals = jobs.load.totals;
+    record.longest_outage = settings.minority.is_some().then(|| probes.longest_outage.get());
+    let violations =
+        [probes.violations.take(), jobs.load.violations, jobs.violations, checks.violations.take(), rounds.violations]
+            .concat();
+    let Rounds { nodes, faults, heals, .. } = rounds;
+    let Jobs { submits, ends, .. } = jobs;
+    Ok(Record { nodes, faults, heals, submits, ends, totals, checked, violations, length: start.elapsed(), ..record })
+}
+
+/// Returns a queue of each group that has queues.
+fn queues(groups: usize) -> Vec<String> {
+    let names = (0..100 * groups).rev().map(|number| format!("chaos-{number}"));
+    names.map(|name| (group_of_queue(&name, groups), name)).collect_map().into_values().collect()
+}
+
+/// Records each change of the leader of group 1.
+async fn watch_leader(
+    targets: &watch::Receiver<Target>,
+    start: Instant,
+    leaders: &mut Vec<(Duration, Option<(String, u64)>)>,
+) {
+    loop {
+        let (target, asked) = (targets.borrow().clone(), Instant::now());
+        let view = look(&target).await;
+        let leader = view.leader().map(|leader| (view.name_of(leader.node), leader.term));
+        if leaders.last().is_none_or(|(_, last)| *last != leader) {
+            leaders.push((start.elapsed(), leader));
+        }
+        rest(asked).await;
+        sleep(if view.health().has_several_groups() { 4 * LOOK_EACH } else { LOOK_EACH }).await;
+    }
+}
+
+/// Notes the times of the load, and audits its finished jobs.
+struct Jobs<'a> {
+    load: Load,
+    clients: &'a Clients,
+    settings: &'a Settings,
+    start: Instant,
+    started_at_ms: u64,
+    submits: Vec<Submit>,
+    ends: Vec<Duration>,
+    /// The jobs for the next audit.
+    finished: Finished,
+    audits: FuturesUnordered<LocalBoxFuture<'a, Vec<String>>>,
+    audited: u64,
+    out: &'a Out,
+    /// The violations of the load that were printed.
+    told: usize,
+    violations: Vec<String>,
+}
+
+impl Jobs<'_> {
+    /// Runs the whole load until `work` is done.
+    async fn during(
+        &mut self,
+        checks: &Checks,
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let load = async { tokio::join!(checks.run(self.settings.length, self.settings.rate), self.follow(None)) };
+        tokio::select! {
+            done = work => done,
+            _ = load => Ok(()),
+        }
+    }
+
+    /// Submits no more jobs, and checks that the open ones end while the minority is broken.
+    async fn drain(&mut self) {
+        self.load.stop();
+        self.follow(Some(self.settings.recover_within)).await;
+        if self.load.open() > 0 {
+            let jobs = count(self.load.open(), "acknowledged job");
+            self.violations.push(format!("{jobs} did not end while the minority was broken"));
+        }
+    }
+
+    /// Runs until no more jobs are submitted and all have ended, or until there was no news for `time_limit`.
+    async fn follow(&mut self, time_limit: Option<Duration>) {
+        loop {
+            tokio::select! {
+                news = timeout(time_limit.unwrap_or(Duration::MAX), self.load.next()) => match news {
+                    Ok(Some(news)) => self.note(&news),
+                    Ok(None) | Err(_) => return,
+                },
+                Some(found) = self.audits.next() => self.violations.extend(found),
+            }
+        }
+    }
+
+    fn note(&mut self, news: &News) {
+        match *news {
+            News::Acknowledged { id: _, after } => {
+                self.submits.push(Submit { at: self.start.elapsed().saturating_sub(after), took: Some(after) });
+            }
+            News::Unanswered => self.submits.push(Submit { at: self.start.elapsed(), took: None }),
+            News::Ended { id, finished_at_ms, .. } => {
+                self.ends.push(Duration::from_millis(finished_at_ms.saturating_sub(self.started_at_ms)));
+                self.finished.extend(self.settings.is_throwaway.then_some((id, finished_at_ms)));
+            }
+            News::Gone { .. } | News::Waited | News::Violation(_) => {}
+        }
+        for what in &self.load.violations[std::mem::replace(&mut self.told, self.load.violations.len())..] {
+            let _ = self.out.note(&format!("{:>6}  {what}", since(self.start.elapsed()))); // The verdict has it, too.
+        }
+        if self.finished.len() >= audit::JOBS_MAX {
+            self.audit();
+        }
+    }
+
+    fn audit(&mut self) {
+        let finished = std::mem::take(&mut self.finished);
+        self.audited += finished.len() as u64;
+        self.audits.push(audit::run(self.clients, finished, self.settings.recover_within).boxed_local());
+    }
+
+    async fn finish(&mut self) {
+        self.follow(Some(self.settings.recover_within)).await;
+        self.load.give_up();
+        self.audit();
+        while let Some(found) = self.audits.next().await {
+            self.violations.extend(found);
+        }
+    }
+}
+
+struct Rounds<'a> {
+    operator: Operator,
+    /// The load gets new clients when members change: the port of a removed node may soon be that of another program.
+    targets: watch::Sender<Target>,
+    clients: watch::Sender<Arc<Client>>,
+    settings: &'a Settings,
+    /// All that the cluster ever had.
+    nodes: Vec<String>,
+    /// The nodes that were told to die, and were not started since.
+    killed: BTreeSet<String>,
+    /// No act has failed.
+    may_act: bool,
+    start: Instant,
+    out: &'a Out,
+    faults: Vec<Fault>,
+    /// The faults from here on have not ended.
+    first_active: usize,
+    heals: Vec<Heal>,
+    violations: Vec<String>,
+}
+
+impl<'a> Rounds<'a> {
+    fn new(target: &Target, view: &View, settings: &'a Settings, out: &'a Out) -> Result<Rounds<'a>, Failure> {
+        Ok(Rounds {
+            operator: Operator::new(target, view, settings.recover_within),
+            targets: watch::Sender::new(target.clone()),
+            clients: watch::Sender::new(Arc::new(target.client()?)),
+            settings,
+            nodes: view.rows.iter().map(|row| row.name()).collect(),
+            killed: BTreeSet::new(),
+            may_act: settings.is_throwaway,
+            start: Instant::now(),
+            out,
+            faults: Vec::new(),
+            first_active: 0,
+            heals: Vec::new(),
+            violations: Vec::new(),
+        })
+    }
+
+    async fn run(&mut self) -> Result<(), Failure> {
+        for number in 0.. {
+            let Settings { seed, length, .. } = *self.settings;
+            if self.start.elapsed() >= length {
+                break;
+            }
+            let act = plan::draw_act(seed, number).filter(|_| self.may_act).and_then(|act| self.operator.choose(act));
+            let place = self.faults.len();
+            if let Some(act) = &act {
+                self.begin(act).await?;
+            }
+            let view = look(&self.operator.target).await;
+            let leader = view.leader_id().map(|id| view.name_of(id));
+            let nodes: Vec<String> = view.rows.iter().map(|row| row.name()).collect();
+            let round = plan::draw(seed, number, &nodes, leader.as_deref(), self.operator.target.directory.is_some());
+            self.inject(&round).await?;
+            sleep(round.lasts.min(length.saturating_sub(self.start.elapsed()))).await;
+            self.repair().await;
+            self.await_leaders().await?;
+            if let Some(act) = act.filter(|_| self.may_act) {
+                let done = self.operator.finish(&act).await;
+                self.faults[place].to = self.start.elapsed();
+                self.after(&act, done)?;
+            }
+            sleep(round.calm).await;
+        }
+        Ok(())
+    }
+
+    async fn begin(&mut self, act: &Begun) -> Result<(), Failure> {
+        let (from, command) = (self.start.elapsed(), act.describe());
+        self.say(&command)?;
+        self.faults.push(Fault { kind: act.kind(), command, from, to: from, refused: None });
+        let done = self.operator.begin(act).await;
+        self.after(act, done)?;
+        // A node that has just started takes no fault yet.
+        self.start_nodes().await;
+        Ok(())
+    }
+
+    /// Takes note of the end of a part of an act, which may have changed the members.
+    fn after(&mut self, act: &Begun, done: Result<(), Failure>) -> Result<(), Failure> {
+        let target = self.operator.target.clone();
+        if target.members != self.targets.borrow().members {
+            let new = target.members.iter().filter_map(|member| member.name.clone());
+            self.nodes.extend(new.filter(|name| !self.nodes.contains(name)).collect::<Vec<_>>());
+            self.clients.send_replace(Arc::new(target.client()?));
+            self.targets.send_replace(target);
+        }
+        if let Err(why) = done {
+            self.may_act = false;
+            self.violated(format!("{}: {}", act.describe(), why.message()));
+        }
+        Ok(())
+    }
+
+    async fn inject(&mut self, round: &Round) -> Result<(), Failure> {
+        for (kind, line) in round.faults.iter().flat_map(|f| f.commands.iter().map(|line| (f.kind, line))) {
+            let from = self.start.elapsed();
+            let mut command = Command::parse(line.split(' '))?;
+            if command.duration().is_some() {
+                command.set_duration(round.lasts + SPARE);
+            }
+            // A kill that has failed may still take effect.
+            self.killed.extend(line.strip_prefix("kill ").map(str::to_owned));
+            let refused = command.run(&self.operator.target).await.err().map(|failure| failure.message().to_owned());
+            let why = refused.as_ref().map(|why| format!(": not injected, {why}")).unwrap_or_default();
+            self.faults.push(Fault { kind, command: line.clone(), from, to: from, refused });
+            self.say(&format!("{line}{why}"))?;
+        }
+        Ok(())
+    }
+
+    /// A run without these faults would prove nothing, so one that is refused is an error.
+    async fn inject_lasting(&mut self, faults: &[Planned]) -> Result<(), Failure> {
+        for Planned { kind, commands } in faults {
+            for line in commands {
+                minority::inject(&self.operator.target, line).await?;
+                let from = self.start.elapsed();
+                self.faults.push(Fault { kind: *kind, command: line.clone(), from, to: from, refused: None });
+                self.say(line)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the active faults, and starts killed nodes.
+    async fn repair(&mut self) {
+        if let Ok(heal) = Command::parse(["heal"]) {
+            let _ = heal.run(&self.operator.target).await; // Fails if every node is down: then none has a fault.
+        }
+        self.start_nodes().await;
+        let (to, all) = (self.start.elapsed(), self.faults.len());
+        self.faults[std::mem::replace(&mut self.first_active, all)..].iter_mut().for_each(|fault| fault.to = to);
+    }
+
+    /// Starts the nodes of the folder that do not run, and waits until all answer.
+    async fn start_nodes(&mut self) {
+        let _ = self.operator.reload(); // An act that was interrupted may have changed the file.
+        let Some(directory) = self.operator.target.directory.clone() else { return };
+        let mut started = BTreeSet::new();
+        let all_answer = poll::until(self.settings.recover_within, async || {
+            let mut seen = Seen::Done(());
+            for node in &directory.file.nodes {
+                let name = &node.name;
+                let credentials = directory.credentials.clone().for_cluster(&directory.file.cluster_id);
+                let status = one_node::status(&credentials, &node.api.to_string(), STATUS_TIMEOUT).await;
+                if status.is_ok() {
+                    continue;
+                }
+                seen = Seen::NotYet(format!("{name} does not answer after its start"));
+                if directory.process(node).is_none() {
+                    if !self.killed.remove(name) {
+                        self.violated(format!("{name} has ended by itself: {}", directory.last_error(node, 0)));
+                    }
+                    if !started.insert(name) {
+                        return Err(format!("{name} does not start"));
+                    }
+                    directory.start_beside_others(node)?;
+                }
+            }
+            Ok(seen)
+        });
+        if let Err(why) = all_answer.await {
+            self.violated(why);
+        }
+    }
+
+    /// Nodes that do not answer have no time to elect a leader, as on an overloaded machine: that time does not count.
+    async fn await_leaders(&mut self) -> Result<(), Failure> {
+        let (healed, at) = (Instant::now(), self.start.elapsed());
+        let Settings { leader_within, recover_within, .. } = *self.settings;
+        let (mut unanswered, mut led) = (Duration::ZERO, BTreeMap::new());
+        let leader = loop {
+            let asked = Instant::now();
+            let view = look(&self.operator.target).await;
+            let health = view.health();
+            let groups = health.groups();
+            led.extend(groups.iter().filter_map(|group| Some((group.id, (view.name_of(group.leader?.0), group.term)))));
+            let unled = groups.iter().find(|group| !led.contains_key(&group.id));
+            match led.get(&GroupId::FIRST).filter(|_| unled.is_none()) {
+                Some((name, term)) if led.len() == 1 => break Ok(format!("{name} leads in term {term}")),
+                Some(_) => break Ok(format!("all {} groups have a leader", led.len())),
+                None => sleep(LEADER_LOOK_EACH.max(asked.elapsed())).await,
+            }
+            if 2 * view.statuses().count() <= view.rows.len() {
+                unanswered += asked.elapsed();
+            }
+            if unanswered >= recover_within {
+                break Err(format!("most nodes did not answer for {}", format_duration(recover_within)));
+            }
+            if healed.elapsed().saturating_sub(unanswered) >= leader_within {
+                let of = unled.filter(|_| groups.len() > 1).map(|group| format!(" of group {}", group.id.0));
+                break Err(format!("no leader{} within {}", of.unwrap_or_default(), format_duration(leader_within)));
+            }
+        };
+        let after = healed.elapsed();
+        self.heals.push(Heal { at, leader_after: leader.is_ok().then_some(after) });
+        match leader {
+            Ok(leader) => self.say(&format!("healed: {leader}, {} ms later", ms(after)))?,
+            Err(why) => self.violated(format!("{why} after the faults had ended at {}", since(at))),
+        }
+        Ok(())
+    }
+
+    /// All groups are whole, and their replicas have the same state.
+    async fn check_nodes(&mut self) {
+        if let Err(why) = self.operator.await_whole().await {
+            self.violated(format!("at the end: {}", why.message()));
+        }
+        let groups = look(&self.operator.target).await.health().groups().len();
+        for group in GroupId::all(groups) {
+            let view = look(&Target { group: (groups > 1).then_some(group), ..self.operator.target.clone() }).await;
+            for peer in view.statuses().flat_map(|status| &status.peers).filter(|peer| peer.differs_at > 0) {
+                self.violated(format!(
+                    "{} has another state than the leader of group {}",
+                    view.name_of(peer.node),
+                    group.0
+                ));
+            }
+        }
+    }
+
+    fn violated(&mut self, what: String) {
+        let _ = self.say(&what); // The next line fails, too.
+        self.violations.push(what);
+    }
+
+    fn say(&self, text: &str) -> Result<(), Failure> {
+        self.out.note(&format!("{:>6}  {text}", since(self.start.elapsed())))
+    }
+}
+
+/// A time since the start: `1:05`.
+pub(super) fn since(time: Duration) -> String {
+    format!("{}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let faults = self.faults.values().sum();
+        let Totals { submitted, completed, discarded, unanswered, lost, wrong } = self.jobs;
+        let result = if self.passed { "passed" } else { "FAILED" };
+        writeln!(
+            f,
+            "{result}: {} in {} s; a leader within {} ms after each",
+            count(faults, "fault"),
+            self.seconds,
+            self.leader_after_ms
+        )?;
+        writeln!(
+            f,
+            "jobs: {submitted} acknowledged, {completed} completed, {discarded} discarded (meant to fail), {lost} lost, \
+             {wrong} ended in another way, {unanswered} submits without an answer"
+        )?;
+        writeln!(f, "also checked: {}", self.checked)?;
+        if let Some(outage_ms) = self.longest_outage_ms {
+            writeln!(f, "longest outage of a group with the minority broken: {outage_ms} ms")?;
+        }
+        let (p50, p99, max) = (self.submit_p50_ms, self.submit_p99_ms, self.submit_max_ms);
+        write!(f, "latency of a submit: median {p50} ms, 99 % within {p99} ms, slowest {max} ms")
+    }
+}
+
+impl Record {
+    /// Each leader and its period; none: there was no leader.
+    pub(super) fn leaderships(&self) -> impl Iterator<Item = (Duration, Duration, Option<&(String, u64)>)> {
+        let ends = self.leaders.iter().skip(1).map(|(from, _)| *from).chain([self.length]);
+        self.leaders.iter().zip(ends).map(|((from, leader), to)| (*from, to, leader.as_ref()))
+    }
+
+    pub(super) fn verdict(&self, seed: u64) -> Verdict {
+        let mut faults: BTreeMap<&'static str, usize> = BTreeMap::new();
+        for fault in self.faults.iter().filter(|fault| fault.refused.is_none()) {
+            *faults.entry(fault.kind.name()).or_default() += 1;
+        }
+        let mut latencies: Vec<Duration> = self.submits.iter().filter_map(|submit| submit.took).collect();
+        latencies.sort_unstable();
+        let at = |percent: usize| {
+            let latency = latencies.get(latencies.len().saturating_sub(1) * percent / 100);
+            latency.map_or(0.0, |latency| (latency.as_secs_f64() * 10_000.0).round() / 10.0)
+        };
+        Verdict {
+            passed: self.violations.is_empty(),
+            seed,
+            nodes: self.first_nodes,
+            groups: self.groups,
+            seconds: self.length.as_secs(),
+            faults,
+            jobs: self.totals,
+            checked: self.checked,
+            leader_after_ms: self.heals.iter().filter_map(|heal| heal.leader_after).max().map_or(0, ms),
+            longest_outage_ms: self.longest_outage.map(ms),
+            submit_p50_ms: at(50),
+            submit_p99_ms: at(99),
+            submit_max_ms: at(100),
+            violations: self.violations.clone(),
+        }
+    }
+}

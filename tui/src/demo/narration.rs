@@ -1,0 +1,98 @@
+//! The demo without a terminal. It prints what happens, kills the leader on the way, and fails unless every acknowledged job ends
+//! as it was meant to.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use raftdeck_admin::{
+    connect::{
+        Target, View,
+        poll::{self, Seen},
+        ready,
+    },
+    failure::Failure,
+    faults::kill::kill,
+    load::{Load, command::conclude},
+    out::Out,
+};
+use raftdeck_console::io::streams::EventSender;
+use raftdeck_shared::wire::Topic;
+use raftdeck_text::count;
+
+use super::RATE;
+use crate::Streams;
+
+/// Length without a terminal, unless set.
+const SECONDS_DEFAULT: u64 = 20;
+
+/// A new leader is elected within this time, also at classroom speed.
+const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The topics that the demo prints: the leader and the reasons for its change, not every entry.
+const TOPICS: [Topic; 6] =
+    [Topic::Leadership, Topic::Votes, Topic::Replication, Topic::Links, Topic::Faults, Topic::Node];
+
+pub(super) async fn run(target: &Target, seconds: Option<u64>, out: &Out) -> Result<(), Failure> {
+    let mut load = Load::start(Arc::new(target.client()?), RATE);
+    let (mut streams, sender) = Streams::open(target, &TOPICS);
+    let length = Duration::from_secs(seconds.unwrap_or(SECONDS_DEFAULT));
+    let mut script = std::pin::pin!(script(target, length, sender));
+    loop {
+        tokio::select! {
+            line = streams.next() => line.print(out)?,
+            Some(_) = load.next() => {}
+            ended = &mut script => {
+                ended?;
+                break;
+            }
+        }
+    }
+    for line in streams.rest() {
+        line.print(out)?;
+    }
+    load.finish().await;
+    conclude("demo", &load, out)
+}
+
+/// Kills the leader after a while, and restarts it.
+async fn script(target: &Target, length: Duration, sender: EventSender) -> Result<(), Failure> {
+    let directory = target.local("demo")?;
+    let start = Instant::now();
+    let say = async |text: String| {
+        // The receiver ends only together with the script.
+        let _ = sender.notice(format!("demo: {text}")).await;
+    };
+    let view = View::gather(target).await;
+    let nodes = directory.file.nodes.len();
+    if let Some(leader) = view.leader() {
+        say(format!("{}, {} leads in term {}", count(nodes, "node"), view.name_of(leader.node), leader.term)).await;
+    }
+    tokio::time::sleep(length * 3 / 10).await;
+    let view = View::gather(target).await;
+    let leader = view.leader().ok_or("demo: no leader to kill")?;
+    let name = view.name_of(leader.node);
+    let row = view.row(&name)?;
+    say(format!("killing the leader, {name} (pid {})", leader.pid)).await;
+    let killed = Instant::now();
+    kill(target, row).await.map_err(|why| format!("demo: {why}"))?;
+    if nodes >= 3 {
+        let next = poll::until(NEXT_LEADER_TIMEOUT, async || -> Result<_, Failure> {
+            let view = View::gather(target).await;
+            Ok(match view.leader().filter(|next| next.term > leader.term) {
+                Some(next) => Seen::Done(view.name_of(next.node)),
+                None => Seen::NotYet(format!("demo: no new leader after {name} was killed")),
+            })
+        });
+        say(format!("{} leads, {} ms after the kill", next.await?, killed.elapsed().as_millis())).await;
+    }
+    let until_restart = (length / 2).saturating_sub(start.elapsed());
+    tokio::time::sleep(until_restart).await;
+    // Not on another thread: after an interrupt, that could start a node when the others are stopped already.
+    let started = directory.restart_node(&name)?;
+    ready::one(directory, directory.node(&name)?, &started).await?;
+    say(format!("{name} is back, pid {}", started.process.pid)).await;
+    tokio::time::sleep(length.saturating_sub(start.elapsed())).await;
+    Ok(())
+}

@@ -1,0 +1,255 @@
+//! `learn`: lessons about Raft. A lesson is a scenario with texts and questions; `docs/reference/scenarios.md` describes the language.
+
+pub mod handout;
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+use futures_util::StreamExt as _;
+use raftdeck_admin::{
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, verbs::Verbs},
+    connect::Target,
+    failure::{Failure, print_to_stderr},
+    list::{Table, row::Row},
+    out::Out,
+    scenario::{
+        library::{self, Entry},
+        support, throwaway,
+    },
+    signals::Signals,
+};
+use raftdeck_cluster::history::simulation::Simulation;
+use raftdeck_console::{
+    self,
+    io::{headless::Headless, settings::ConsoleArgs},
+};
+use raftdeck_sim::{PlayError, play};
+use raftdeck_text::{count, ms};
+use serde_json::json;
+
+use crate::{console::write_svg, sim::simulation, with_console::WithConsole};
+
+#[derive(Debug, Args)]
+pub struct Learn {
+    /// Name or number of the lesson; without one, lists all
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+    /// Take the lesson from this file
+    #[arg(long, value_name = "FILE", conflicts_with = "name")]
+    from: Option<PathBuf>,
+    /// Print the lesson as text, for a handout
+    #[arg(long, conflicts_with = "check")]
+    print: bool,
+    /// Run the lesson as a test, or all lessons
+    #[arg(long)]
+    check: bool,
+    /// Run it in the simulator, not on real nodes
+    #[arg(long)]
+    sim: bool,
+    /// Draw the lesson as an animated SVG picture of 80 by 24 characters; the file must not exist
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["print", "check"])]
+    svg: Option<PathBuf>,
+}
+
+impl Execute for WithConsole<Learn> {
+    const ROLES: Roles = ANYBODY;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&self.args, self.for_own_cluster()?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+}
+
+/// The seed of simulated lessons.
+const SEED: u64 = 1;
+
+/// The size of a picture.
+const SIZE: (u16, u16) = (80, 24);
+
+/// How long a slow reader stops before a step.
+const READING: Duration = Duration::from_secs(30);
+
+const TABLE: Table<5> = Table {
+    columns: [
+        ("NUMBER", "number"),
+        ("LESSON", "name"),
+        ("TITLE", "title"),
+        ("MINUTES", "minutes"),
+        ("RUNS ON", "runs_on"),
+    ],
+    short: None,
+    optional: &[4, 0, 3],
+};
+
+async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
+    let chosen = match (&args.from, &args.name) {
+        (Some(file), _) => Some(Entry::read(file)?),
+        (None, Some(name)) => Some(library::find(name)?),
+        (None, None) => None,
+    };
+    if let Some(entry) = &chosen {
+        crate::scenario::check::parse(&entry.name, &entry.text, &console_args.verbs, out)?;
+    }
+    if let Some(entry) = chosen.as_ref().filter(|_| args.sim || args.svg.is_some()) {
+        entry.scenario.check_simulated().map_err(|error| format!("{}: {}", entry.name, error.message))?;
+    }
+    match chosen {
+        chosen if args.check => {
+            let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
+            let mut lessons = chosen.map_or_else(library::lessons, |one| Ok(vec![one]))?;
+            lessons.retain(|entry| !(args.sim && entry.needs_real_nodes()));
+            signals.or("learn", check(lessons, args.sim, &console_args.verbs, out)).await
+        }
+        None => list(&library::lessons()?, out),
+        Some(entry) if args.print => {
+            let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
+            let text = signals.or("learn", handout::markdown(&entry, SEED, &console_args.verbs)).await?;
+            out.print(&json!({ "name": entry.name, "markdown": text }), || text.trim_end().to_owned())
+        }
+        Some(entry) if let Some(picture) = &args.svg => {
+            let svg = Headless::lesson(simulation(&entry), &entry.lesson, SIZE, console_args).await?;
+            write_svg(picture, &svg, out)
+        }
+        Some(entry) if out.json => list(&[entry], out),
+        Some(entry) if args.sim || entry.lesson.simulated.is_some() => simulate(&entry, console_args, out).await,
+        Some(entry) => take(entry, console_args).await,
+    }
+}
+
+/// Opens the console with the lesson, on a cluster that lasts as long.
+async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
+    raftdeck_console::need_terminal("raftdeck learn NAME --print")?;
+    support::check(&entry.scenario).map_err(|error| format!("{}: {error}", entry.name))?;
+    let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
+    print_to_stderr("starting the nodes ..");
+    let cluster = signals.or("learn", throwaway::start("learn", &entry.scenario)).await?;
+    raftdeck_console::learn(&Target::of_directory(&cluster.directory), entry.lesson, console_args).await?;
+    let in_order = library::sections()?.into_iter().flat_map(|section| section.lessons);
+    if let Some(next) = in_order.skip_while(|other| other.number != entry.number).nth(1) {
+        print_to_stderr(&format!("next lesson: raftdeck learn {}", next.name));
+    }
+    Ok(())
+}
+
+/// Prints these lessons as JSON, or else all of them by section.
+fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
+    let row = |entry: &Entry| {
+        Row::new(&entry.name)
+            .field("number", entry.number as u64)
+            .name("name", &entry.name)
+            .field("title", &*entry.lesson.title)
+            .field("minutes", entry.lesson.minutes().to_string())
+            .field("runs_on", entry.runs_on())
+    };
+    let mut sections = library::sections()?;
+    // The course is printed last, so that it stays on a small screen.
+    sections.rotate_left(1);
+    out.print(&Vec::from_iter(lessons.iter().map(Entry::to_json)), || {
+        // The sections are parts of one table, so that their columns line up.
+        let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
+        let table = TABLE.text(out.columns, &rows);
+        let mut table = table.lines();
+        let mut lines = Vec::from_iter(table.next());
+        for section in &sections {
+            lines.extend(["", section.title]);
+            lines.extend(table.by_ref().take(section.lessons.len()));
+        }
+        lines.extend(["", "Start one with: raftdeck learn NAME. The course begins with first-election."]);
+        lines.join("\n")
+    })
+}
+
+/// Lessons that run on real clusters at the same time. They mostly wait for timers.
+const CLUSTERS_MAX: usize = 4;
+
+/// Runs lessons as tests, and prints how each of them ended.
+async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
+    let (all, mut failed) = (lessons.len(), 0);
+    let tests = lessons.into_iter().map(|entry| async move {
+        let start = Instant::now();
+        let is_simulated = is_simulated || entry.lesson.simulated.is_some();
+        let tested = match is_simulated {
+            true => simulated(&entry).map_err(|error| error.to_string()),
+            false => throwaway::test("learn", verbs.clone(), &entry.scenario, |_| {}).await,
+        };
+        (entry, is_simulated, tested.err(), start.elapsed())
+    });
+    let mut tests = futures_util::stream::iter(tests).buffer_unordered(CLUSTERS_MAX);
+    while let Some((Entry { name, lesson, .. }, was_simulated, error, took)) = tests.next().await {
+        failed += usize::from(error.is_some());
+        let ran_on = if was_simulated { "simulator" } else { "real nodes" };
+        let json =
+            json!({ "name": name, "ok": error.is_none(), "error": error, "ran_on": ran_on, "took_ms": ms(took) });
+        out.print(&json, || match (&error, &lesson.simulated) {
+            (Some(error), _) => format!("{name}: {error}"),
+            (None, Some(why)) => format!("{name}: ok, only in the simulator: {why}"),
+            (None, None) => format!("{name}: ok ({:.1} s, {ran_on})", took.as_secs_f64()),
+        })?;
+    }
+    if failed == 0 { Ok(()) } else { Err(format!("{failed} of {} failed", count(all, "lesson")).into()) }
+}
+
+/// Runs a lesson in the simulator, for a reader who never stops, and for a slow one.
+fn simulated(entry: &Entry) -> Result<(), PlayError> {
+    for scenario in [&entry.scenario, &entry.scenario.with_pauses(READING)] {
+        play(scenario, SEED, |_, _, _| {})?;
+    }
+    Ok(())
+}
+
+fn simulation(entry: &Entry) -> Simulation {
+    simulation::of_scenario(entry.scenario.with_moments(), SEED, format!("raftdeck learn {} --sim", entry.name))
+}
+
+/// Shows the lesson in the simulator: in the console, or as a transcript.
+async fn simulate(entry: &Entry, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
+    if io::stdout().is_terminal() && io::stdin().is_terminal() {
+        return Ok(raftdeck_console::learn_simulated(simulation(entry), &entry.lesson, console_args).await?);
+    }
+    let transcript = raftdeck_sim::rewrite(&entry.text, SEED).map_err(|error| format!("{}: {error}", entry.name))?;
+    out.print(&transcript.lines().collect::<Vec<_>>(), || transcript.trim_end().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_first_lesson_runs_in_the_simulator() {
+        check_lessons(1).await;
+    }
+
+    #[tokio::test]
+    #[ignore = "plays every lesson with pauses"]
+    async fn every_lesson_with_one_group_runs_in_the_simulator() {
+        check_lessons(usize::MAX).await;
+    }
+
+    #[test]
+    fn each_lesson_is_listed_once() {
+        let sections = library::sections().unwrap();
+        assert_eq!(sections[0].lessons.len(), 8);
+        let mut numbers =
+            Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(|entry| entry.number));
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(1..=library::lessons().unwrap().len()));
+    }
+
+    /// Writes the handouts of the first lessons, and plays them with and without the pauses of a reader.
+    async fn check_lessons(count: usize) {
+        for entry in library::lessons().unwrap().into_iter().filter(|entry| entry.number <= count) {
+            if entry.needs_real_nodes() {
+                assert!(simulated(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
+                continue;
+            }
+            handout::markdown(&entry, SEED, &Verbs::default()).await.unwrap();
+            simulated(&entry).unwrap_or_else(|error| panic!("{}: {error}", entry.name));
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! `raftdeck watch`: the observations of all nodes, one per line, as they come.
+//!
+//! The connections are those of the console. Lines of one node are in the node's order; between nodes, compare the times. A
+//! reader that is too slow sees how many observations it missed, and a node that cannot be reached is a line too.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
+
+use clap::Args;
+use raftdeck_admin::{
+    command::{Context, Execute, Impact, Outcome, Roles, Shown, roles},
+    connect::{InGroup, Member, Target, View},
+    failure::Failure,
+    out::Out,
+};
+use raftdeck_cluster::world::{
+    fact::{NodeMsg, Slot},
+    node::Disconnect,
+};
+use raftdeck_console::{
+    self,
+    io::streams::{self, EventSender},
+    model::msg::{Body, Msg},
+};
+use raftdeck_shared::{
+    describe::{describe, kind},
+    ids::{GroupId, NodeId},
+    plain::plain,
+    wire::{Observation, Topic, observation::What},
+};
+use raftdeck_text::clock;
+use raftdeck_types::ordered::Collect as _;
+use serde::Serialize;
+use tokio::{
+    sync::mpsc,
+    task::JoinSet,
+    time::{Instant, sleep_until},
+};
+
+/// A line waits this long for earlier ones of other nodes, so that an effect is not printed before its cause.
+const REORDER_WINDOW: Duration = Duration::from_millis(150);
+
+/// The observations of a cluster. The connections end when this is dropped.
+#[derive(Debug)]
+pub struct Streams {
+    members: Vec<Member>,
+    names: BTreeMap<u64, String>,
+    /// All of them if there are none.
+    topics: &'static [Topic],
+    lost: BTreeSet<Slot>,
+    inbox: mpsc::Receiver<Msg>,
+    /// Lines by hybrid time, then in the order in which they arrived; each with the time of its arrival.
+    waiting: BTreeMap<(u64, u32, u64), (Instant, Line)>,
+    arrived: u64,
+    _tasks: JoinSet<()>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Line {
+    /// Unix milliseconds, by the node's clock.
+    pub at_ms: u64,
+    pub node: String,
+    /// The number of the observation; 0 for a line of this program.
+    pub seq: u64,
+    pub term: u64,
+    pub text: String,
+    /// The observation with its fields; none in a line of this program.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub what: Option<What>,
+}
+
+impl Line {
+    pub fn print(&self, out: &Out) -> Result<(), Failure> {
+        out.print(self, || format!("{} {}", clock(self.at_ms), self.text))
+    }
+}
+
+impl Streams {
+    /// Follows every node of the cluster. The second value adds lines of this program between the others.
+    pub(crate) fn open(target: &Target, topics: &'static [Topic]) -> (Streams, EventSender) {
+        let (sender, inbox) = streams::sender();
+        sender.select(target.group);
+        let mut tasks = JoinSet::new();
+        for (at, member) in target.members.iter().enumerate() {
+            if let Ok(channel) = target.credentials.channel(&member.api) {
+                tasks.spawn(streams::watch(Slot(at), channel, target.has_tls(), sender.clone()));
+            }
+        }
+        let names = target.members.iter().filter_map(|member| Some((member.id?, member.name.clone()?))).collect_map();
+        let (members, lost) = (target.members.clone(), BTreeSet::new());
+        (Streams { members, names, topics, lost, inbox, waiting: BTreeMap::new(), arrived: 0, _tasks: tasks }, sender)
+    }
+
+    /// Returns the next line, in the order of their times.
+    pub async fn next(&mut self) -> Line {
+        loop {
+            let next = self.waiting.first_entry();
+            let due = next.as_ref().map(|next| next.get().0 + REORDER_WINDOW);
+            if let Some(next) = next.filter(|_| due.is_some_and(|due| due <= Instant::now())) {
+                return next.remove().1;
+            }
+            tokio::select! {
+                Some(msg) = self.inbox.recv() => self.take(msg),
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
+                else => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Returns the lines that still wait.
+    pub fn rest(&mut self) -> impl Iterator<Item = Line> + use<> {
+        mem::take(&mut self.waiting).into_values().map(|(_, line)| line)
+    }
+
+    fn take(&mut self, msg: Msg) {
+        let (node, text) = match msg.body {
+            Body::Node(_, NodeMsg::Observed(seen)) => return self.observed(&seen),
+            Body::Node(slot, news) => {
+                let Member { name, api, .. } = &self.members[slot.0];
+                let node = name.as_ref().unwrap_or(api).clone();
+                let text = match news {
+                    NodeMsg::Snapshot(status) => {
+                        let known = status.known.iter().map(|known| (known.node, &known.name));
+                        for (id, name) in known.chain([(status.node, &status.name)]) {
+                            self.names.entry(id).or_insert_with(|| name.clone());
+                        }
+                        self.lost.remove(&slot).then(|| format!("{node} is reachable again (pid {})", status.pid))
+                    }
+                    NodeMsg::Retrying {
+                        why,
+                        cause: Some(Disconnect::AccessRefused | Disconnect::CertificateExpired),
+                        ..
+                    } => self.lost.insert(slot).then(|| format!("{node} refuses access: {why}")),
+                    NodeMsg::Retrying { .. } => {
+                        self.lost.insert(slot).then(|| format!("{node} is not reachable at {api}"))
+                    }
+                    NodeMsg::Silent { .. } => Some(format!("{node} is silent: its process or the network hangs")),
+                    NodeMsg::Dropped(count) => Some(format!("missed {count} observations of {node}: too slow")),
+                    _ => None,
+                };
+                (node, text)
+            }
+            Body::Notice(Ok(text)) => (String::new(), Some(text)),
+            _ => return,
+        };
+        if let Some(text) = text {
+            self.insert(0, Line { at_ms: msg.at.unix_ms, node, seq: 0, term: 0, text, what: None });
+        }
+    }
+
+    fn observed(&mut self, seen: &Observation) {
+        let Some(what) = &seen.what else { return };
+        let name = |id: NodeId| self.names.get(&id.0).cloned().unwrap_or_else(|| id.to_string());
+        if (self.topics.is_empty() || self.topics.contains(&kind(what).1))
+            && let Some(text) = describe(seen, &name)
+        {
+            let (text, node) = (plain(&text), name(NodeId(seen.node)));
+            let Observation { at_ms, seq, term, .. } = *seen;
+            self.insert(seen.logical, Line { at_ms, node, seq, term, text, what: seen.what.clone() });
+        }
+    }
+
+    fn insert(&mut self, logical: u32, line: Line) {
+        self.arrived += 1;
+        self.waiting.insert((line.at_ms, logical, self.arrived), (Instant::now(), line));
+    }
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Watch {
+    /// Print lines, as always: for scripts that say so
+    #[arg(long, hide = true)]
+    plain: bool,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl Execute for Watch {
+    const ROLES: Roles = roles::READERS;
+    const IMPACT: Impact = Impact::ReadOnly;
+    const SHOWN: Shown = Shown::Followed;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        let target = View::complete(context.target()?).await;
+        run(&self.group.select(target).await?, &context.out).await?;
+        Ok(Outcome::PRINTED)
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(Watch { group: self.group.default_to(group)?, ..self.clone() })
+    }
+}
+
+async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
+    View::gather(target).await.reached()?;
+    let (mut streams, _sender) = Streams::open(target, &[]);
+    loop {
+        streams.next().await.print(out)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raftdeck_shared::ids::GroupId;
+
+    use super::*;
+    use raftdeck_cluster::world::fact::Time;
+
+    #[tokio::test]
+    async fn the_streams_are_those_of_the_selected_group() {
+        let target = Target { group: Some(GroupId(3)), ..Target::of_addresses(&[]).unwrap() };
+        let (_streams, sender) = Streams::open(&target, &[]);
+        assert_eq!(*sender.group.borrow(), target.group);
+    }
+
+    #[tokio::test]
+    async fn a_node_that_refuses_access_is_not_called_unreachable() {
+        let (mut streams, sender) = Streams::open(&Target::of_addresses(&[]).unwrap(), &[]);
+        streams.members.push(Member { id: None, name: Some("n1".into()), api: "h:1".into(), peer: None });
+        let why = "the user is disabled".into();
+        let news = NodeMsg::Retrying { at_run_ms: 0, why, cause: Some(Disconnect::AccessRefused) };
+        let msg = Msg { at: Time { run_ms: 0, unix_ms: 1 }, body: Body::Node(Slot(0), news) };
+        sender.queue.send(msg).await.unwrap();
+        assert_eq!(streams.next().await.text, "n1 refuses access: the user is disabled");
+    }
+
+    #[tokio::test]
+    async fn lines_are_printed_in_the_order_of_their_times() {
+        let (mut streams, sender) = Streams::open(&Target::of_addresses(&[]).unwrap(), &[]);
+        for unix_ms in [20, 10, 30] {
+            let msg = Msg { at: Time { run_ms: 0, unix_ms }, body: Body::Notice(Ok(String::new())) };
+            sender.queue.send(msg).await.unwrap();
+        }
+        assert_eq!((streams.next().await.at_ms, streams.next().await.at_ms), (10, 20));
+        assert_eq!(streams.rest().map(|line| line.at_ms).collect::<Vec<_>>(), [30]);
+    }
+}
