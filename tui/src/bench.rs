@@ -12,14 +12,15 @@ use std::{
 use anyhow::Context as _;
 use futures_util::future::LocalBoxFuture;
 use raftdeck_admin::{
-    command::{self, ANYBODY, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
-    connect::{Target, View, ready},
+    command::{ANYBODY, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
+    connect::{Target, ready},
     failure::Failure,
     launch::{ClusterDirectory, binary, new_file, ports, process, temporary::Temporary},
     out::Out,
     signals::Signals,
 };
 use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
+use raftdeck_cluster::snapshot::{self, Snapshot};
 use raftdeck_shared::{client::ClusterCredentials, cluster::Handler};
 use raftdeck_types::ordered::Collect as _;
 
@@ -51,11 +52,11 @@ impl Change for Bench {
         if !context.cluster_args.name_running() {
             return Ok(Subject::Throwaway);
         }
-        let cluster = context.for_preview(async { command::Cluster::gather(&context.target()?).await }).await?;
+        let cluster = context.for_preview(async { context.target()?.snapshot().await }).await?;
         Ok(Subject::Running { quorum: cluster.map(|cluster| cluster.quorum()).unwrap_or_default() })
     }
 
-    fn plan(&self, _: &command::Cluster, subject: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &snapshot::Snapshot, subject: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let plan =
             raftdeck_bench::plan(&self.args, matches!(subject, Subject::Running { .. })).map_err(Failure::Usage)?;
         let preview = match subject {
@@ -91,7 +92,7 @@ async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path
             None => Site::start(case, parent).await?,
         };
         if std::mem::take(&mut is_first) {
-            warn_if_unoptimized(&site.view);
+            warn_if_unoptimized(&site.snapshot);
         }
         let measured = raftdeck_bench::measure(case, &site).await.map_err(|error| error.to_string())?;
         violations += measured.violations();
@@ -123,10 +124,10 @@ async fn measure_all(plan: &Plan, running: Option<&Target>, parent: Option<&Path
     Ok(())
 }
 
-fn warn_if_unoptimized(view: &View) {
-    let nodes = view.rows.iter().filter(|row| row.status.as_ref().is_some_and(|status| status.unoptimized));
+fn warn_if_unoptimized(snapshot: &Snapshot) {
+    let nodes = snapshot.nodes.iter().filter(|row| row.status().is_some_and(|status| status.unoptimized));
     let names: Vec<String> =
-        nodes.map(|row| row.name()).chain(cfg!(debug_assertions).then(|| "bench".into())).collect();
+        nodes.map(|row| row.name.clone()).chain(cfg!(debug_assertions).then(|| "bench".into())).collect();
     if !names.is_empty() {
         eprintln!(
             "warning: not optimized, so these figures are far too slow: {}; build with --release",
@@ -138,14 +139,14 @@ fn warn_if_unoptimized(view: &View) {
 /// The cluster that a case is measured on.
 struct Site {
     target: Target,
-    view: View,
+    snapshot: Snapshot,
     /// The nodes, if they were started for the case.
     own: Option<Temporary>,
 }
 
 impl Site {
     async fn of_running(target: &Target) -> Result<Site, Failure> {
-        Ok(Site { target: target.clone(), view: View::gather(target).await.reached()?, own: None })
+        Ok(Site { target: target.clone(), snapshot: target.snapshot().await?, own: None })
     }
 
     /// Starts a cluster in a new folder below `parent`.
@@ -156,8 +157,8 @@ impl Site {
         file.executor.concurrency = 0;
         file.handlers.insert(WAITING_HANDLER.to_owned(), Handler { external: true, ..Handler::default() });
         let nodes = Temporary::create("bench", parent, &file)?;
-        let view = nodes.start().await?;
-        Ok(Site { target: Target::of_directory(&nodes.directory), view, own: Some(nodes) })
+        let snapshot = nodes.start().await?;
+        Ok(Site { target: Target::of_directory(&nodes.directory), snapshot, own: Some(nodes) })
     }
 
     fn directory(&self) -> Result<&ClusterDirectory, String> {
@@ -175,7 +176,7 @@ impl Cluster for Site {
     }
 
     fn voters(&self) -> usize {
-        self.view.health().first().network.voters.current.len()
+        self.snapshot.health.first().network.voters.current.len()
     }
 
     fn pids(&self) -> BTreeMap<String, u32> {
@@ -184,8 +185,8 @@ impl Cluster for Site {
             return nodes.filter_map(|node| Some((node.name.clone(), directory.process(node)?.pid))).collect_map();
         }
         let is_local = |api: &str| api.parse::<SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
-        let local = self.view.rows.iter().filter(|row| is_local(&row.member.api));
-        let pids = local.filter_map(|row| Some((row.name(), row.status.as_ref()?.pid)));
+        let local = self.snapshot.nodes.iter().filter(|row| is_local(&row.api));
+        let pids = local.filter_map(|row| Some((row.name.clone(), row.status()?.pid)));
         pids.filter(|(_, pid)| process::program(*pid).as_deref() == Some(binary::NAME)).collect_map()
     }
 
@@ -195,8 +196,8 @@ impl Cluster for Site {
 
     fn kill_leader(&self) -> LocalBoxFuture<'_, Result<(String, Instant), String>> {
         Box::pin(async {
-            let view = View::gather(&self.target).await;
-            let name = view.name_of(view.leader_id().ok_or("no leader to kill")?);
+            let snapshot = self.target.ask().await.snapshot();
+            let name = snapshot.name(snapshot.selected_group().leader.ok_or("no leader to kill")?);
             let directory = self.directory()?;
             let process = directory.process(directory.node(&name)?).ok_or_else(|| format!("{name} is not running"))?;
             let killed = Instant::now();

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use clap::Args;
 use raftdeck_admin::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, roles},
-    connect::{InGroup, Target, View},
+    connect::{InGroup, Target},
     failure::Failure,
     out::Out,
 };
@@ -56,7 +56,7 @@ impl Execute for Record {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        record(&View::complete(context.target()?).await, self, &context.out).await?;
+        record(&context.target()?.complete().await, self, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
 

@@ -12,7 +12,7 @@ use std::{
 use clap::Args;
 use raftdeck_admin::{
     command::{Context, Execute, Impact, Outcome, Roles, Shown, roles},
-    connect::{InGroup, Member, Target, View},
+    connect::{InGroup, Member, Target},
     failure::Failure,
     out::Out,
 };
@@ -184,7 +184,7 @@ impl Execute for Watch {
     const SHOWN: Shown = Shown::Followed;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let target = View::complete(context.target()?).await;
+        let target = context.target()?.complete().await;
         run(&self.group.select(target).await?, &context.out).await?;
         Ok(Outcome::PRINTED)
     }
@@ -195,7 +195,7 @@ impl Execute for Watch {
 }
 
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
-    View::gather(target).await.reached()?;
+    target.snapshot().await?;
     let (mut streams, _sender) = Streams::open(target, &[]);
     loop {
         streams.next().await.print(out)?;
@@ -204,10 +204,10 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_cluster::world::fact::Time;
     use raftdeck_shared::ids::GroupId;
 
     use super::*;
-    use raftdeck_cluster::world::fact::Time;
 
     #[tokio::test]
     async fn the_streams_are_those_of_the_selected_group() {

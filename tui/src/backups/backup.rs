@@ -26,14 +26,17 @@ use futures_util::future::join_all;
 use raftdeck_admin::{
     caller::Caller,
     command::{Context, Execute, Impact, Outcome, Roles, roles},
-    connect::{CALL_TIMEOUT, Target, View, one_node},
+    connect::{CALL_TIMEOUT, Target, one_node},
     failure::Failure,
     members::read::name,
     out::Out,
     progress::ProgressLine,
     signals::Signals,
 };
-use raftdeck_cluster::health::{groups::State, reports::selected_replica};
+use raftdeck_cluster::{
+    health::{groups::State, reports::selected_replica},
+    snapshot::Snapshot,
+};
 use raftdeck_replica::storage::{Directory, rescue::salvage::Losses, snapshot::backup};
 use raftdeck_shared::{
     client::ClientError,
@@ -93,16 +96,16 @@ impl Execute for Backup {
 struct Stored {
     path: PathBuf,
     headers: Vec<BackupHeader>,
-    view: View,
+    snapshot: Snapshot,
 }
 
 async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
     let start = Instant::now();
     let is_stdout = matches!(args.file.to_str(), Some("-" | "/dev/stdout"));
-    let Stored { path, headers, view } =
+    let Stored { path, headers, snapshot } =
         if is_stdout { to_stdout(target, args).await? } else { to_file(target, args).await? };
     if first_defect(&headers).is_none() {
-        record(target, &view, out).await;
+        record(target, &snapshot, out).await;
     }
     let path = path.display().to_string();
     let (jobs, bytes): (u64, u64) = (headers.iter().map(|h| h.jobs).sum(), headers.iter().map(|h| h.bytes).sum());
@@ -140,7 +143,7 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     // A file that is not complete is removed when this ends, also by a signal.
     let draft = if args.keep.is_some() { rotation::new_draft(&args.file) } else { new_draft(&args.file) };
     let mut draft = draft.with_context(|| name.clone())?;
-    let view = signals.or("backup", copy_all(target, draft.as_file_mut(), &name)).await?;
+    let snapshot = signals.or("backup", copy_all(target, draft.as_file_mut(), &name)).await?;
     let headers = verify(draft.as_file_mut(), args).with_context(|| name.clone())?;
     let series = args.keep.map(|keep| rotation::Series::new(&args.file, &headers[0].cluster_id, keep as usize));
     let path = series.as_ref().map_or_else(|| args.file.clone(), |series| series.path_at(now_ms()));
@@ -148,7 +151,7 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     if let Some(series) = series {
         series.prune(&path).with_context(|| format!("{} is written, but older backups remain", path.display()))?;
     }
-    Ok(Stored { path, headers, view })
+    Ok(Stored { path, headers, snapshot })
 }
 
 /// The copy goes to a temporary file first. So another node can take over from one that fails, a slow reader keeps no database
@@ -161,13 +164,13 @@ async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
         return Err(Failure::Usage("a backup is binary: redirect stdout, or name a file".into()));
     }
     let mut file = tempfile::tempfile().with_context(no_temporary_file)?;
-    let view = copy_all(target, &mut file, &no_temporary_file()).await?;
+    let snapshot = copy_all(target, &mut file, &no_temporary_file()).await?;
     let headers = verify(&mut file, args)?;
     file.rewind()?;
     // Other commands end silently when their reader leaves. Here that would pass off a truncated backup as a success.
     let mut stdout = io::stdout().lock();
     io::copy(&mut file, &mut stdout).and_then(|_| stdout.flush()).context("cannot write the backup to stdout")?;
-    Ok(Stored { path: args.file.clone(), headers, view })
+    Ok(Stored { path: args.file.clone(), headers, snapshot })
 }
 
 pub(super) fn no_temporary_file() -> String {
@@ -175,10 +178,10 @@ pub(super) fn no_temporary_file() -> String {
 }
 
 /// Tells the nodes of a complete backup, for their metric. One is enough, because the others learn it from that one.
-async fn record(target: &Target, view: &View, out: &Out) {
+async fn record(target: &Target, snapshot: &Snapshot, out: &Out) {
     let mut calls = Vec::new();
-    for row in view.rows.iter().filter(|row| row.status.is_some()) {
-        calls.push(one_node::record_backup(&target.credentials, &row.member.api));
+    for row in snapshot.nodes.iter().filter(|row| row.answers()) {
+        calls.push(one_node::record_backup(&target.credentials, &row.api));
     }
     let replies = join_all(calls).await;
     if replies.iter().any(Result::is_ok) {
@@ -285,10 +288,10 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
 }
 
 /// Returns the nodes as they were at the start. Errors of the file begin with `place`.
-async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View, Failure> {
-    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?;
-    let health = view.health();
-    let room = Room::of(file, &view)?;
+async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<Snapshot, Failure> {
+    let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?;
+    let health = &snapshot.health;
+    let room = Room::of(file, &snapshot)?;
     let mut has_copy = false;
     for group in health.groups() {
         let target = Target { group: health.has_several_groups().then_some(group.id), ..target.clone() };
@@ -298,12 +301,12 @@ async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<View,
             None => why,
         })?;
         if !is_copied {
-            leave_out(&target, &view, group.id, file)?;
+            leave_out(&target, &snapshot, group.id, file)?;
         }
         has_copy |= is_copied;
     }
     if has_copy {
-        Ok(view)
+        Ok(snapshot)
     } else {
         Err("no node that answers has intact data to copy; if the cluster is new, wait for its first leader; \
              otherwise, `raftdeck recover NODE --merge --to FILE` reads corrupt files"
@@ -349,7 +352,7 @@ async fn copy(
         }
         Err(_) => {}
     }
-    let sources = replicas(&View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached()?);
+    let sources = replicas(&target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?);
     if try_sources(target, &sources, file, place, room, &mut failures).await? {
         return Ok(true);
     }
@@ -418,17 +421,17 @@ async fn try_sources(
 
 /// The nodes that have entries of a group, the best source first.
 /// Those with equal logs are asked for a whole copy, and then for one without corrupt jobs, before an older log is taken.
-fn replicas(view: &View) -> Vec<Source> {
-    let all = Vec::from_iter(view.rows.iter().filter_map(|row| Some((row, selected_replica(row.status.as_ref()?)))));
+fn replicas(snapshot: &Snapshot) -> Vec<Source> {
+    let all = Vec::from_iter(snapshot.nodes.iter().filter_map(|row| Some((row, selected_replica(row.status()?)))));
     let usable = all.iter().filter(|(_, own)| has_data(own) && !own.second_copy);
     let mut asked = Vec::from_iter(usable.flat_map(|(row, own)| [(row, own, false), (row, own, true)]));
     asked.order_by_key(|(_, own, is_partial)| (Reverse(rank(own)), *is_partial));
     let sources = asked.into_iter().map(|(row, own, without_corrupt_jobs)| {
         let log_node =
-            longer_log(own, all.iter().filter_map(|(row, its)| Some((row.id()?, its)))).map(|(node, _)| node);
+            longer_log(own, all.iter().filter_map(|(row, its)| Some((row.id?.0, its)))).map(|(node, _)| node);
         Source {
-            name: row.name(),
-            api: row.member.api.clone(),
+            name: row.name.clone(),
+            api: row.api.clone(),
             request: BackupRequest { min_index: own.commit.max(1), with_log: true, without_corrupt_jobs, log_node },
         }
     });
@@ -436,21 +439,21 @@ fn replicas(view: &View) -> Vec<Source> {
 }
 
 /// Appends an empty database for a group.
-fn leave_out(target: &Target, view: &View, group: GroupId, file: &mut File) -> anyhow::Result<()> {
-    let health = view.health();
+fn leave_out(target: &Target, snapshot: &Snapshot, group: GroupId, file: &mut File) -> anyhow::Result<()> {
+    let health = &snapshot.health;
     let groups = health.groups();
     let directory = tempfile::tempdir()?;
     let files = Directory::open(directory.path())?;
-    let at_ms = view.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
+    let at_ms = snapshot.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
     backup::make_empty(&files, group, at_ms, groups.iter().map(|group| group.commit).max().unwrap_or(0))?;
     let (sealed, header) = backup::seal(&files)?;
     let header = BackupHeader {
-        cluster_id: view.cluster_id().unwrap_or_default(),
+        cluster_id: snapshot.cluster_id().unwrap_or_default(),
         at_ms,
         group: group.0,
         groups: groups.len() as u32,
         replicas: groups.iter().map(|group| group.replicas.len()).max().unwrap_or(0) as u32,
-        nodes: view.rows.len() as u32,
+        nodes: snapshot.nodes.len() as u32,
         source: BackupSource::None.into(),
         ..header
     };

@@ -2,11 +2,12 @@
 
 use clap::Args;
 use raftdeck_admin::{
-    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
+    command::{ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     connect::{CALL_TIMEOUT, Target},
     failure::Failure,
     list::Reader,
 };
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{ids::GroupId, wire::EndHoldRequest};
 use raftdeck_text::count;
 use serde_json::json;
@@ -26,7 +27,7 @@ impl Change for Release {
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         let target = context.target()?;
         let mut held = Vec::new();
-        for group in GroupId::all(Reader::of(&target)?.routes().await?.group_count()) {
+        for group in GroupId::all(Reader::of(&target)?.snapshot().await?.group_count()) {
             if ask(&target, group, EndHoldRequest { trial: true }).await? {
                 held.push(group);
             }
@@ -34,7 +35,7 @@ impl Change for Release {
         Ok(held)
     }
 
-    fn plan(&self, _: &Cluster, held: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, held: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let after = if held.is_empty() {
             "nothing changes"
         } else {

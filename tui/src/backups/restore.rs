@@ -24,11 +24,12 @@ use clap::Args;
 use raftdeck_admin::{
     caller::Caller,
     cluster::up::warn_of_few_replicas,
-    command::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
+    command::{ANYBODY, ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     connect::ClusterArgs,
     failure::Failure,
     launch::{CLUSTER_FILE, ClusterDirectory, new_cluster_id},
 };
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_replica::storage::{
     BACKUP, Directory, Files as _, Identity, Outlook, StorageError,
     rescue::restore,
@@ -86,7 +87,7 @@ impl Change for Restore {
         Ok(Arc::new(check_all(&context.cluster_args, self, &context.out).await?))
     }
 
-    fn plan(&self, _: &Cluster, checked: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, checked: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Checked { plan, headers, .. } = &**checked;
         let into = plan.cluster_dir.clone().or_else(|| self.data.clone()).unwrap_or_default();
         let jobs = count(headers.iter().map(|header| header.jobs as usize).sum(), "job");

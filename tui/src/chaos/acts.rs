@@ -14,14 +14,17 @@ use raftdeck_admin::{
     caller::Caller,
     command::Command,
     connect::{
-        Target, View,
+        Target,
         poll::{self, Seen},
     },
     failure::Failure,
     groups::placing,
     launch::ClusterDirectory,
 };
-use raftdeck_cluster::health::{groups::State, quorum::Nodes, reports};
+use raftdeck_cluster::{
+    health::{groups::State, quorum::Nodes, reports},
+    snapshot::Snapshot,
+};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{GroupStatus, place_request::Change},
@@ -71,10 +74,10 @@ impl Begun {
 }
 
 impl Operator {
-    pub(super) fn new(target: &Target, view: &View, timeout: Duration) -> Operator {
-        let founders: Vec<NodeId> = view.rows.iter().filter_map(|row| row.id().map(NodeId)).collect();
-        let names = |nodes: &Nodes| nodes.iter().map(|id| view.name_of(id.0)).collect();
-        let first_nodes = view.health().groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
+    pub(super) fn new(target: &Target, snapshot: &Snapshot, timeout: Duration) -> Operator {
+        let founders: Vec<NodeId> = snapshot.nodes.iter().filter_map(|row| row.id).collect();
+        let names = |nodes: &Nodes| nodes.iter().map(|id| snapshot.name(*id)).collect();
+        let first_nodes = snapshot.health.groups().iter().skip(1).map(|group| names(&group.replicas)).collect();
         let newest = founders.iter().map(|id| id.0).max().unwrap_or_default();
         Operator { target: target.clone(), timeout, founders, first_nodes, newest }
     }
@@ -208,12 +211,12 @@ impl Operator {
 }
 
 /// Waits until all members answer, each group is ok, and each replica has what was committed before.
-pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<View, Failure> {
+pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<Snapshot, Failure> {
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
         let asked = Instant::now();
-        let view = look(target).await;
-        let Some(why) = gap(&view, &mut commits) else { return Ok(Seen::Done(view)) };
+        let snapshot = look(target).await;
+        let Some(why) = gap(&snapshot, &mut commits) else { return Ok(Seen::Done(snapshot)) };
         rest(asked).await;
         Ok(Seen::NotYet(why))
     })
@@ -221,8 +224,8 @@ pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<View, Fa
 }
 
 /// Asks all nodes, and gives those of an overloaded machine the time to answer.
-pub(super) async fn look(target: &Target) -> View {
-    View::gather_with_timeout(target, STATUS_TIMEOUT).await
+pub(super) async fn look(target: &Target) -> Snapshot {
+    target.ask_with_timeout(STATUS_TIMEOUT).await.snapshot()
 }
 
 /// Pauses after a look that began at `asked`. The slower the machine, the less of it goes into looks.
@@ -231,32 +234,32 @@ pub(super) async fn rest(asked: Instant) {
 }
 
 /// Says why a cluster is not whole. `commits` keeps what each group had committed when it was first seen with a leader.
-fn gap(view: &View, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
-    let members: Vec<_> = view.rows.iter().filter(|row| !view.is_removed(row)).collect();
-    if let Some(row) = members.iter().find(|row| row.status.is_none()) {
-        return Some(format!("{} does not answer", row.name()));
+fn gap(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
+    let members: Vec<_> = snapshot.nodes.iter().filter(|row| !snapshot.is_removed(row.id)).collect();
+    if let Some(row) = members.iter().find(|row| !row.answers()) {
+        return Some(format!("{} does not answer", row.name));
     }
     let mut learners =
-        view.newest().and_then(|status| status.membership.as_ref()).into_iter().flat_map(|all| &all.learners);
+        snapshot.newest().and_then(|status| status.membership.as_ref()).into_iter().flat_map(|all| &all.learners);
     if let Some(learner) = learners.find(|learner| learner.promote) {
-        return Some(format!("{} has no vote", view.name_of(learner.node)));
+        return Some(format!("{} has no vote", snapshot.name(NodeId(learner.node))));
     }
-    for group in view.health().groups() {
+    for group in snapshot.health.groups() {
         let id = group.id.0;
         if group.state != State::Ok || !group.network.voters.outgoing.is_empty() {
             return Some(format!(
                 "group {id} is not whole: {}",
-                raftdeck_admin::groups::rows::state(&|id| view.name_of(id.0), group)
+                raftdeck_admin::groups::rows::state(&|id| snapshot.name(id), group)
             ));
         }
         let commit = *commits.entry(id).or_insert(group.commit);
-        let statuses = members.iter().filter_map(|row| row.status.as_ref());
+        let statuses = members.iter().filter_map(|row| row.status());
         let mut replicas = statuses.filter(|status| id == 1 || group.uses(NodeId(status.node)));
         let is_behind = |own: &GroupStatus| own.commit < commit.max(1);
         if let Some(status) =
             replicas.find(|status| reports::replica(status, group.id).as_deref().is_none_or(is_behind))
         {
-            return Some(format!("{} has not caught up with group {id}", view.name_of(status.node)));
+            return Some(format!("{} has not caught up with group {id}", snapshot.name(status.id())));
         }
     }
     None

@@ -11,10 +11,11 @@ use clap::ValueEnum;
 use futures_util::future::join_all;
 use raftdeck_admin::{
     command::Command,
-    connect::{CALL_TIMEOUT, Target, View},
+    connect::{CALL_TIMEOUT, Target},
     failure::Failure,
     launch::{ClusterDirectory, bit_flip::flip_jobs},
 };
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{client::KeyRange, groups::group_of_queue, ids::GroupId, wire::NewJob};
 use raftdeck_text::{format_duration, now_ms};
 use raftdeck_types::ordered::Order as _;
@@ -83,13 +84,13 @@ pub(super) struct Drawn {
 
 impl Minority {
     /// Draws faults for as many nodes as each group can lose, wherever its replicas are.
-    pub(super) fn draw(&self, seed: u64, view: &View) -> Result<Drawn, Failure> {
+    pub(super) fn draw(&self, seed: u64, snapshot: &Snapshot) -> Result<Drawn, Failure> {
         if !self.is_throwaway && self.defects.contains(&Defect::CorruptDisk) {
             return Err("--broken-minority corrupt-disk: expected a temporary cluster; add --nodes".into());
         }
-        let nodes: Vec<String> = view.rows.iter().map(|row| row.name()).collect();
-        let leader = view.leader_id().map(|id| view.name_of(id));
-        let voters = view.health().groups().iter().map(|group| group.network.voters.current.len()).min().unwrap_or(0);
+        let nodes: Vec<String> = snapshot.nodes.iter().map(|row| row.name.clone()).collect();
+        let leader = snapshot.selected_group().leader.map(|id| snapshot.name(id));
+        let voters = snapshot.health.groups().iter().map(|group| group.network.voters.current.len()).min().unwrap_or(0);
         if voters < 3 {
             return Err(format!("--broken-minority: expected at least 3 voters in each group, found {voters}").into());
         }

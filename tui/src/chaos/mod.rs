@@ -18,12 +18,13 @@ use std::{fs, path::PathBuf, time::Duration};
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_admin::{
-    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses, roles},
+    command::{ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses, roles},
     connect::Target,
     failure::Failure,
     launch::{new_file, ports, temporary::Temporary},
     signals::Signals,
 };
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     cluster::{GroupSettings, NODES_MAX, Timing},
     groups::GROUPS_MAX,
@@ -93,17 +94,17 @@ impl Change for Chaos {
     const SHOWN: Shown = Shown::Page;
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Option<Cluster>;
+    type Facts = Option<Snapshot>;
     type Plan = Subject;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         if self.nodes.is_some() {
             return Ok(None);
         }
-        Ok(Some(Cluster::gather(&context.named_target()?).await?))
+        Ok(Some(context.named_target()?.snapshot().await?))
     }
 
-    fn plan(&self, _: &Cluster, running: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, running: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let question = format!("Inject random faults for {}?", format_duration(self.length));
         if let Some(nodes) = self.nodes {
             let now = format!("a throwaway cluster of {nodes} is started");

@@ -21,7 +21,7 @@ use futures_util::{FutureExt as _, StreamExt as _, future::LocalBoxFuture, strea
 use raftdeck_admin::{
     command::Command,
     connect::{
-        Target, View, one_node,
+        Target, one_node,
         poll::{self, Seen},
     },
     failure::Failure,
@@ -29,7 +29,12 @@ use raftdeck_admin::{
     out::Out,
     signals::Signals,
 };
-use raftdeck_shared::{client::Client, groups::group_of_queue, ids::GroupId};
+use raftdeck_cluster::snapshot::Snapshot;
+use raftdeck_shared::{
+    client::Client,
+    groups::group_of_queue,
+    ids::{GroupId, NodeId},
+};
 use raftdeck_text::{count, format_duration, ms, now_ms};
 use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
@@ -146,25 +151,25 @@ pub(super) async fn run(
     signals: &mut Signals,
     out: &Out,
 ) -> Result<Record, Failure> {
-    let view = if settings.is_throwaway {
+    let snapshot = if settings.is_throwaway {
         signals.or("chaos", whole(target, settings.recover_within)).await?
     } else {
         look(target).await
     };
     let mut record = Record {
-        cluster: view.cluster_id().unwrap_or_default(),
-        first_nodes: view.rows.len(),
-        groups: target.file.as_ref().map_or(view.health().groups().len(), |file| file.groups.count),
-        version: view.statuses().next().map(|status| status.version.clone()).unwrap_or_default(),
+        cluster: snapshot.cluster_id().unwrap_or_default(),
+        first_nodes: snapshot.nodes.len(),
+        groups: target.file.as_ref().map_or(snapshot.health.groups().len(), |file| file.groups.count),
+        version: snapshot.statuses().next().map(|status| status.version.clone()).unwrap_or_default(),
         started_at_ms: now_ms(),
         ..Record::default()
     };
     let Drawn { lasting, afterwards } = match &settings.minority {
-        Some(minority) => minority.draw(settings.seed, &view)?,
+        Some(minority) => minority.draw(settings.seed, &snapshot)?,
         None => Drawn::default(),
     };
     let probes = Probes::default();
-    let mut rounds = Rounds::new(target, &view, settings, out)?;
+    let mut rounds = Rounds::new(target, &snapshot, settings, out)?;
     let (start, clients, targets) = (rounds.start, rounds.clients.subscribe(), rounds.targets.subscribe());
     let checks = Checks::new(clients.clone(), targets.clone());
     let mut jobs = Jobs {
@@ -259,13 +264,13 @@ async fn watch_leader(
 ) {
     loop {
         let (target, asked) = (targets.borrow().clone(), Instant::now());
-        let view = look(&target).await;
-        let leader = view.leader().map(|leader| (view.name_of(leader.node), leader.term));
+        let snapshot = look(&target).await;
+        let leader = snapshot.leader().map(|leader| (snapshot.name(leader.id()), leader.term));
         if leaders.last().is_none_or(|(_, last)| *last != leader) {
             leaders.push((start.elapsed(), leader));
         }
         rest(asked).await;
-        sleep(if view.health().has_several_groups() { 4 * LOOK_EACH } else { LOOK_EACH }).await;
+        sleep(if snapshot.health.has_several_groups() { 4 * LOOK_EACH } else { LOOK_EACH }).await;
     }
 }
 
@@ -383,13 +388,13 @@ struct Rounds<'a> {
 }
 
 impl<'a> Rounds<'a> {
-    fn new(target: &Target, view: &View, settings: &'a Settings, out: &'a Out) -> Result<Rounds<'a>, Failure> {
+    fn new(target: &Target, snapshot: &Snapshot, settings: &'a Settings, out: &'a Out) -> Result<Rounds<'a>, Failure> {
         Ok(Rounds {
-            operator: Operator::new(target, view, settings.recover_within),
+            operator: Operator::new(target, snapshot, settings.recover_within),
             targets: watch::Sender::new(target.clone()),
             clients: watch::Sender::new(Arc::new(target.client()?)),
             settings,
-            nodes: view.rows.iter().map(|row| row.name()).collect(),
+            nodes: snapshot.nodes.iter().map(|row| row.name.clone()).collect(),
             killed: BTreeSet::new(),
             may_act: settings.is_throwaway,
             start: Instant::now(),
@@ -412,9 +417,9 @@ impl<'a> Rounds<'a> {
             if let Some(act) = &act {
                 self.begin(act).await?;
             }
-            let view = look(&self.operator.target).await;
-            let leader = view.leader_id().map(|id| view.name_of(id));
-            let nodes: Vec<String> = view.rows.iter().map(|row| row.name()).collect();
+            let snapshot = look(&self.operator.target).await;
+            let leader = snapshot.selected_group().leader.map(|id| snapshot.name(id));
+            let nodes: Vec<String> = snapshot.nodes.iter().map(|row| row.name.clone()).collect();
             let round = plan::draw(seed, number, &nodes, leader.as_deref(), self.operator.target.directory.is_some());
             self.inject(&round).await?;
             sleep(round.lasts.min(length.saturating_sub(self.start.elapsed()))).await;
@@ -536,17 +541,17 @@ impl<'a> Rounds<'a> {
         let (mut unanswered, mut led) = (Duration::ZERO, BTreeMap::new());
         let leader = loop {
             let asked = Instant::now();
-            let view = look(&self.operator.target).await;
-            let health = view.health();
+            let snapshot = look(&self.operator.target).await;
+            let health = &snapshot.health;
             let groups = health.groups();
-            led.extend(groups.iter().filter_map(|group| Some((group.id, (view.name_of(group.leader?.0), group.term)))));
+            led.extend(groups.iter().filter_map(|group| Some((group.id, (snapshot.name(group.leader?), group.term)))));
             let unled = groups.iter().find(|group| !led.contains_key(&group.id));
             match led.get(&GroupId::FIRST).filter(|_| unled.is_none()) {
                 Some((name, term)) if led.len() == 1 => break Ok(format!("{name} leads in term {term}")),
                 Some(_) => break Ok(format!("all {} groups have a leader", led.len())),
                 None => sleep(LEADER_LOOK_EACH.max(asked.elapsed())).await,
             }
-            if 2 * view.statuses().count() <= view.rows.len() {
+            if 2 * snapshot.statuses().count() <= snapshot.nodes.len() {
                 unanswered += asked.elapsed();
             }
             if unanswered >= recover_within {
@@ -571,13 +576,13 @@ impl<'a> Rounds<'a> {
         if let Err(why) = self.operator.await_whole().await {
             self.violated(format!("at the end: {}", why.message()));
         }
-        let groups = look(&self.operator.target).await.health().groups().len();
+        let groups = look(&self.operator.target).await.health.groups().len();
         for group in GroupId::all(groups) {
-            let view = look(&Target { group: (groups > 1).then_some(group), ..self.operator.target.clone() }).await;
-            for peer in view.statuses().flat_map(|status| &status.peers).filter(|peer| peer.differs_at > 0) {
+            let snapshot = look(&Target { group: (groups > 1).then_some(group), ..self.operator.target.clone() }).await;
+            for peer in snapshot.statuses().flat_map(|status| &status.peers).filter(|peer| peer.differs_at > 0) {
                 self.violated(format!(
                     "{} has another state than the leader of group {}",
-                    view.name_of(peer.node),
+                    snapshot.name(NodeId(peer.node)),
                     group.0
                 ));
             }

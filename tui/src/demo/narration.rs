@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_admin::{
     connect::{
-        Target, View,
+        Target,
         poll::{self, Seen},
         ready,
     },
@@ -64,24 +64,24 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
         // The receiver ends only together with the script.
         let _ = sender.notice(format!("demo: {text}")).await;
     };
-    let view = View::gather(target).await;
+    let snapshot = target.ask().await.snapshot();
     let nodes = directory.file.nodes.len();
-    if let Some(leader) = view.leader() {
-        say(format!("{}, {} leads in term {}", count(nodes, "node"), view.name_of(leader.node), leader.term)).await;
+    if let Some(leader) = snapshot.leader() {
+        say(format!("{}, {} leads in term {}", count(nodes, "node"), snapshot.name(leader.id()), leader.term)).await;
     }
     tokio::time::sleep(length * 3 / 10).await;
-    let view = View::gather(target).await;
-    let leader = view.leader().ok_or("demo: no leader to kill")?;
-    let name = view.name_of(leader.node);
-    let row = view.row(&name)?;
+    let snapshot = target.ask().await.snapshot();
+    let leader = snapshot.leader().ok_or("demo: no leader to kill")?;
+    let name = snapshot.name(leader.id());
+    let row = snapshot.node(&name)?;
     say(format!("killing the leader, {name} (pid {})", leader.pid)).await;
     let killed = Instant::now();
     kill(target, row).await.map_err(|why| format!("demo: {why}"))?;
     if nodes >= 3 {
         let next = poll::until(NEXT_LEADER_TIMEOUT, async || -> Result<_, Failure> {
-            let view = View::gather(target).await;
-            Ok(match view.leader().filter(|next| next.term > leader.term) {
-                Some(next) => Seen::Done(view.name_of(next.node)),
+            let snapshot = target.ask().await.snapshot();
+            Ok(match snapshot.leader().filter(|next| next.term > leader.term) {
+                Some(next) => Seen::Done(snapshot.name(next.id())),
                 None => Seen::NotYet(format!("demo: no new leader after {name} was killed")),
             })
         });

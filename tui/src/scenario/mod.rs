@@ -7,10 +7,9 @@ use std::{sync::Arc, time::Instant};
 use clap::Args;
 use raftdeck_admin::{
     command::{
-        ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles,
-        verbs::Verbs,
+        ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles, verbs::Verbs,
     },
-    connect::{Target, View},
+    connect::Target,
     failure::Failure,
     list::{Table, row::Row},
     out::Out,
@@ -20,6 +19,7 @@ use raftdeck_admin::{
     },
     signals::Signals,
 };
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_scenario::statement::{Line, NodeAction, Scenario, Statement};
 use raftdeck_shared::{cluster::Timing, ids::NodeId};
 use raftdeck_text::{count, ms};
@@ -39,7 +39,7 @@ pub struct Loaded {
     name: String,
     scenario: Scenario,
     is_built_in: bool,
-    view: View,
+    snapshot: Snapshot,
     quorum: String,
 }
 
@@ -64,17 +64,17 @@ impl Change for WithConsole<Run> {
         let scenario = self::check::parse(name, &text, &self.console_args.verbs, &context.out)?;
         check(&scenario).map_err(|error| format!("{name}: {error}"))?;
         let target = context.named_target()?;
-        let view = View::gather(&target).await.reached()?;
+        let snapshot = target.snapshot().await?;
         let is_built_in = library::scenarios().any(|(_, built_in)| built_in == text);
-        let quorum = Cluster::of(&target, &view).quorum();
-        Ok(Some(Arc::new(Loaded { name: name.clone(), scenario, is_built_in, view, quorum })))
+        let quorum = snapshot.quorum();
+        Ok(Some(Arc::new(Loaded { name: name.clone(), scenario, is_built_in, snapshot, quorum })))
     }
 
-    fn plan(&self, _: &Cluster, loaded: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let Some(Loaded { name, scenario, is_built_in, view, quorum }) = loaded.as_deref() else {
+    fn plan(&self, _: &Snapshot, loaded: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let Some(Loaded { name, scenario, is_built_in, snapshot, quorum }) = loaded.as_deref() else {
             return Ok((None, Preview::new("List the scenarios?", "", "nothing changes")));
         };
-        fits(scenario, view).map_err(|why| format!("{name}: {why}"))?;
+        fits(scenario, snapshot).map_err(|why| format!("{name}: {why}"))?;
         let destroys_data = destroys_data(scenario);
         if destroys_data && *is_built_in && !waits_for_leader(scenario) {
             let why = "it is written for the simulator, and would destroy the data of real nodes";
@@ -164,11 +164,11 @@ fn destroys_data(scenario: &Scenario) -> bool {
 }
 
 /// Checks that the running cluster is one that the scenario is written for.
-fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
+fn fits(scenario: &Scenario, snapshot: &Snapshot) -> Result<(), String> {
     for line in &scenario.lines {
         let Some(Statement::Cluster { nodes, timing, groups, .. }) = line.command else { continue };
         let wanted = groups.map_or(1, |groups| groups.count);
-        let health = view.health();
+        let health = &snapshot.health;
         let groups = health.groups();
         if wanted != groups.len() {
             return Err(format!("line {}: expected {}, found {}", line.number, count(wanted, "group"), groups.len()));
@@ -178,7 +178,7 @@ fn fits(scenario: &Scenario, view: &View) -> Result<(), String> {
             let found = count(voters.len(), "voter");
             return Err(format!("line {}: expected a cluster of n1 to n{nodes}, found {found}", line.number));
         }
-        let timeout_ms = view.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default();
+        let timeout_ms = snapshot.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default();
         let slow = timing != Timing::default();
         if timeout_ms > 0 && slow != (timeout_ms >= Timing::slow_motion().election_min_ms) {
             let (wanted, how) = if slow { ("slow", "`up --slow`") } else { ("normal", "`up` without --slow") };

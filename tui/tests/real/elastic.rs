@@ -15,7 +15,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream};
-use raftdeck_admin::connect::{Target, View};
+use raftdeck_admin::connect::Target;
 use raftdeck_cluster::health::groups::{Group, State};
 use raftdeck_shared::{
     client::{Client, ClientError},
@@ -185,7 +185,7 @@ async fn step(cluster: &Cluster, line: &str, nodes: &[u64], before: &[Group]) ->
         assert!(took < STEP_TIMEOUT, "{line}: no balance:\n{}", cluster.run("groups"));
         sleep(Duration::from_millis(200)).await;
         for (old, new) in
-            groups.iter_mut().zip(View::gather_with_timeout(&target, TIMEOUT).await.health().groups().iter().cloned())
+            groups.iter_mut().zip(target.ask_with_timeout(TIMEOUT).await.snapshot().health.groups().iter().cloned())
         {
             moves += new.replicas.difference(&old.replicas).count();
             *old = new;

@@ -42,3 +42,6 @@ pub mod signals;
 pub mod terminal_input;
 pub mod users;
 pub mod workers;
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,6 @@
 //! A cluster as its nodes report it. This crate knows neither the terminal nor the network.
 //!
+//! - [`snapshot`] is the cluster at one moment;
 //! - [`health`] says who leads each group, and whether the group can commit;
 //! - [`diagnosis`] lists the cluster's problems;
 //! - [`world`] follows the nodes' streams over time, for the console;
@@ -9,4 +10,5 @@ pub mod diagnosis;
 pub mod faults;
 pub mod health;
 pub mod history;
+pub mod snapshot;
 pub mod world;

@@ -2,7 +2,7 @@
 
 use std::{fs::File, io};
 
-use raftdeck_admin::connect::View;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     plain::plain,
     wire::{DiskSpace, MB},
@@ -18,8 +18,9 @@ pub(super) struct Room {
 }
 
 impl Room {
-    pub(super) fn of(file: &File, view: &View) -> io::Result<Room> {
-        let disks = view.statuses().filter_map(|status| Some((plain(&status.name).to_string(), status.disk_space?)));
+    pub(super) fn of(file: &File, snapshot: &Snapshot) -> io::Result<Room> {
+        let disks =
+            snapshot.statuses().filter_map(|status| Some((plain(&status.name).to_string(), status.disk_space?)));
         Ok(Room::beside(free_bytes(file)?, disks))
     }
 

@@ -5,19 +5,22 @@ use std::time::Duration;
 use raftdeck_admin::{
     caller::Caller,
     connect::{
-        CALL_TIMEOUT, Target, View, one_node,
+        CALL_TIMEOUT, Target, one_node,
         poll::{self, Seen},
     },
     failure::{Failure, print_to_stderr},
     out::Out,
 };
-use raftdeck_cluster::health::{
-    groups::{Group, State},
-    reports,
+use raftdeck_cluster::{
+    health::{
+        groups::{Group, State},
+        reports,
+    },
+    snapshot::Snapshot,
 };
 use raftdeck_replica::storage::rescue::salvage::Losses;
 use raftdeck_shared::{
-    ids::GroupId,
+    ids::{GroupId, NodeId},
     wire::{GroupStatus, NodeStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},
 };
 use raftdeck_text::count;
@@ -57,15 +60,16 @@ pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Fa
     let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
     ids.sort_unstable();
     ids.dedup();
-    let view = gather(target).await?;
-    let mut plans = ids.iter().map(|id| plan(&view, *id, args, args.node.as_deref())).collect::<Result<Vec<_>, _>>()?;
-    if ids[0] != GroupId::FIRST && !view.health().first().state.can_commit() {
+    let snapshot = gather(target).await?;
+    let mut plans =
+        ids.iter().map(|id| plan(&snapshot, *id, args, args.node.as_deref())).collect::<Result<Vec<_>, _>>()?;
+    if ids[0] != GroupId::FIRST && !snapshot.health.first().state.can_commit() {
         return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
     }
     // An announcement cannot be taken back, so all sources are tried first.
     let mut trials = Vec::new();
     for plan in &mut plans {
-        trials.push(try_out(target, &view, args, plan).await?);
+        trials.push(try_out(target, &snapshot, args, plan).await?);
     }
     Ok(Tried(plans.into_iter().zip(trials).collect()))
 }
@@ -86,18 +90,23 @@ impl Tried {
     }
 }
 
-async fn gather(target: &Target) -> Result<View, Failure> {
-    let view = View::gather_with_timeout(target, STATUS_TIMEOUT).await.reached();
-    Ok(view.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?)
+async fn gather(target: &Target) -> Result<Snapshot, Failure> {
+    let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached();
+    Ok(snapshot.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?)
 }
 
 /// Tries a plan without changing anything. If it fails or would leave out corrupt jobs, a better equal replica takes its place.
-async fn try_out(target: &Target, view: &View, args: &Recover, chosen: &mut Plan) -> Result<RecoverReply, Failure> {
+async fn try_out(
+    target: &Target,
+    snapshot: &Snapshot,
+    args: &Recover,
+    chosen: &mut Plan,
+) -> Result<RecoverReply, Failure> {
     let (first, id) = (trial(target, chosen).await?, GroupId(chosen.request.group));
     if args.node.is_some() || chosen.request.source() != RecoverySource::Replica {
         return first;
     }
-    let others = view.rows.iter().filter_map(|row| plan(view, id, args, Some(&row.name())).ok());
+    let others = snapshot.nodes.iter().filter_map(|row| plan(snapshot, id, args, Some(&row.name)).ok());
     let equals = others
         .filter(|other| other.name != chosen.name && !other.own.second_copy && rank(&other.own) == rank(&chosen.own));
     let (mut kept, mut whys) = first.map_or_else(|why| (None, vec![why]), |kept| (Some(kept), Vec::new()));
@@ -150,24 +159,25 @@ fn is_stuck_leader(plan: &Plan, own: &GroupStatus) -> bool {
     own.leader == plan.request.node && own.commit_stalled_ms > 0
 }
 
-fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
-    let health = view.health();
+fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
+    let health = &snapshot.health;
     let groups = health.groups();
     let number = id.0;
     let group = groups.get(id.position()).ok_or_else(|| format!("--group {number}: expected 1 to {}", groups.len()))?;
     if group.state < State::NoQuorum {
         return Err(format!("group {number} has a quorum, and needs no recovery").into());
     }
-    let reported = Vec::from_iter(view.statuses().filter_map(|status| Some((status, reports::replica(status, id)?))));
+    let reported =
+        Vec::from_iter(snapshot.statuses().filter_map(|status| Some((status, reports::replica(status, id)?))));
     let replicas = || reported.iter().map(|(status, own)| (*status, &**own));
     let (status, own) = match node {
         Some(name) => {
-            let node = view.row(name)?.id();
-            replicas().find(|(status, _)| Some(status.node) == node).ok_or_else(|| format!("{name} does not answer"))?
+            let node = snapshot.node(name)?.id;
+            replicas().find(|(status, _)| Some(status.id()) == node).ok_or_else(|| format!("{name} does not answer"))?
         }
         None => replicas().max_by_key(|(status, own)| preference(group, status, own)).ok_or("no node answers")?,
     };
-    let name = view.name_of(status.node);
+    let name = snapshot.name(status.id());
     let source = match () {
         () if args.set_aside => RecoverySource::SetAside,
         () if group.state == State::Lost && id == GroupId::FIRST && !args.empty => {
@@ -194,8 +204,8 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
         RecoverySource::Replica => longer_log(own, replicas().map(|(status, its)| (status.node, its))),
         RecoverySource::SetAside | RecoverySource::Empty => None,
     };
-    let other_log = longer.map(|(node, its)| (view.name_of(node), its.last));
-    let answering = view.statuses().map(|status| status.node).collect();
+    let other_log = longer.map(|(node, its)| (snapshot.name(NodeId(node)), its.last));
+    let answering = snapshot.statuses().map(|status| status.node).collect();
     let request = RecoverRequest {
         group: number,
         node: status.node,
@@ -210,14 +220,14 @@ fn plan(view: &View, id: GroupId, args: &Recover, node: Option<&str>) -> Result<
         let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && rank(its) <= rank(own);
         source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
     };
-    let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| view.name_of(node.0)).collect();
-    let api = view.row(&name)?.member.api.clone();
+    let lost = group.replicas.iter().filter(|node| !is_covered(node.0)).map(|node| snapshot.name(*node)).collect();
+    let api = snapshot.node(&name)?.api.clone();
     let passed_over = replicas()
         .filter(|(_, its)| {
             has_data(its) && !its.second_copy && (source != RecoverySource::Replica || rank(its) > rank(own))
         })
         .max_by_key(|(status, its)| preference(group, status, its))
-        .map(|(status, its)| (view.name_of(status.node), its.clone()));
+        .map(|(status, its)| (snapshot.name(status.id()), its.clone()));
     Ok(Plan { request, name, api, own: own.clone(), lost, passed_over, other_log })
 }
 

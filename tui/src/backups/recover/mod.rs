@@ -14,7 +14,7 @@ use clap::{ArgGroup, Args};
 use futures_util::future::join_all;
 use raftdeck_admin::{
     caller::{Buffer, Caller},
-    command::{ANYBODY, ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
+    command::{ANYBODY, ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     connect::{
         Target,
         ready::{self, Answer},
@@ -23,6 +23,7 @@ use raftdeck_admin::{
     launch::{ClusterDirectory, new_cluster_id},
     out::Out,
 };
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_replica::storage::{
     Directory, FileMark, Files as _, GroupFiles, MARK, STATE,
     rescue::{
@@ -101,7 +102,7 @@ impl Change for Recover {
         Ok(Arc::new(Surveyed { recovery, report }))
     }
 
-    fn plan(&self, _: &Cluster, surveyed: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, surveyed: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let source = self.node.as_deref().unwrap_or("the newest replica");
         let after = match (&surveyed.recovery, &self.to) {
             (Recovery::Merge { .. }, _) => {

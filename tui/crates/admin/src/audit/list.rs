@@ -4,6 +4,7 @@ use clap::Args;
 use raftdeck_shared::{
     audit,
     describe::describe,
+    ids::NodeId,
     moment,
     plain::plain,
     wire::{SearchAuditRequest, observation::What},
@@ -14,9 +15,9 @@ use serde_json::json;
 use super::rows;
 use crate::{
     command::{Context, Execute, Impact, Outcome, Roles, roles},
-    connect::{Target, View},
+    connect::Target,
     failure::Failure,
-    list::{Partial, Reader, Routes},
+    list::{Partial, Reader},
     out::Out,
 };
 
@@ -90,14 +91,14 @@ impl Execute for Audit {
 }
 
 async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
-    let view = View::gather(target).await.reached()?;
+    let snapshot = target.snapshot().await?;
     // A program that exports the log must get all of it.
     let search = &SearchAuditRequest { with_applications: args.all || (out.json && !args.hides_keys), ..args.search() };
-    let reader = Reader::of(target)?.with_routes(Routes::of(&view));
+    let reader = Reader::of(target)?.with_snapshot(snapshot.clone().into());
     let Partial { found: mut page, missing } = rows::search(&reader, search).await?;
     let mut missing = Vec::from_iter(missing.into_iter().map(|node| node.source));
     // A removed node that still runs refuses the search.
-    missing.retain(|name| !view.row(name).is_ok_and(|row| view.is_removed(row)));
+    missing.retain(|name| !snapshot.node(name).is_ok_and(|row| snapshot.is_removed(row.id)));
     if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
         target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
     }
@@ -107,7 +108,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
         {
             audit::hide_keys(asked);
         }
-        let text = plain(&describe(request, &|node| view.name_of(node.0)).unwrap_or_default());
+        let text = plain(&describe(request, &|node| snapshot.name(node)).unwrap_or_default());
         let Some(operator) = audit::request(request) else { continue };
         let typed = match (&operator.bulk, &operator.request) {
             (Some(bulk), _) => json!({ "bulk": bulk }),
@@ -117,7 +118,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
             (None, None) => json!({ "local_command": operator.local_command }),
         };
         let json = json!({
-            "at_ms": request.at_ms, "node": view.name_of(request.node), "principal": operator.principal,
+            "at_ms": request.at_ms, "node": snapshot.name(NodeId(request.node)), "principal": operator.principal,
             "from": operator.from, "text": text, "request": typed, "arguments": operator.arguments,
             "outcome": operator.outcome, "detail": operator.detail, "id": operator.id,
         });

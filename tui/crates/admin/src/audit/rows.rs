@@ -31,8 +31,8 @@ const BACKUP_MS: u64 = 2_000;
 
 /// Merges the logs by time, the oldest request first.
 pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Partial<AuditReply>, Failure> {
-    let routes = reader.routes().await?;
-    let (reached, silent): (Vec<_>, Vec<_>) = routes.nodes.iter().partition(|node| node.answers);
+    let snapshot = reader.snapshot().await?;
+    let (reached, silent): (Vec<_>, Vec<_>) = snapshot.present().partition(|node| node.answers());
     let mut missing = Vec::from_iter(
         silent.iter().map(|node| Missing { source: node.name.clone(), why: "it does not answer".to_owned() }),
     );
@@ -43,7 +43,7 @@ pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Part
     let mut page = Page::new(search);
     for (node, reply) in reached.iter().zip(replies) {
         match reply {
-            Ok(reply) => page.merge(reply, &|id| routes.name(id)),
+            Ok(reply) => page.merge(reply, &|id| snapshot.name(id)),
             // A removed or empty node refuses only for itself.
             Err(status) if one_node::refused(&status) && status.code() != tonic::Code::FailedPrecondition => {
                 return Err(one_node::why(&status).into());
@@ -80,7 +80,7 @@ impl Entry {
 pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, Failure> {
     let Partial { found, missing } =
         search(reader, &SearchAuditRequest { limit: REQUESTS_MAX, text: text.into(), ..Default::default() }).await?;
-    let routes = reader.routes().await?;
+    let snapshot = reader.snapshot().await?;
     let mut all = found.requests;
     all.reverse();
     // A backup asks for each group.
@@ -90,10 +90,10 @@ pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, 
         Some(Entry {
             id: asked.id.clone(),
             at_ms: seen.at_ms,
-            node: routes.name(NodeId(seen.node)),
+            node: snapshot.name(NodeId(seen.node)),
             user: asked.principal.clone(),
             from: asked.from.clone(),
-            request: describe::operator_request(asked, &|id| routes.name(id))?,
+            request: describe::operator_request(asked, &|id| snapshot.name(id))?,
         })
     };
     Ok(Partial { found: all.iter().filter_map(entry).collect(), missing })

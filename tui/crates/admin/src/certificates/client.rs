@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{cluster::check_name, identity::Role, wire::UsersReply};
 
 use super::{
@@ -10,7 +11,7 @@ use super::{
     rows::{days, issued},
 };
 use crate::{
-    command::{Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
+    command::{Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     failure::Failure,
     launch::certificates::{CERTIFICATE_LASTS, CertificateAuthority, DAY, OWN_CLIENT},
     list::Reader,
@@ -55,7 +56,7 @@ impl Change for Client {
         Ok((place, AccessList::of(UsersReply { certificates, ..UsersReply::default() })))
     }
 
-    fn plan(&self, _: &Cluster, (place, list): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, (place, list): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Client { name, role, days } = self;
         let own_file = format!("client.{name}.crt");
         let after = format!("role {role}, valid for {days} days");

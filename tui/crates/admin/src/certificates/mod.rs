@@ -10,6 +10,7 @@ use std::{
 };
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     certificate::{AUTHORITIES, AUTHORITY_KEY, Certificate, Files, expires, read_authorities, read_certificates},
     cluster::{ClusterFile, NodeEntry},
@@ -22,9 +23,7 @@ use serde_json::json;
 
 use self::rows::{DAYS_MIN, Listed, days, listed, paths};
 use crate::{
-    command::{
-        ANYBODY, ActionKind, Change, Cluster, Context, Execute, Impact, Outcome, Preview, Roles, Shown, Statuses, roles,
-    },
+    command::{ANYBODY, ActionKind, Change, Context, Execute, Impact, Outcome, Preview, Roles, Shown, Statuses, roles},
     connect::ClusterArgs,
     failure::Failure,
     launch::{
@@ -85,7 +84,7 @@ impl Change for Ca {
         Ok((place, CaStep::Create))
     }
 
-    fn plan(&self, _: &Cluster, (place, step): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, (place, step): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let (action, after) = match step {
             CaStep::Create => ("Create a certificate authority", format!("a new one is valid for {} days", self.days)),
             CaStep::TrustOnly(_) => {
@@ -139,7 +138,7 @@ impl Change for Node {
         Place::with_ca(context).await
     }
 
-    fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let mut nodes = place.file.nodes.clone();
         if let Some(name) = &self.node {
             nodes.retain(|node| node.name == *name);
@@ -183,7 +182,7 @@ impl Change for All {
         Ok((place, needed))
     }
 
-    fn plan(&self, _: &Cluster, (place, needed): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, (place, needed): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let files = needed.files();
         let after = if files.is_empty() {
             "the same: none is missing or expiring".to_owned()
@@ -219,7 +218,7 @@ impl Change for Renew {
         Place::with_ca(context).await
     }
 
-    fn plan(&self, _: &Cluster, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, place: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let after = format!("the same names and roles, valid for {} days", self.days);
         let is_renewed = |file: &str| file.starts_with("node.") || file.starts_with("client.");
         Ok((place.clone(), place.preview("Reissue all certificates", after, is_renewed)))

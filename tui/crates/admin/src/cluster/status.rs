@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use raftdeck_cluster::{
-    diagnosis::{self, Finding, Kind},
+    diagnosis::{self, Finding, Kind, diagnose},
     health::groups::State,
+    snapshot::{Node, Snapshot},
 };
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
@@ -17,11 +18,11 @@ use serde_json::Value;
 
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::{InGroup, Target, View},
+    connect::{InGroup, Target},
     failure::Failure,
     groups,
-    list::{Reader, Routes, Table, row},
-    nodes::rows::{Node, ms_of},
+    list::{Reader, Table, row},
+    nodes::{self, rows::ms_of},
     out::Out,
     queues::{self, rows::Queue},
 };
@@ -133,51 +134,51 @@ fn counts_as_json<S: serde::Serializer>(all: &[QueueStatus], serializer: S) -> R
     serializer.collect_seq(all.iter().map(queues::rows::counts_json))
 }
 
-fn report(view: &View) -> Report {
-    let leader = view.leader();
-    let health = view.health();
+fn report(snapshot: &Snapshot) -> Report {
+    let leader = snapshot.leader();
+    let health = &snapshot.health;
     let votes = health.first().votes();
     let states = health.groups().iter().map(|group| group.state);
     // The only group of a cluster is shown as the cluster.
     let all = if health.has_several_groups() { health.groups() } else { &[] };
     let not_ok = all.iter().filter(|group| group.state != State::Ok);
-    let first = view.newest().and_then(|status| status.groups.first());
-    let name = |id: NodeId| view.name_of(id.0);
+    let first = snapshot.newest().and_then(|status| status.groups.first());
+    let name = |id: NodeId| snapshot.name(id);
     // Without a leader, the nodes that answer may not know the latest members.
-    let has_left = |node: &Node<'_>| node.is_gone && node.status.is_none() && health.first().leader.is_some();
-    let (removed, nodes): (Vec<_>, Vec<_>) = Node::of_all(view).into_iter().partition(has_left);
-    let is_learner = |node: &Node<'_>| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
+    let has_left = |node: &&Node| snapshot.is_removed(node.id) && !node.answers() && health.first().leader.is_some();
+    let (removed, nodes): (Vec<_>, Vec<_>) = snapshot.nodes.iter().partition(has_left);
+    let is_learner = |node: &Node| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
     Report {
         can_commit: health.can_commit(),
         outages: states.filter(|state| !state.can_commit()).collect(),
-        removed: removed.into_iter().map(|node| node.name).collect(),
-        node_rows: nodes.iter().map(|node| node.raft_row(is_learner(node), &name)).collect(),
+        removed: removed.into_iter().map(|node| node.name.clone()).collect(),
+        node_rows: nodes.iter().map(|node| nodes::rows::raft_row(snapshot, node, is_learner(node))).collect(),
         missing_queues: Vec::new(),
-        node_lines: node_lines(view),
-        is_time_stopped: view
+        node_lines: node_lines(snapshot),
+        is_time_stopped: snapshot
             .statuses()
             .any(|status| status.clock.is_some_and(|clock| clock.speed_at(raftdeck_text::now_ms()) == 0)),
         groups: all.iter().map(|group| groups::rows::to_json(&name, group)).collect(),
         group_lines: not_ok
             .map(|group| format!("\ngroup {}: {}", group.id.0, groups::rows::state(&name, group)))
             .collect(),
-        nodes: nodes.iter().map(|node| node.to_json(&name)).collect(),
+        nodes: nodes.iter().map(|node| nodes::rows::to_json(snapshot, node)).collect(),
         leader: health.first().leader.map(name),
         term: health.first().term,
         quorum: Quorum { needed: votes.needed(), up: votes.have, ok: votes.is_majority(), voters: votes.of },
         commit_p50_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p50_us))),
         commit_p99_ms: leader.and_then(|status| Some(ms_of(status.commit_latency?.p99_us))),
         problems: Vec::new(),
-        faults: view.statuses().map(|status| status.faults.len()).sum(),
-        queues: view.queues().to_vec(),
-        other_queues: view.most_applied().map_or(0, |status| status.other_queue_count),
+        faults: snapshot.statuses().map(|status| status.faults.len()).sum(),
+        queues: snapshot.most_applied().map(|status| status.queues.clone()).unwrap_or_default(),
+        other_queues: snapshot.most_applied().map_or(0, |status| status.other_queue_count),
     }
 }
 
-fn node_lines(view: &View) -> Vec<String> {
-    let Some(status) = view.most_applied() else { return Vec::new() };
-    let draining = status.draining.iter().map(|id| format!("\n{} is draining", view.name_of(*id)));
-    let dead = status.dead.iter().map(|id| format!("\n{} is marked as dead", view.name_of(*id)));
+fn node_lines(snapshot: &Snapshot) -> Vec<String> {
+    let Some(status) = snapshot.most_applied() else { return Vec::new() };
+    let draining = status.draining.iter().map(|id| format!("\n{} is draining", snapshot.name(NodeId(*id))));
+    let dead = status.dead.iter().map(|id| format!("\n{} is marked as dead", snapshot.name(NodeId(*id))));
     draining.chain(dead).collect()
 }
 
@@ -245,43 +246,33 @@ impl Report {
     }
 }
 
-pub fn print(view: &View, out: &Out) -> Result<(), Failure> {
+pub fn print(snapshot: &Snapshot, out: &Out) -> Result<(), Failure> {
     // Nodes that have just started may still be reported as unreachable.
-    let mut problems = view.findings(None);
+    let mut problems = diagnose(snapshot);
     problems.retain(|finding| matches!(finding.kind, Kind::LowDisk | Kind::ClockSkew));
-    let report = Report { problems, ..report(view) };
+    let report = Report { problems, ..report(snapshot) };
     out.print(&report, || report.text(out.columns))
 }
 
-async fn gather(target: &Target) -> Result<View, Failure> {
-    let mut view = View::gather(target).await.reached()?;
-    if target.group.is_some() {
-        // The selected group is shown like a cluster with one group.
-        view.rows = view.rows.iter().filter(|row| !view.is_removed(row)).cloned().collect();
-        view.rows.iter_mut().filter_map(|row| row.status.as_mut()).for_each(|status| status.groups.clear());
-    }
-    Ok(view)
+async fn gather(target: &Target) -> Result<Snapshot, Failure> {
+    let snapshot = target.snapshot().await?;
+    Ok(if target.group.is_some() { snapshot.of_selected_group() } else { snapshot })
 }
 
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
-    let mut view = gather(target).await?;
+    let mut snapshot = gather(target).await?;
     let start = Instant::now();
-    let may_elect = |view: &View| {
-        report(view).outages.iter().max() == Some(&State::Electing) || view.unreachable_leader().is_some()
+    let may_elect = |snapshot: &Snapshot| {
+        report(snapshot).outages.iter().max() == Some(&State::Electing) || snapshot.unreachable_leader().is_some()
     };
-    while may_elect(&view) && start.elapsed() < ELECTION_TIMEOUT {
+    while may_elect(&snapshot) && start.elapsed() < ELECTION_TIMEOUT {
         tokio::time::sleep(ELECTION_LOOK_EACH).await;
-        view = gather(target).await?;
+        snapshot = gather(target).await?;
     }
-    let cluster_id = target.file.as_ref().map(|file| &*file.cluster_id);
-    let problems = view.findings(cluster_id);
-    for row in &mut view.rows {
-        // The problems name a node of another cluster. Its role and its log say nothing about this one.
-        row.status.take_if(|status| cluster_id.is_some_and(|id| id != status.cluster_id));
-    }
-    let mut report = Report { problems, ..report(&view) };
+    let problems = diagnose(&snapshot);
+    let mut report = Report { problems, ..report(&snapshot) };
     if !report.groups.is_empty() {
-        let all = queues::rows::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await?;
+        let all = queues::rows::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?;
         report.queues = all.found.iter().take(QUEUES_MAX).map(Queue::sum).collect();
         report.other_queues = all.found.len().saturating_sub(QUEUES_MAX) as u64;
         report.missing_queues = all.missing.iter().map(|missing| format!("\nqueues: {missing}")).collect();
@@ -290,35 +281,34 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     if let Some(outage) = report.outage() {
         return Err(outage.into());
     }
-    if let Some(row) = view.unreachable_leader() {
+    if let Some(row) = snapshot.unreachable_leader() {
         return Err(format!(
             "{} leads, but does not answer at {}: clients that cannot reach it fail",
-            row.name(),
-            row.member.api
+            row.name, row.api
         )
         .into());
     }
-    match conflicting_replica(&view) {
+    match conflicting_replica(&snapshot) {
         Some(conflict) => Err(conflict.into()),
         None => Ok(()),
     }
 }
 
 /// Describes a replica, of any group, whose data contradicts that of the others.
-fn conflicting_replica(view: &View) -> Option<String> {
-    if let Some(status) = view.statuses().find(|status| status.second_copy) {
-        let name = view.name_of(status.node);
+fn conflicting_replica(snapshot: &Snapshot) -> Option<String> {
+    if let Some(status) = snapshot.statuses().find(|status| status.second_copy) {
+        let name = snapshot.name(status.id());
         return Some(format!(
             "{name} has a second copy of the cluster, and has halted: export its jobs, and give it an empty directory"
         ));
     }
-    if let Some(peer) = view.statuses().flat_map(|status| &status.peers).find(|peer| peer.differs_at > 0) {
-        let node = view.name_of(peer.node);
+    if let Some(peer) = snapshot.statuses().flat_map(|status| &status.peers).find(|peer| peer.differs_at > 0) {
+        let node = snapshot.name(NodeId(peer.node));
         let index = peer.differs_at;
         return Some(format!("{node} has another state than its leader as of entry {index}"));
     }
     // The fields above describe one group. The others appear only among the problems.
-    let findings = view.findings(None);
+    let findings = diagnose(snapshot);
     let mut all = findings.iter().chain(findings.iter().flat_map(|finding| &finding.effects));
     let finding = all.find(|finding| matches!(finding.kind, Kind::SecondCopy | Kind::Diverged))?;
     Some(format!("{}: {}", finding.node, finding.detail))

@@ -10,9 +10,11 @@ use std::{
 
 use clap::Args;
 use futures_util::future::join_all;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     cluster::{Address, ClusterFile, GroupSettings, Handler, NODES_MAX, NodeEntry, Timing, TlsSettings},
     groups::GROUPS_MAX,
+    ids::NodeId,
 };
 use raftdeck_text::{count, duration, shell_line, shell_path};
 use raftdeck_types::ordered::Collect as _;
@@ -21,11 +23,9 @@ use serde_json::{Value, json};
 use super::{status, tab_args::TabArgs};
 use crate::{
     certificates,
-    command::{
-        ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles,
-    },
+    command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles},
     connect::{
-        ClusterArgs, Target, View,
+        ClusterArgs, Target,
         ready::{self, Answer},
         target::DEFAULT_DIR,
     },
@@ -70,7 +70,7 @@ impl Change for Up {
         Ok(())
     }
 
-    fn plan(&self, _: &Cluster, (): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, (): &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         Ok(((), Preview::new("Start the local nodes that are down?", "", "all local nodes run")))
     }
 
@@ -163,28 +163,28 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Fail
     if args.dry_run {
         return dry_run(&directory, &absent, terminal.as_ref(), out);
     }
-    let view = ready::start_all(&directory, &absent, terminal.as_ref()).await?;
+    let snapshot = ready::start_all(&directory, &absent, terminal.as_ref()).await?;
     directory.handler_warnings().iter().for_each(|warning| out.warn(warning));
     if out.json {
         let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
-        let leader = view.leader().map(|leader| view.name_of(leader.node));
+        let leader = snapshot.leader().map(|leader| snapshot.name(leader.id()));
         let json = json!({
             "dir": directory.dir, "started": names(&absent), "running": names(&running), "leader": leader,
         });
         return out.print(&json, String::new);
     }
-    status::print(&view, out)?;
-    for node in not_members(&directory, &view) {
+    status::print(&snapshot, out)?;
+    for node in not_members(&directory, &snapshot) {
         out.note(&format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it"))?;
     }
     out.note(&format!("\n{}", next_steps(&directory, &dir, absent.len())))
 }
 
 /// Nodes that run here although the cluster has removed them: a removal that was not waited for.
-fn not_members(directory: &ClusterDirectory, view: &View) -> Vec<String> {
-    let runs = |id: u64| view.rows.iter().any(|row| row.id() == Some(id) && row.status.is_some());
+fn not_members(directory: &ClusterDirectory, snapshot: &Snapshot) -> Vec<String> {
+    let runs = |id: NodeId| snapshot.by_id(id).is_some_and(|node| node.answers());
     let nodes = directory.file.nodes.iter();
-    let removed = nodes.filter(|node| runs(node.id.0) && view.has_member(node.id.0) == Some(false));
+    let removed = nodes.filter(|node| runs(node.id) && snapshot.is_removed(Some(node.id)));
     removed.map(|node| node.name.clone()).collect()
 }
 
@@ -408,7 +408,7 @@ impl Change for Down {
         Ok(LocalNodes { cluster: Target::of_directory(&directory).name(), directory, running })
     }
 
-    fn plan(&self, _: &Cluster, nodes: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, nodes: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let LocalNodes { cluster, directory, running } = nodes;
         let now =
             if running.is_empty() { "no node runs".to_owned() } else { format!("running: {}", running.join(", ")) };
@@ -473,19 +473,17 @@ mod tests {
     use raftdeck_shared::wire::{Membership, NodeStatus};
 
     use super::*;
-    use crate::connect::{Member, Row, Target};
 
     /// Regression: a removal that timed out was completed later, and `up` did not report the node that still ran.
     #[test]
     fn a_removed_node_that_still_runs_is_reported() {
         let directory = ClusterDirectory::planned(Path::new("d"), new_file(ports::free(3).unwrap())).unwrap();
-        let row = |(member, node): (Member, u64)| {
+        let status = |node| {
             let voters = vec![1, 2];
             let membership = Some(Membership { voters: voters.clone(), ..Membership::default() });
-            Row { member, status: Some(NodeStatus { node, voters, membership, ..NodeStatus::default() }) }
+            NodeStatus { node, voters, membership, ..NodeStatus::default() }
         };
-        let rows = Target::of_directory(&directory).members.into_iter().zip(1..).map(row).collect();
-        let view = View { rows, unreached: Vec::new() };
-        assert_eq!(not_members(&directory, &view), ["n3"]);
+        let snapshot = crate::tests::snapshot(3, &[1, 2, 3].map(status));
+        assert_eq!(not_members(&directory, &snapshot), ["n3"]);
     }
 }

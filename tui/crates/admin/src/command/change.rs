@@ -5,16 +5,14 @@
 
 use std::{fmt::Debug, time::Duration};
 
+use raftdeck_cluster::snapshot::Snapshot;
+
 use super::{
-    cluster::Cluster,
     context::Context,
     execute::{Impact, Outcome, Roles, Runs, Shown},
     preview::Preview,
 };
-use crate::{
-    connect::{InGroup, View},
-    failure::Failure,
-};
+use crate::{connect::InGroup, failure::Failure};
 
 pub trait Change: clap::Args + Clone + Debug + Send + Sync + 'static {
     /// The roles to which the console offers it. The nodes check each request themselves.
@@ -42,7 +40,7 @@ pub trait Change: clap::Args + Clone + Debug + Send + Sync + 'static {
     fn read(&self, context: &Context) -> impl Future<Output = Result<Self::Facts, Failure>>;
 
     /// Decides what to do and describes it, or refuses. It must be pure and cheap, because the console calls it for each frame.
-    fn plan(&self, cluster: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure>;
+    fn plan(&self, cluster: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure>;
 
     /// Carries out the plan and waits until that is done. Dropping the future stops it.
     ///
@@ -64,7 +62,7 @@ pub trait Change: clap::Args + Clone + Debug + Send + Sync + 'static {
     }
 
     /// Refuses arguments that work only in a shell.
-    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
+    fn check_in_console(&self, _: &Snapshot) -> Result<(), Failure> {
         Ok(())
     }
 }
@@ -96,7 +94,7 @@ pub enum Risk {
 /// Whether a plan needs the status of every node. Asking for those waits for a node that hangs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Statuses {
-    /// The plan ignores its [`Cluster`].
+    /// The plan ignores its [`Snapshot`].
     Unused,
     /// The plan is also made if no node answers, as for a command that starts one.
     Optional,
@@ -104,14 +102,11 @@ pub enum Statuses {
 }
 
 impl Statuses {
-    pub(crate) async fn gather(self, context: &Context) -> Result<Cluster, Failure> {
+    pub(crate) async fn gather(self, context: &Context) -> Result<Snapshot, Failure> {
         match self {
-            Statuses::Unused => Ok(Cluster::default()),
-            Statuses::Optional => {
-                let target = context.target()?;
-                Ok(Cluster::of(&target, &View::gather(&target).await))
-            }
-            Statuses::Required => Cluster::gather(&context.target()?).await,
+            Statuses::Unused => Ok(Snapshot::default()),
+            Statuses::Optional => Ok(context.target()?.ask().await.snapshot()),
+            Statuses::Required => context.target()?.snapshot().await,
         }
     }
 }

@@ -7,7 +7,6 @@
 
 pub mod change;
 pub mod child;
-pub mod cluster;
 pub mod completion;
 pub mod condition;
 mod context;
@@ -33,7 +32,6 @@ use crate::{
 
 pub use self::{
     change::{Adjustable, Change, Risk, Statuses},
-    cluster::{Cluster, Node},
     condition::Condition,
     execute::{ANYBODY, ActionKind, Context, Execute, Impact, Outcome, Roles, Runs, Shown, roles},
     merge::Merge,
@@ -80,7 +78,7 @@ pub static VERBS: &[Verb] = &[
         "move",
         "Move a replica of a group to another node, e.g. `move 7 n1 n4`; `transfer` moves its leader",
     ),
-    Verb::change::<snapshot::Snapshot>("snapshot", "Snapshot a node's state and compact its log"),
+    Verb::change::<snapshot::TakeSnapshot>("snapshot", "Snapshot a node's state and compact its log"),
     Verb::on_rows::<kill::Kill>("kill", "Kill nodes abruptly (like kill -9), e.g. `kill leader` or `kill n1 n2`"),
     Verb::on_rows::<Timed<cut::Cut>>("cut", "Partition the network, e.g. `cut n1,n2 / n3,n4,n5` or `cut n4`")
         .alias("partition"),

@@ -1,8 +1,9 @@
 //! Makes the commands for chosen rows, from the ids of their objects.
 
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::ids::NodeId;
 
-use super::{change::Change, cluster::Cluster, parsed::Command, verbs::Verbs};
+use super::{change::Change, parsed::Command, verbs::Verbs};
 use crate::{
     failure::Failure,
     list::{object::ObjectId, row::Row},
@@ -22,7 +23,7 @@ pub struct Chosen<'a> {
     pub objects: Vec<ObjectId>,
     /// All their rows are held, as a drained node is. A command that has its own inverse then takes that.
     pub are_held: bool,
-    cluster: &'a Cluster,
+    cluster: &'a Snapshot,
 }
 
 impl Chosen<'_> {
@@ -104,7 +105,7 @@ impl Operation {
     }
 
     /// Returns the commands for all rows, or refuses all of them.
-    pub fn commands(self, rows: &[Row], verbs: &Verbs, cluster: &Cluster) -> Result<Vec<Command>, Failure> {
+    pub fn commands(self, rows: &[Row], verbs: &Verbs, cluster: &Snapshot) -> Result<Vec<Command>, Failure> {
         if self.arity == Arity::One {
             only(self.verb, rows)?;
         }

@@ -3,12 +3,12 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use clap::ArgMatches;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{faults::TTL_MAX, ids::GroupId};
 use raftdeck_text::{format_duration, shell_line};
 
 use super::{
     change::Risk,
-    cluster::Cluster,
     context::{Context, Needs},
     execute::{Impact, Outcome, Shown},
     operation::Chosen,
@@ -39,7 +39,7 @@ pub struct Command {
     /// What the console has read for its confirmation.
     facts: Facts,
     /// The cluster as it was when the operator said yes. With the facts, it determines the plan that was shown.
-    confirmed_on: Option<Arc<Cluster>>,
+    confirmed_on: Option<Arc<Snapshot>>,
 }
 
 impl fmt::Debug for Command {
@@ -125,7 +125,7 @@ impl Command {
         self.has_yes
     }
 
-    pub fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+    pub fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure> {
         match &self.value {
             Value::Read(_) => Ok(()),
             Value::Change(change) => change.check_in_console(cluster),
@@ -136,7 +136,7 @@ impl Command {
     ///
     /// # Errors
     /// The command would be refused.
-    pub fn preview(&self, cluster: &Cluster) -> Result<Option<Preview>, Failure> {
+    pub fn preview(&self, cluster: &Snapshot) -> Result<Option<Preview>, Failure> {
         match &self.value {
             Value::Change(change) if !self.lacks_facts() => Ok(Some(change.plan(cluster, &self.facts)?.preview)),
             Value::Change(_) | Value::Read(_) => Ok(None),
@@ -159,7 +159,7 @@ impl Command {
     }
 
     /// Fixes the plan that [`Command::preview`] shows for this cluster as the one to apply.
-    pub fn confirm(&mut self, cluster: Arc<Cluster>) {
+    pub fn confirm(&mut self, cluster: Arc<Snapshot>) {
         if !self.lacks_facts() {
             self.confirmed_on = Some(cluster);
         }
@@ -204,7 +204,7 @@ impl Command {
 
     /// Puts the name of the leader in place of the word `leader`, so that a later election does not change what is meant.
     /// With several groups, it is the leader of the `selected` one.
-    pub fn with_leader(mut self, cluster: &Cluster, selected: Option<GroupId>) -> Result<Command, Failure> {
+    pub fn with_leader(mut self, cluster: &Snapshot, selected: Option<GroupId>) -> Result<Command, Failure> {
         if !self.names_leader() || cluster.node(LEADER).is_ok() {
             return Ok(self);
         }
@@ -283,7 +283,7 @@ impl Command {
     }
 
     /// The same line, with the options that limit it to what its preview shows.
-    pub fn bound_line(&self, cluster: &Cluster, flags: &[String]) -> String {
+    pub fn bound_line(&self, cluster: &Snapshot, flags: &[String]) -> String {
         let preview = self.preview(cluster).ok().flatten().unwrap_or_default();
         self.line(&[&preview.binding[..], flags].concat())
     }

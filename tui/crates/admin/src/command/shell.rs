@@ -13,7 +13,6 @@ use rustix::{process, termios};
 
 use super::{
     change::Risk,
-    cluster::Cluster,
     context::{Context, Need, Needs},
     execute::Shown,
     parsed::Command,
@@ -26,7 +25,7 @@ const PREVIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure> {
     if command.names_leader() {
-        command = command.with_leader(&Cluster::gather(&context.target()?).await?, None)?;
+        command = command.with_leader(&context.target()?.snapshot().await?, None)?;
     }
     if !command.changes_cluster() {
         return command.execute(context).await;

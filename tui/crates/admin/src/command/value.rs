@@ -2,11 +2,11 @@
 
 use std::{any::Any, fmt::Debug, sync::Arc};
 
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::ids::GroupId;
 
 use super::{
     change::{Adjustable, Change, Risk, Statuses},
-    cluster::Cluster,
     context::Context,
     execute::{Execute, Outcome},
     planned::{Planned, Step},
@@ -74,13 +74,13 @@ pub(crate) trait AnyChange: Debug + Send + Sync {
     fn statuses(&self) -> Statuses;
     fn risk(&self) -> Risk;
     fn subject(&self) -> Option<&str>;
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure>;
+    fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure>;
     fn read<'a>(&'a self, context: &'a Context) -> Step<'a, Facts>;
 
     /// Whether these are the facts that `read` returns. `()` stands for facts that have not been read.
     fn can_plan_with(&self, facts: &Facts) -> bool;
 
-    fn plan(&self, cluster: &Cluster, facts: &Facts) -> Result<Planned<'_>, Failure>;
+    fn plan(&self, cluster: &Snapshot, facts: &Facts) -> Result<Planned<'_>, Failure>;
 }
 
 impl<C: Change> AnyChange for C {
@@ -104,7 +104,7 @@ impl<C: Change> AnyChange for C {
         Change::subject(self)
     }
 
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+    fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure> {
         Change::check_in_console(self, cluster)
     }
 
@@ -116,7 +116,7 @@ impl<C: Change> AnyChange for C {
         facts.is::<C::Facts>()
     }
 
-    fn plan(&self, cluster: &Cluster, facts: &Facts) -> Result<Planned<'_>, Failure> {
+    fn plan(&self, cluster: &Snapshot, facts: &Facts) -> Result<Planned<'_>, Failure> {
         let facts = facts.downcast_ref().expect("a change is planned only with the facts that it has read");
         let (plan, preview) = Change::plan(self, cluster, facts)?;
         Ok(Planned {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::{ArgGroup, Args};
+use raftdeck_cluster::snapshot::{Snapshot, node_names::find_node};
 use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, SettingDifference},
     plain::plain,
@@ -21,10 +22,9 @@ use serde_json::{Value, json};
 use self::size_bound::SizeBound;
 use crate::{
     command::{
-        ActionKind, Change, Cluster, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles,
-        Statuses, roles,
+        ActionKind, Change, Condition, Context, Difference, Execute, Impact, Outcome, Preview, Roles, Statuses, roles,
     },
-    connect::{CALL_TIMEOUT, View, node_names::find_node},
+    connect::CALL_TIMEOUT,
     failure::Failure,
 };
 
@@ -134,11 +134,11 @@ impl Change for Apply {
         let comparison = Comparison::read(context, &self.file).await?;
         let target = context.target()?;
         let losses = losses::warnings(&target, &comparison.current, &comparison.wanted, comparison.groups).await;
-        let view = context.for_preview(async { View::gather(&target).await.reached() }).await?;
-        Ok(ApplyFacts { comparison, losses, cluster_id: view.and_then(|view| view.cluster_id()) })
+        let snapshot = context.for_preview(async { target.snapshot().await }).await?;
+        Ok(ApplyFacts { comparison, losses, cluster_id: snapshot.and_then(|snapshot| snapshot.cluster_id()) })
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let file = self.file.display();
         let meant = &facts.comparison.cluster_id;
         if let Some(found) = &facts.cluster_id
@@ -200,7 +200,7 @@ impl Change for Address {
         Ok(config.members.into_iter().filter_map(|member| member.address).collect())
     }
 
-    fn plan(&self, _: &Cluster, members: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, members: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let old = find_node(members, &self.node, |member| member.name.clone(), |member| Some(member.node))?;
         let named_or = |named: &Option<String>, kept: &String| named.as_ref().unwrap_or(kept).clone();
         let new = MemberAddress {

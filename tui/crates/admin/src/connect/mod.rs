@@ -1,7 +1,7 @@
 //! Finds the cluster that a command is for, and asks its nodes.
 
+mod gather;
 mod installed;
-pub mod node_names;
 pub mod one_node;
 pub mod poll;
 pub mod ready;
@@ -9,10 +9,8 @@ pub mod releases;
 pub mod select;
 pub mod target;
 pub mod time;
-pub mod view;
 
 pub use self::{
     select::InGroup,
     target::{CALL_TIMEOUT, ClusterArgs, Member, Target, address},
-    view::{Row, View},
 };

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use raftdeck_cluster::snapshot;
 use raftdeck_shared::{
     calls,
     client::{self, Channel, ClusterCredentials, Dial, NotConnected},
@@ -37,7 +38,7 @@ pub async fn status(
     credentials: &ClusterCredentials,
     api: &str,
     timeout: Duration,
-) -> Result<wire::NodeStatus, Status> {
+) -> Result<snapshot::Status, Status> {
     group_status(credentials, api, None, timeout).await
 }
 
@@ -46,7 +47,7 @@ pub async fn group_status(
     api: &str,
     group: Option<GroupId>,
     timeout: Duration,
-) -> Result<wire::NodeStatus, Status> {
+) -> Result<snapshot::Status, Status> {
     let request = for_group(Request::new(wire::StatusRequest::default()), group);
     let status =
         answer(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await })
@@ -57,7 +58,7 @@ pub async fn group_status(
     {
         return Err(calls::other_cluster(&status.cluster_id, expected));
     }
-    Ok(status)
+    Ok(status.into())
 }
 
 pub async fn record_backup(credentials: &ClusterCredentials, api: &str) -> Result<wire::RecordBackupReply, Status> {

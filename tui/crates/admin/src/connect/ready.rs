@@ -6,11 +6,14 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_cluster::health::{groups::Group, reports};
+use raftdeck_cluster::{
+    health::{groups::Group, reports},
+    snapshot::{Node, Snapshot},
+};
 use raftdeck_shared::{cluster::NodeEntry, ids::NodeId, wire::LinkState};
 
 use super::{
-    Row, Target, View, one_node,
+    Target, one_node,
     poll::{self, Seen},
 };
 use crate::launch::{
@@ -82,14 +85,14 @@ pub async fn start_all(
     directory: &ClusterDirectory,
     nodes: &[&NodeEntry],
     terminal: Option<&Terminal>,
-) -> Result<View, String> {
+) -> Result<Snapshot, String> {
     let mut started = Vec::new();
     for &node in nodes {
         started.push((node, directory.start(node, terminal)?));
     }
-    let view = elected(directory, &started).await?;
-    if started.is_empty() || !has_pending_link(&view) {
-        return Ok(view);
+    let snapshot = elected(directory, &started).await?;
+    if started.is_empty() || !has_pending_link(&snapshot) {
+        return Ok(snapshot);
     }
     connected(directory).await;
     elected(directory, &started).await
@@ -101,7 +104,7 @@ pub async fn connected(directory: &ClusterDirectory) {
     let target = Target::of_directory(directory);
     // A link that stays down is a partition, which does not make a start fail.
     let _: Result<(), String> = poll::until(CONNECT_TIMEOUT, async || {
-        if has_pending_link(&View::gather(&target).await) {
+        if has_pending_link(&target.ask().await.snapshot()) {
             return Ok(Seen::NotYet("a link is down".to_owned()));
         }
         Ok(Seen::Done(()))
@@ -110,24 +113,24 @@ pub async fn connected(directory: &ClusterDirectory) {
 }
 
 /// Whether the link between two running members is down.
-fn has_pending_link(view: &View) -> bool {
-    let members = Vec::from_iter(view.statuses().filter(|status| view.has_member(status.node) != Some(false)));
+fn has_pending_link(snapshot: &Snapshot) -> bool {
+    let members = Vec::from_iter(snapshot.statuses().filter(|status| !snapshot.is_removed(Some(status.id()))));
     let mut peers = members.iter().flat_map(|status| &status.peers);
     peers.any(|peer| peer.link() == LinkState::Down && members.iter().any(|status| status.node == peer.node))
 }
 
-async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]) -> Result<View, String> {
+async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]) -> Result<Snapshot, String> {
     let target = Target::of_directory(directory);
     until(directory, started, async || {
-        let view = View::gather(&target).await;
+        let snapshot = target.ask().await.snapshot();
         // Members that run elsewhere are shown, and not waited for.
-        let is_own = |row: &&Row| directory.file.nodes.iter().any(|node| Some(node.id.0) == row.id());
-        let silent = view.rows.iter().filter(is_own).filter(|row| row.status.is_none());
-        let silent: Vec<String> = silent.map(Row::name).collect();
+        let is_own = |row: &&Node| directory.file.nodes.iter().any(|node| Some(node.id) == row.id);
+        let silent = snapshot.nodes.iter().filter(is_own).filter(|row| !row.answers());
+        let silent: Vec<String> = silent.map(|node| node.name.clone()).collect();
         if !silent.is_empty() {
             return Seen::NotYet(format!("{} did not answer", silent.join(", ")));
         }
-        let health = view.health();
+        let health = &snapshot.health;
         let is_ready = |group: &Group| {
             let is_followed = group.network.voters.majority(|voter| !group.missing.contains(&voter));
             let awaits_table = health.has_several_groups() && group.wanted_leader.is_none();
@@ -138,7 +141,7 @@ async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]
                 Seen::NotYet(format!("group {} elected no leader", group.id.0))
             }
             Some(_) => Seen::NotYet("no leader was elected".to_owned()),
-            None => Seen::Done(view),
+            None => Seen::Done(snapshot),
         }
     })
     .await
@@ -158,11 +161,11 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
     let target = Target::of_directory(directory);
     let (mut committed, mut of_groups) = (None, BTreeMap::new());
     until(directory, &[], async || {
-        let view = View::gather(&target).await;
-        committed = committed.or_else(|| view.leader().map(|leader| leader.commit));
-        let has_caught_up = view.row(name).ok().and_then(|row| row.status.as_ref()).is_some_and(|status| {
+        let snapshot = target.ask().await.snapshot();
+        committed = committed.or_else(|| snapshot.leader().map(|leader| leader.commit));
+        let has_caught_up = snapshot.node(name).ok().and_then(|row| row.status()).is_some_and(|status| {
             let node = NodeId(status.node);
-            let health = view.health();
+            let health = &snapshot.health;
             let mut groups = health.groups().iter().filter(|group| group.replicas.contains(&node));
             committed.is_some_and(|committed| status.applied >= committed)
                 && groups.all(|group| {

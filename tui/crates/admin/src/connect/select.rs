@@ -1,9 +1,10 @@
 //! The option that selects one of several groups.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::ids::GroupId;
 
-use super::{Target, View};
+use super::Target;
 use crate::failure::Failure;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
@@ -28,13 +29,13 @@ impl InGroup {
         if self.group.is_none() {
             return Ok(target);
         }
-        let view = View::gather(&target).await.reached()?;
-        view.health().find_group(self.id())?;
-        Ok(Target { members: view.rows.into_iter().map(|row| row.member).collect(), group: Some(self.id()), ..target })
+        let answers = target.ask().await;
+        answers.reached()?.health.find_group(self.id())?;
+        Ok(Target { members: answers.members(), group: Some(self.id()), ..target })
     }
 }
 
 /// Fails unless the cluster has the group.
-pub fn check(view: &View, id: GroupId) -> Result<(), String> {
-    view.health().find_group(id).map(drop)
+pub fn check(snapshot: &Snapshot, id: GroupId) -> Result<(), String> {
+    snapshot.health.find_group(id).map(drop)
 }

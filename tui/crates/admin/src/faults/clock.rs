@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{ClockFault, fault_spec::Fault};
 use raftdeck_text::{format_duration, offset_ms};
 
 use super::timed::{Faults, SetFaults};
-use crate::{command::cluster::Cluster, failure::Failure};
+use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Clock {
@@ -19,13 +20,13 @@ pub struct Clock {
 }
 
 impl SetFaults for Clock {
-    fn question(&self, _: &Cluster) -> Result<String, Failure> {
+    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
         let way = if self.offset < 0 { "back" } else { "ahead" };
         let amount = format_duration(Duration::from_millis(self.offset.unsigned_abs()));
         Ok(format!("Set the clock of {} {way} by {amount}?", self.node))
     }
 
-    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+    fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
         Ok(vec![(cluster.id(&self.node)?, Fault::Clock(ClockFault { offset_ms: self.offset }))])
     }
 

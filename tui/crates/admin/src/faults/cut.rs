@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use raftdeck_cluster::health::Disruption;
+use raftdeck_cluster::{health::Disruption, snapshot::Snapshot};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{CutFault, OneWayCutFault, fault_spec::Fault},
@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::timed::{Faults, Set, SetFaults, Timed};
 use crate::{
-    command::{Chosen, ForRows, cluster::Cluster, execute::Outcome, words},
+    command::{Chosen, ForRows, execute::Outcome, words},
     failure::Failure,
 };
 
@@ -33,7 +33,7 @@ pub struct Cut {
 }
 
 impl Cut {
-    fn sides(&self, cluster: &Cluster) -> Result<Sides, Failure> {
+    fn sides(&self, cluster: &Snapshot) -> Result<Sides, Failure> {
         let sides = Sides::parse(&self.sides, cluster)?;
         match sides.0.len() {
             sides @ 3.. if self.one_way => {
@@ -45,7 +45,7 @@ impl Cut {
 }
 
 impl SetFaults for Cut {
-    fn question(&self, cluster: &Cluster) -> Result<String, Failure> {
+    fn question(&self, cluster: &Snapshot) -> Result<String, Failure> {
         let sides = self.sides(cluster)?.0;
         let names: Vec<String> = sides.iter().map(|side| cluster.names(side, " ")).collect();
         Ok(match (&names[..], self.one_way) {
@@ -55,15 +55,15 @@ impl SetFaults for Cut {
         })
     }
 
-    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+    fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
         let sides = self.sides(cluster)?;
         // A cut has two ends: where one of them refuses faults, none is set.
         for node in sides.0.iter().flatten().filter_map(|id| cluster.by_id(*id)) {
-            if node.takes_faults == Some(false) {
+            if node.status().is_some_and(|status| !status.faults_enabled) {
                 node.check_faults()?;
             }
         }
-        let answers = |node: NodeId| cluster.by_id(node).is_some_and(|node| node.takes_faults.is_some());
+        let answers = |node: NodeId| cluster.by_id(node).is_some_and(|node| node.answers());
         let mut faults = Vec::new();
         for (a, b) in sides.links() {
             let cut = |peer: NodeId| Fault::Cut(CutFault { peer: peer.0 });
@@ -83,7 +83,7 @@ impl SetFaults for Cut {
     }
 
     /// Says what each side can still do instead of naming each fault.
-    fn outcome(&self, cluster: &Cluster, _: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
+    fn outcome(&self, cluster: &Snapshot, _: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
         let sides = self.sides(cluster)?;
         let cut: Vec<_> = sides.links().iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]).collect();
         let effect = sides.effect(cluster);
@@ -114,7 +114,7 @@ struct Sides(Vec<Vec<NodeId>>);
 
 impl Sides {
     /// Reads the words after `cut`.
-    fn parse(words: &[String], cluster: &Cluster) -> Result<Sides, String> {
+    fn parse(words: &[String], cluster: &Snapshot) -> Result<Sides, String> {
         let text = words.join(" ");
         let mut sides: Vec<Vec<NodeId>> = Vec::new();
         for side in text.split('/') {
@@ -155,7 +155,7 @@ impl Sides {
     }
 
     /// Describes what each side can do afterwards. Cuts that are in force already count too.
-    fn effect(&self, cluster: &Cluster) -> Vec<String> {
+    fn effect(&self, cluster: &Snapshot) -> Vec<String> {
         let cuts = self.links().into_iter().map(|(a, b)| Disruption::Fault(a, Fault::Cut(CutFault { peer: b.0 })));
         let health = cluster.health.after(&Vec::from_iter(cuts));
         let after = &health.first().network;
@@ -181,12 +181,13 @@ impl Sides {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use raftdeck_test_support::statuses::healthy;
 
+    use super::*;
+
     /// Nodes n1, n2, .. that all run and are connected.
-    fn cluster(nodes: u64) -> Cluster {
-        Cluster::of_statuses(nodes, &healthy(nodes))
+    fn cluster(nodes: u64) -> Snapshot {
+        crate::tests::snapshot(nodes, &healthy(nodes))
     }
 
     fn parse(words: &[&str]) -> Result<Vec<Vec<u64>>, String> {
@@ -225,7 +226,7 @@ mod tests {
         assert_eq!(links, [(1, 3), (2, 3), (1, 4), (2, 4), (3, 4)]);
     }
 
-    fn effect(words: &str, cluster: &Cluster) -> Vec<String> {
+    fn effect(words: &str, cluster: &Snapshot) -> Vec<String> {
         Sides::parse(&[words.to_owned()], cluster).unwrap().effect(cluster)
     }
 

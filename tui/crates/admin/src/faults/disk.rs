@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{DiskFullFault, DiskStallFault, FailedFsyncFault, LowDiskFault, fault_spec::Fault};
 use raftdeck_text::format_duration;
 
 use super::timed::{Faults, SetFaults, lasts};
-use crate::{command::cluster::Cluster, failure::Failure};
+use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
 #[command(group = clap::ArgGroup::new("disk fault").required(true))]
@@ -29,7 +30,7 @@ pub struct Disk {
 }
 
 impl SetFaults for Disk {
-    fn question(&self, _: &Cluster) -> Result<String, Failure> {
+    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
         let node = &self.node;
         Ok(match self.stall {
             Some(stall) => format!("Delay every log write of {node} by {}?", format_duration(stall)),
@@ -39,7 +40,7 @@ impl SetFaults for Disk {
         })
     }
 
-    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+    fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
         let fault = match self.stall {
             Some(stall) => {
                 let write_ms = u32::try_from(stall.as_millis()).unwrap_or(u32::MAX);

@@ -1,10 +1,11 @@
 //! `freeze`: a node processes no message and no request for a time.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{PauseFault, fault_spec::Fault};
 
 use super::timed::{Faults, SetFaults};
-use crate::{command::cluster::Cluster, failure::Failure};
+use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Freeze {
@@ -13,11 +14,11 @@ pub struct Freeze {
 }
 
 impl SetFaults for Freeze {
-    fn question(&self, _: &Cluster) -> Result<String, Failure> {
+    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
         Ok(format!("Freeze {}? It will process no messages and no requests.", self.node))
     }
 
-    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+    fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
         Ok(vec![(cluster.id(&self.node)?, Fault::Pause(PauseFault {}))])
     }
 

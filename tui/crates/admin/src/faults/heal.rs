@@ -4,6 +4,7 @@
 
 use clap::Args;
 use futures_util::future::join_all;
+use raftdeck_cluster::snapshot::{Node, Snapshot};
 use raftdeck_text::count;
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use crate::{
     command::{
         Adjustable, Chosen, ForRows,
         change::{Change, Risk, Statuses},
-        cluster::{Cluster, Node},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
         words,
@@ -30,7 +30,7 @@ pub struct Heal {
 
 impl Heal {
     /// The nodes that are meant, each with the ids of the faults that are to end; without ids, all of them.
-    fn orders<'a>(&self, cluster: &'a Cluster) -> Result<Vec<(&'a Node, Vec<u64>)>, String> {
+    fn orders<'a>(&self, cluster: &'a Snapshot) -> Result<Vec<(&'a Node, Vec<u64>)>, String> {
         if self.what.is_empty() {
             return Ok(cluster.nodes.iter().map(|node| (node, Vec::new())).collect());
         }
@@ -72,7 +72,7 @@ impl Change for Heal {
         Ok(())
     }
 
-    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let orders = self.orders(cluster)?;
         let unreachable = Vec::from_iter(orders.iter().filter_map(|(node, _)| node.check_reachable().err()));
         if let Some(first) = unreachable.first()

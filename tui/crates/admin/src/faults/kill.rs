@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_shared::wire::{KillFault, NodeStatus, fault_spec::Fault};
+use raftdeck_cluster::snapshot::{Node, Snapshot, Status};
+use raftdeck_shared::wire::{KillFault, fault_spec::Fault};
 use raftdeck_types::ordered::Order as _;
 use serde_json::json;
 use tonic::Code;
@@ -16,13 +17,12 @@ use crate::{
     command::{
         Adjustable, Chosen, ForRows,
         change::{Change, Statuses},
-        cluster::{Cluster, Node},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
         words,
     },
     connect::{
-        CALL_TIMEOUT, Row, Target, one_node,
+        CALL_TIMEOUT, Target, one_node,
         poll::{self, Seen},
     },
     failure::Failure,
@@ -63,7 +63,7 @@ impl Change for Kill {
         Ok(())
     }
 
-    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let mut named = self.nodes.iter().map(|name| cluster.node(name)).collect::<Result<Vec<_>, _>>()?;
         named.order_by_key(|node| node.id);
         named.dedup_by(|a, b| a.name == b.name);
@@ -115,12 +115,12 @@ impl ForRows for Kill {
 }
 
 impl Kill {
-    fn check(&self, cluster: &Cluster, node: &Node) -> Result<(), String> {
+    fn check(&self, cluster: &Snapshot, node: &Node) -> Result<(), String> {
         if !self.hard {
             node.check_faults()
         } else if !cluster.is_local {
             Err("this cluster was not started by `up`: kill its nodes on their hosts".to_owned())
-        } else if node.id.is_some_and(|id| cluster.stopped.contains(&id)) {
+        } else if node.is_stopped {
             Err(format!("{} is not running", node.name))
         } else {
             Ok(())
@@ -145,12 +145,12 @@ fn killed(node: &str, pid: u32) -> Outcome {
 }
 
 /// Kills the process of a node, waits until it is gone, and returns its pid.
-pub async fn kill(target: &Target, row: &Row) -> Result<u32, String> {
-    end_process(target, &row.name(), &row.member.api, row.status.as_ref()).await
+pub async fn kill(target: &Target, node: &Node) -> Result<u32, String> {
+    end_process(target, &node.name, &node.api, node.status()).await
 }
 
 /// `before` tells the process from a successor that a supervisor starts at once.
-async fn end_process(target: &Target, name: &str, api: &str, before: Option<&NodeStatus>) -> Result<u32, String> {
+async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Status>) -> Result<u32, String> {
     let before = before.ok_or_else(|| format!("{name} is not reachable at {api}"))?;
     let killed =
         one_node::inject(&target.credentials, api, Fault::Kill(KillFault {}), Duration::ZERO, target.caller.label())
@@ -178,7 +178,7 @@ async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Nod
 #[cfg(test)]
 mod tests {
     use raftdeck_cluster::health::reports::selected_replica;
-    use raftdeck_shared::wire::GroupStatus;
+    use raftdeck_shared::wire::{GroupStatus, NodeStatus};
     use raftdeck_test_support::statuses::{healthy, stop};
 
     use super::*;
@@ -195,7 +195,7 @@ mod tests {
         for (mut statuses, affected) in [(healthy(3), "the cluster"), (with_two_groups(healthy(3)), "all 2 groups")] {
             stop(&mut statuses, 3);
             let kill = Kill { nodes: vec!["n2".into(), "n3".into()], hard: false };
-            let (_, preview) = kill.plan(&Cluster::of_statuses(3, &statuses), &()).unwrap();
+            let (_, preview) = kill.plan(&crate::tests::snapshot(3, &statuses), &()).unwrap();
             assert_eq!(preview.warnings, [format!("stopping n2 leaves {affected} without a quorum")]);
             assert_eq!(preview.partial_failure.unwrap(), "n3 is not reachable at h:3");
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     faults,
     ids::NodeId,
@@ -11,7 +12,7 @@ use raftdeck_shared::{
 use raftdeck_text::{percent_ppm, short_ms};
 
 use super::timed::{Faults, SetFaults, lasts};
-use crate::{command::cluster::Cluster, failure::Failure};
+use crate::failure::Failure;
 
 #[derive(Clone, Debug, PartialEq, Args)]
 #[command(group = clap::ArgGroup::new("link fault").required(true).multiple(true))]
@@ -59,7 +60,7 @@ impl Link {
 }
 
 impl SetFaults for Link {
-    fn question(&self, _: &Cluster) -> Result<String, Failure> {
+    fn question(&self, _: &Snapshot) -> Result<String, Failure> {
         let what = faults::words(&self.towards(NodeId(0)));
         Ok(match self.one_way {
             true => format!("Disturb messages from {} to {}: {what}?", self.a, self.b),
@@ -67,7 +68,7 @@ impl SetFaults for Link {
         })
     }
 
-    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+    fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
         let (a, b) = (cluster.id(&self.a)?, cluster.id(&self.b)?);
         if a == b {
             return Err(Failure::Usage(format!("{} has no link to itself", self.a)));

@@ -1,13 +1,13 @@
 //! `faults`: active and past faults, with their measured effect.
 
 use clap::Args;
-use raftdeck_shared::{ids::NodeId, wire::NodeStatus};
+use raftdeck_shared::ids::NodeId;
 use serde_json::json;
 
 use super::rows::Listed;
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::{Row, Target, View},
+    connect::Target,
     failure::Failure,
     list::Table,
     out::Out,
@@ -33,21 +33,20 @@ impl Execute for Faults {
 }
 
 async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
-    let view = View::gather(target).await.reached()?;
+    let snapshot = target.snapshot().await?;
     let mut faults = Vec::new();
     for has_ended in [false, true] {
-        for status in view.statuses() {
-            let NodeStatus { faults: active, ended_faults: ended, .. } = status;
+        for status in snapshot.statuses() {
             // A fault of a newer release has no kind that a script could know.
-            let known = if has_ended { ended } else { active }
+            let known = if has_ended { &status.ended_faults } else { &status.faults }
                 .iter()
                 .filter(|fault| fault.spec.is_some_and(|spec| spec.fault.is_some()));
             faults
-                .extend(known.map(|fault| Listed::of(NodeId(status.node), fault, has_ended, &|id| view.name_of(id.0))));
+                .extend(known.map(|fault| Listed::of(NodeId(status.node), fault, has_ended, &|id| snapshot.name(id))));
         }
     }
-    let silent = view.rows.iter().filter(|row| row.status.is_none());
-    let unreachable: Vec<String> = silent.map(Row::name).collect();
+    let silent = snapshot.nodes.iter().filter(|row| !row.answers());
+    let unreachable: Vec<String> = silent.map(|node| node.name.clone()).collect();
     out.print(&json!({ "faults": faults, "unreachable": unreachable }), || {
         let row = |fault: &Listed| {
             let left = fault.ended.map_or_else(|| format!("{} s", fault.left_ms.div_ceil(1000)), str::to_owned);

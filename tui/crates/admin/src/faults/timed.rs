@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use raftdeck_cluster::{
     faults::place,
     health::{Disruption, Health},
+    snapshot::Snapshot,
 };
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
@@ -27,7 +28,6 @@ use crate::{
     command::{
         Adjustable,
         change::{Change, Statuses},
-        cluster::Cluster,
         execute::{Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
     },
@@ -69,11 +69,11 @@ pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
     /// Returns the arguments that name nodes.
     fn nodes_mut(&mut self) -> Vec<&mut String>;
 
-    fn question(&self, cluster: &Cluster) -> Result<String, Failure>;
+    fn question(&self, cluster: &Snapshot) -> Result<String, Failure>;
 
-    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure>;
+    fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure>;
 
-    fn outcome(&self, _: &Cluster, faults: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
+    fn outcome(&self, _: &Snapshot, faults: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
         let line = |Set { id, kind: _, what, place }: &Set| {
             format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(lasts))
         };
@@ -95,7 +95,7 @@ impl<F: SetFaults> Change for Timed<F> {
         Ok(())
     }
 
-    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let question = self.fault.question(cluster)?;
         let injection = Injection::new(cluster, self.fault.faults(cluster)?)?;
         let mut preview = preview(cluster, question, &injection.faults);
@@ -132,12 +132,12 @@ pub(super) struct Set {
 #[derive(Debug)]
 pub struct Injection {
     /// The cluster before the faults, for its addresses and for the reply.
-    cluster: Cluster,
+    cluster: Snapshot,
     faults: Faults,
 }
 
 impl Injection {
-    pub(super) fn new(cluster: &Cluster, faults: Faults) -> Result<Injection, Failure> {
+    pub(super) fn new(cluster: &Snapshot, faults: Faults) -> Result<Injection, Failure> {
         for (node, fault) in &faults {
             faults::check(fault)?;
             cluster.by_id(*node).ok_or_else(|| format!("{node} is not known"))?.check_faults()?;
@@ -163,7 +163,7 @@ impl Injection {
 }
 
 /// Describes what faults would do to the leaders and the quorums.
-pub(super) fn preview(cluster: &Cluster, question: String, faults: &Faults) -> Preview {
+pub(super) fn preview(cluster: &Snapshot, question: String, faults: &Faults) -> Preview {
     let disruptions = Vec::from_iter(faults.iter().map(|(node, fault)| Disruption::Fault(*node, *fault)));
     let after = cluster.health.after(&disruptions);
     let ending = Vec::from_iter(faults.iter().filter(|(_, fault)| ends_process(fault)).map(|(node, _)| node));
@@ -179,7 +179,7 @@ pub(super) fn preview(cluster: &Cluster, question: String, faults: &Faults) -> P
 }
 
 /// Says what faults mean for clients.
-fn note(cluster: &Cluster, faults: &Faults, after: &Health) -> String {
+fn note(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
     let usually = if cluster.health.election_timeout_ms() < 1_000 { "usually < 1 s" } else { "some seconds" };
     let electing = cluster.group_names(|group| group.loses_leader(after));
     if after.has_several_groups() {
@@ -201,7 +201,7 @@ fn note(cluster: &Cluster, faults: &Faults, after: &Health) -> String {
 }
 
 /// Describes how the cluster regains its quorum.
-fn remedy(cluster: &Cluster, faults: &Faults, after: &Health) -> String {
+fn remedy(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
     let down = after.first().network.down();
     let needs_restart = faults.iter().any(|(_, fault)| ends_process(fault)) || !cluster.health.has_quorum();
     match (needs_restart, down.len()) {
@@ -217,7 +217,7 @@ fn ends_process(fault: &Fault) -> bool {
 
 /// Describes the cost of faults that leave the quorum intact. A slow link or disk delays commits only if every majority
 /// depends on it.
-fn cost(cluster: &Cluster, faults: &Faults) -> String {
+fn cost(cluster: &Snapshot, faults: &Faults) -> String {
     let group = cluster.health.first();
     let mut spared = group.network.clone();
     for (node, fault) in faults {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     ids::GroupId,
     wire::{ElectionTimeoutFault, fault_spec::Fault},
@@ -14,7 +15,6 @@ use crate::{
     command::{
         Chosen, ForRows,
         change::{Change, Statuses},
-        cluster::Cluster,
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
         words,
@@ -33,7 +33,7 @@ pub struct Timeout {
 }
 
 impl Timeout {
-    fn faults(&self, cluster: &Cluster) -> Result<Faults, Failure> {
+    fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
         let fault = |name: &String| match cluster.id(name)? {
             id if cluster.health.first().leader == Some(id) => {
                 Err(format!("{name} is the leader, which has no election timeout"))
@@ -53,20 +53,18 @@ impl Change for Timeout {
     type Facts = ();
     type Plan = Injection;
 
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
-        match cluster.shown_group {
-            Some(shown) if shown != GroupId::FIRST => {
-                Err(format!("`timeout` acts only on g1, but {shown} is shown").into())
-            }
-            _ => Ok(()),
+    fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure> {
+        if cluster.group != GroupId::FIRST {
+            return Err(format!("`timeout` acts only on g1, but {} is shown", cluster.group).into());
         }
+        Ok(())
     }
 
     async fn read(&self, _: &Context) -> Result<(), Failure> {
         Ok(())
     }
 
-    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let injection = Injection::new(cluster, self.faults(cluster)?)?;
         let group = if cluster.health.has_several_groups() { " in g1" } else { "" };
         let question = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
@@ -101,7 +99,7 @@ mod tests {
     #[test]
     fn the_console_does_not_act_on_a_group_that_it_does_not_show() {
         let check = |group| {
-            let cluster = Cluster { shown_group: Some(GroupId(group)), ..Cluster::default() };
+            let cluster = Snapshot { group: GroupId(group), ..Snapshot::default() };
             Timeout { nodes: vec!["n1".into()] }.check_in_console(&cluster)
         };
         assert!(check(1).is_ok());

@@ -1,13 +1,16 @@
 //! `groups`: the leader and the replicas of each Raft group, and how many of them each node has.
 
 use clap::Args;
-use raftdeck_cluster::health::groups::Group;
+use raftdeck_cluster::{
+    health::groups::Group,
+    snapshot::{Node, Snapshot},
+};
 use raftdeck_shared::ids::NodeId;
 
 use super::rows;
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::{Row, Target, View},
+    connect::Target,
     failure::Failure,
     list::{Table, row},
     out::Out,
@@ -47,10 +50,10 @@ impl Execute for Groups {
 }
 
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
-    let view = View::gather(target).await.reached()?;
-    let health = view.health();
+    let snapshot = target.snapshot().await?;
+    let health = &snapshot.health;
     let groups = health.groups();
-    let name = |id: NodeId| view.name_of(id.0);
+    let name = |id: NodeId| snapshot.name(id);
     out.print(&Vec::from_iter(groups.iter().map(|group| rows::to_json(&name, group))), || {
         let row = |group: &Group| {
             let mut row = rows::row(&name, group).field("id", group.id.0);
@@ -58,25 +61,25 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
             row
         };
         let rows: Vec<_> = groups.iter().map(row).collect();
-        let nodes: Vec<_> = view.rows.iter().filter_map(|row| node(&view, groups, row)).collect();
+        let nodes: Vec<_> = snapshot.nodes.iter().filter_map(|row| node(&snapshot, groups, row)).collect();
         format!("{}\n\n{}", GROUPS.text(out.columns, &rows), NODES.text(out.columns, &nodes))
     })
 }
 
-fn node(view: &View, groups: &[Group], row: &Row) -> Option<row::Row> {
-    let id = NodeId(row.id()?);
+fn node(snapshot: &Snapshot, groups: &[Group], row: &Node) -> Option<row::Row> {
+    let id = row.id?;
     let replicas = groups.iter().filter(|group| group.replicas.contains(&id)).count();
-    let life = match row.status {
+    let life = match row.status() {
         Some(_) => "up",
-        None if view.is_removed(row) => "removed",
-        None if view.most_applied()?.dead.contains(&id.0) => "dead",
+        None if snapshot.is_removed(row.id) => "removed",
+        None if snapshot.most_applied()?.dead.contains(&id.0) => "dead",
         None => "down",
     };
-    let drain = view.draining().contains(&id.0).then_some(if replicas == 0 { ", drained" } else { ", draining" });
+    let drain = snapshot.draining().contains(&id.0).then_some(if replicas == 0 { ", drained" } else { ", draining" });
     let leaders = groups.iter().filter(|group| group.leader == Some(id)).count();
     let shown = row::Row::new(&id)
-        .name("name", &row.name())
-        .field("zone", row.status.as_ref().map(|status| &*status.zone))
+        .name("name", &row.name)
+        .field("zone", row.status().map(|status| &*status.zone))
         .field("replicas", replicas as u64)
         .field("leaders", leaders as u64);
     Some(shown.field("state", format!("{life}{}", drain.unwrap_or_default())))

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{ids::NodeId, wire::place_request::Change};
 use raftdeck_text::format_duration;
 
 use crate::{
     connect::{
-        CALL_TIMEOUT, Target, View,
+        CALL_TIMEOUT, Target,
         poll::{self, Seen},
     },
     failure::Failure,
@@ -18,19 +19,19 @@ use crate::{
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// Asks all nodes, and fails unless the cluster has several groups.
-pub async fn gather(target: &Target) -> Result<View, Failure> {
-    let view = View::gather(target).await.reached()?;
-    if !view.health().has_several_groups() {
+pub async fn gather(target: &Target) -> Result<Snapshot, Failure> {
+    let snapshot = target.snapshot().await?;
+    if !snapshot.health.has_several_groups() {
         return Err("this cluster has one group, and every node has a replica of it".into());
     }
-    Ok(view)
+    Ok(snapshot)
 }
 
 /// Returns the id and the name of the node that an operator names.
-pub fn node(view: &View, wanted: &str) -> Result<(NodeId, String), String> {
-    let row = view.row(wanted)?;
-    let id = row.id().ok_or_else(|| format!("{wanted} is not reachable, and no cluster file gives its id"))?;
-    Ok((NodeId(id), row.name()))
+pub fn node(snapshot: &Snapshot, wanted: &str) -> Result<(NodeId, String), String> {
+    let row = snapshot.node(wanted)?;
+    let id = row.id.ok_or_else(|| format!("{wanted} is not reachable, and no cluster file gives its id"))?;
+    Ok((id, row.name.clone()))
 }
 
 /// Changes the table, and returns the index of the change.
@@ -43,13 +44,13 @@ pub async fn until<T>(
     target: &Target,
     index: u64,
     timeout: Duration,
-    mut look: impl FnMut(&View) -> Result<Seen<T>, Failure>,
+    mut look: impl FnMut(&Snapshot) -> Result<Seen<T>, Failure>,
 ) -> Result<T, Failure> {
     let (mut printed, mut printed_at, progress) = (String::new(), Instant::now(), ProgressLine::new(&target.caller));
     poll::until(timeout, async || {
-        let view = View::gather(target).await;
-        let is_current = view.statuses().any(|status| status.applied >= index);
-        let why = match is_current.then(|| look(&view)).transpose()? {
+        let snapshot = target.ask().await.snapshot();
+        let is_current = snapshot.statuses().any(|status| status.applied >= index);
+        let why = match is_current.then(|| look(&snapshot)).transpose()? {
             Some(Seen::NotYet(why)) => why,
             Some(done) => return Ok(done),
             None => "no node with the new placement answers".into(),

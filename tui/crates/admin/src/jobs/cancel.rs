@@ -1,6 +1,7 @@
 //! `cancel`: ends jobs before they complete.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::{BulkAction, Client},
     ids::JobId,
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        Change, Chosen, Context, ForRows, Preview, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -44,7 +45,7 @@ impl Change for Cancel {
         Selected::read(&self.jobs, BulkAction::Cancel, context).await
     }
 
-    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
         let (plan, mut preview) = selected.plan(&self.jobs, "cancelled, and not run again", |found| {
             found.refusal(|job| too_late(job.id, job.state()))
         })?;

@@ -1,6 +1,7 @@
 //! `suspend`, `unsuspend` and `terminate`.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::BulkAction,
     states,
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        Change, Chosen, Context, ForRows, Preview, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -42,7 +43,7 @@ impl Change for Suspend {
         Selected::read(&self.jobs, BulkAction::Suspend, context).await
     }
 
-    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
         let (plan, mut preview) =
             selected.plan(&self.jobs, "suspended: they do not start", |found| refusal(BulkAction::Suspend, found))?;
         preview.note = "Later jobs with the same key may overtake them.".into();
@@ -86,7 +87,7 @@ impl Change for Unsuspend {
         Selected::read(&self.jobs, BulkAction::Unsuspend, context).await
     }
 
-    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
         let (plan, mut preview) = selected.plan(&self.jobs, "available, or scheduled until their time", |found| {
             refusal(BulkAction::Unsuspend, found)
         })?;
@@ -131,7 +132,7 @@ impl Change for Terminate {
         Selected::read(&self.jobs, BulkAction::Terminate, context).await
     }
 
-    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
         let (plan, mut preview) =
             selected.plan(&self.jobs, "cancelled at once", |found| refusal(BulkAction::Terminate, found))?;
         preview.note = format!(

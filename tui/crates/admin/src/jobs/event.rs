@@ -1,6 +1,7 @@
 //! `event`: the jobs that wait for an event can run.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{EventRequest, LimitsReply};
 use raftdeck_types::{Subject, validation};
 use serde_json::json;
@@ -8,7 +9,7 @@ use serde_json::json;
 use super::text::count_jobs;
 use crate::{
     command::{
-        Change, Cluster, Context, Preview, Statuses,
+        Change, Context, Preview, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -35,7 +36,7 @@ impl Change for Event {
         context.for_preview(client.limits(CALL_TIMEOUT)).await
     }
 
-    fn plan(&self, _: &Cluster, _: &Self::Facts) -> Result<(EventRequest, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, _: &Self::Facts) -> Result<(EventRequest, Preview), Failure> {
         validation::name(Subject::EventName, &self.name)?;
         let mut preview = Preview::new(
             format!("Let event {} happen?", self.name),

@@ -97,10 +97,10 @@ async fn handler_names(reader: &Reader) -> Result<Vec<String>, Failure> {
 
 /// Nodes run jobs under their own names, and other workers need not register either.
 async fn worker_names(reader: &Reader) -> Result<Vec<String>, Failure> {
-    let (registered, jobs, routes) =
-        tokio::try_join!(workers::rows::read(reader), newest_jobs(reader), reader.routes())?;
+    let (registered, jobs, snapshot) =
+        tokio::try_join!(workers::rows::read(reader), newest_jobs(reader), reader.snapshot())?;
     let mut names = Vec::from_iter(registered.found.workers.into_iter().map(|worker| worker.name));
     names.extend(jobs.into_iter().map(|job| job.worker).filter(|worker| !worker.is_empty()));
-    names.extend(routes.nodes.iter().map(|node| node.name.clone()));
+    names.extend(snapshot.present().map(|node| node.name.clone()));
     Ok(names)
 }

@@ -1,6 +1,7 @@
 //! `purge`: deletes finished jobs.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError},
     wire::{DeleteRequest, ListRequest, PurgeRequest},
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        Change, Chosen, Context, ForRows, Preview, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -44,7 +45,7 @@ impl Change for Purge {
         Selected::read(&self.jobs, BulkAction::Purge, context).await
     }
 
-    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
         let refusal = |found: &Found| match found.job() {
             Some(job) if job.finished_at_ms.is_none() => Some(not_finished(&[job.id])),
             _ => None,

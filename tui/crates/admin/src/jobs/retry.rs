@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_jobs::{JobId, JobState, LeaseToken, RetryRefusal};
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError, Revived},
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        Change, Chosen, Context, ForRows, Preview, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
     },
     connect::CALL_TIMEOUT,
@@ -56,7 +57,7 @@ impl Change for Retry {
         Selected::read(&self.jobs, BulkAction::Retry, context).await
     }
 
-    fn plan(&self, _: &Cluster, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, selected: &Selected) -> Result<(JobsPlan, Preview), Failure> {
         let rate = if self.jobs.is_by_id() { String::new() } else { format!(", at most {} a second", self.rate) };
         let after = format!("available now, with their ids and history{rate}");
         let (plan, mut preview) = selected.plan(&self.jobs, &after, |found| found.refusal(|job| self.refusal(job)))?;

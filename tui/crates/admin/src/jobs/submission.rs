@@ -15,7 +15,7 @@ use raftdeck_text::cells::clean;
 
 use crate::{
     caller::Caller,
-    connect::{CALL_TIMEOUT, Target, View, time},
+    connect::{CALL_TIMEOUT, Target, time},
     failure::Failure,
 };
 
@@ -46,7 +46,7 @@ pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Fai
 pub async fn once(target: &Target, node: &str, job: NewJob) -> Result<Submitted, Failure> {
     let api = match target.members.iter().find(|member| member.name.as_deref() == Some(node)) {
         Some(member) => member.api.clone(),
-        None => View::gather(target).await.reached()?.row(node)?.member.api.clone(),
+        None => target.snapshot().await?.node(node)?.api.clone(),
     };
     let mut service = jobs(target.credentials.channel(&api).map_err(|error| error.to_string())?);
     let reporter = Reporter::new(target);

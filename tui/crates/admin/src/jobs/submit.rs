@@ -19,7 +19,7 @@ use clap::{
     Args,
     builder::{FalseyValueParser, NonEmptyStringValueParser},
 };
-use raftdeck_cluster::health::groups::State;
+use raftdeck_cluster::{health::groups::State, snapshot::Snapshot};
 use raftdeck_jobs::{JobState, limits};
 use raftdeck_shared::{
     client::{Client, ClientError},
@@ -40,10 +40,10 @@ use super::{
 };
 use crate::{
     caller::Caller,
-    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
-    connect::{CALL_TIMEOUT, Target, View},
+    command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Statuses, roles},
+    connect::{CALL_TIMEOUT, Target},
     failure::Failure,
-    list::{Reader, Routes},
+    list::Reader,
     out::Out,
     progress::ProgressLine,
     queues,
@@ -123,7 +123,7 @@ impl Change for Submit {
         Risk::Harmless
     }
 
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+    fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure> {
         if let Some(node) = &self.node {
             cluster.node(node)?;
         }
@@ -154,7 +154,7 @@ impl Change for Submit {
         Ok(Submission { template, bulks, waiting })
     }
 
-    fn plan(&self, _: &Cluster, submission: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, submission: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(waiting) = submission.waiting else { return Ok((submission.clone(), Preview::default())) };
         let job = &submission.template;
         let to_node = self.node.as_ref().map(|node| format!(" to {node}, once")).unwrap_or_default();
@@ -184,18 +184,19 @@ fn fence(text: &str) -> Result<Fence, &'static str> {
 
 /// Counts the waiting jobs of a queue, and fails if no node could take another one. Only a preview pays for asking every node.
 async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Result<u64, Failure> {
-    let view = View::gather(target).await.reached()?;
+    let snapshot = target.snapshot().await?;
     if let Some(node) = node
-        && view.row(node)?.status.is_none()
+        && !snapshot.node(node)?.answers()
     {
         return Err(format!("{node} is not reachable").into());
     }
-    let health = view.health();
+    let health = &snapshot.health;
     let holders = GroupSet::of_new_job(job, health.groups().len())?;
     if !holders.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
         return Err(format!("queue {} takes no job: there is no quorum", job.queue).into());
     }
-    let queues = queues::rows::read(&Reader::of(target)?.with_routes(Routes::of(&view)), usize::MAX).await?.found;
+    let queues =
+        queues::rows::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?.found;
     Ok(queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting()))
 }
 

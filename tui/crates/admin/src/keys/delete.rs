@@ -1,6 +1,7 @@
 //! `keys delete`: deletes one key, or all keys with a prefix.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::{KeyRange, Keys},
     etcd::etcdserverpb::{
@@ -15,7 +16,7 @@ use serde_json::json;
 use super::range::Range;
 use crate::{
     command::{
-        ActionKind, Adjustable, Change, Chosen, Cluster, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,
+        ActionKind, Adjustable, Change, Chosen, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,
         condition::changed_meanwhile, roles, words,
     },
     connect::InGroup,
@@ -45,7 +46,7 @@ impl Change for Delete {
         if self.deletes_all() { context.for_warning(found).await } else { context.for_preview(found).await }
     }
 
-    fn plan(&self, _: &Cluster, found: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, found: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let deletes_all = self.deletes_all();
         let warnings = Vec::from_iter(deletes_all.then(|| "the prefix is empty, so all keys are deleted".to_owned()));
         let Some(found) = found else { return Ok((None, Preview { warnings, ..Preview::default() })) };

@@ -3,12 +3,13 @@
 use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::client::KeyRange;
 use raftdeck_text::duration;
 
 use super::held::{self, Hold};
 use crate::{
-    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Statuses, roles},
+    command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Statuses, roles},
     connect::{InGroup, Target},
     failure::Failure,
 };
@@ -47,7 +48,7 @@ impl Change for Lock {
         context.for_preview(count_contenders(context, self.group, &self.name)).await
     }
 
-    fn plan(&self, _: &Cluster, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         Ok(((), preview("lock", &self.name, *contenders)))
     }
 
@@ -91,7 +92,7 @@ impl Change for Elect {
         context.for_preview(count_contenders(context, self.group, &self.name)).await
     }
 
-    fn plan(&self, _: &Cluster, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, contenders: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         Ok(((), preview("election", &self.name, *contenders)))
     }
 

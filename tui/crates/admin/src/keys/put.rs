@@ -3,13 +3,14 @@
 use std::{ffi::OsString, time::Duration};
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::etcd::etcdserverpb::KeyValue;
 use raftdeck_text::{duration, excerpt::one_line};
 use serde_json::json;
 
 use super::held::{self, Hold};
 use crate::{
-    command::{ActionKind, Adjustable, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
+    command::{ActionKind, Adjustable, Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
     connect::InGroup,
     failure::Failure,
 };
@@ -59,7 +60,7 @@ impl Change for Put {
         Some(&self.key)
     }
 
-    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
+    fn check_in_console(&self, _: &Snapshot) -> Result<(), Failure> {
         if !self.command.is_empty() {
             return Err("keys put runs no program from the console: use a shell".into());
         }
@@ -70,7 +71,7 @@ impl Change for Put {
         context.for_preview(self.stored(context)).await
     }
 
-    fn plan(&self, _: &Cluster, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(old) = old else { return Ok((None, Preview::default())) };
         if let Some(wanted) = self.if_revision
             && wanted != old.mod_revision

@@ -1,6 +1,7 @@
 //! `keys revoke`: ends a lease, which deletes its keys.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::FindKeysRequest;
 use raftdeck_text::count;
 use serde_json::json;
@@ -8,8 +9,8 @@ use serde_json::json;
 use super::rows;
 use crate::{
     command::{
-        ActionKind, Adjustable, Change, Chosen, Cluster, Condition, Context, ForRows, Impact, Outcome, Preview, Roles,
-        Statuses, roles,
+        ActionKind, Adjustable, Change, Chosen, Condition, Context, ForRows, Impact, Outcome, Preview, Roles, Statuses,
+        roles,
     },
     connect::{InGroup, Target},
     failure::Failure,
@@ -52,7 +53,7 @@ impl Change for Revoke {
         context.for_preview(async { attached(&self.group.select(context.target()?).await?, self.lease).await }).await
     }
 
-    fn plan(&self, _: &Cluster, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, old: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(old) = old else { return Ok((None, Preview::default())) };
         let now = match old {
             Attached::Counted { keys: 0, .. } => "no keys".into(),

@@ -30,7 +30,7 @@ pub const WATCH_COLUMNS: Columns = &[("watched", 0), ("watchers", 0), ("by node"
 
 /// Lets a node search the keys, locks and leases of a group.
 pub async fn find(reader: &Reader, group: Option<GroupId>, message: FindKeysRequest) -> Result<KeysSummary, Failure> {
-    let node = reader.routes().await?.server(group.unwrap_or(GroupId::FIRST))?;
+    let node = reader.snapshot().await?.server(group.unwrap_or(GroupId::FIRST))?;
     Ok(reader
         .admin((&node.api, group), message, |mut admin, request| async move { admin.find_keys(request).await })
         .await?)

@@ -29,6 +29,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use raftdeck_cluster::snapshot::node_names::find_node;
 use raftdeck_shared::{
     certificate::Files,
     client::Credentials,
@@ -48,7 +49,7 @@ use super::{
     tab::Tab,
     terminal::{Column, Shape, Terminal},
 };
-use crate::{caller::Caller, connect::node_names::find_node};
+use crate::caller::Caller;
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
 

@@ -7,12 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{cluster::ClusterFile, system};
 use raftdeck_text::shell_path;
 use rustix::fs::{Access, access, statvfs};
 
 use crate::{
-    connect::{Target, View, ready, time},
+    connect::{Target, ready, time},
     launch::{
         directory::ClusterDirectory,
         owner::{self, Owner},
@@ -61,7 +62,7 @@ impl Temporary {
     }
 
     /// Starts all nodes and waits until a leader is elected.
-    pub async fn start(&self) -> Result<View, String> {
+    pub async fn start(&self) -> Result<Snapshot, String> {
         let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
         ready::start_all(&self.directory, &nodes, None).await
     }

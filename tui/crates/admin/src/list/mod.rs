@@ -8,5 +8,5 @@ pub mod row;
 pub mod sources;
 pub mod table;
 
-pub use self::reader::{Contact, Missing, NameOf, Partial, Reader, Routes};
+pub use self::reader::{Missing, NameOf, Partial, Reader};
 pub use self::table::Table;

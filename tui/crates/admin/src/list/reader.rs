@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use raftdeck_cluster::health::{Health, groups::Group};
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::{self, Channel, Client, ClientError},
     groups::GroupSet,
@@ -20,7 +20,7 @@ use tokio::sync::OnceCell;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    connect::{CALL_TIMEOUT, Target, View, one_node::for_group},
+    connect::{CALL_TIMEOUT, Target, one_node::for_group},
     failure::Failure,
     out::Out,
 };
@@ -60,64 +60,6 @@ impl<T> Partial<T> {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Contact {
-    pub id: Option<NodeId>,
-    pub name: String,
-    pub api: String,
-    pub answers: bool,
-}
-
-/// Which node to ask for what.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Routes {
-    pub nodes: Vec<Contact>,
-    /// For each group its leader, or else a replica that answers.
-    servers: Vec<Option<NodeId>>,
-    leaderless: Vec<GroupId>,
-}
-
-impl Routes {
-    pub fn new(nodes: Vec<Contact>, health: &Health, most_applied: Option<NodeId>) -> Routes {
-        // Without another group whose rows could be shown meanwhile, a read waits for the election.
-        if !health.has_several_groups() || most_applied.is_none() {
-            return Routes { nodes, servers: vec![most_applied], leaderless: Vec::new() };
-        }
-        let groups = health.groups();
-        let answers = |id: &NodeId| nodes.iter().any(|node| node.id == Some(*id) && node.answers);
-        let server =
-            |group: &Group| group.leader.iter().chain(group.replicas.difference(&group.missing)).copied().find(answers);
-        let servers = groups.iter().map(server).collect();
-        let leaderless = groups.iter().filter(|group| group.leader.is_none()).map(|group| group.id).collect();
-        Routes { nodes, servers, leaderless }
-    }
-
-    pub fn of(view: &View) -> Routes {
-        // No read is incomplete for lack of a node that has left.
-        let nodes = view.rows.iter().filter(|row| row.status.is_some() || !view.is_removed(row)).map(|row| Contact {
-            id: row.id().map(NodeId),
-            name: row.name(),
-            api: row.member.api.clone(),
-            answers: row.status.is_some(),
-        });
-        Routes::new(nodes.collect(), &view.health(), view.most_applied().map(|status| NodeId(status.node)))
-    }
-
-    pub fn group_count(&self) -> usize {
-        self.servers.len().max(1)
-    }
-
-    pub fn server(&self, group: GroupId) -> Result<&Contact, String> {
-        let id = self.servers.get(group.position()).copied().flatten();
-        let node = self.nodes.iter().find(|node| node.answers && id.is_some() && node.id == id);
-        node.ok_or_else(|| format!("no replica of group {} answers", group.0))
-    }
-
-    pub fn name(&self, id: NodeId) -> String {
-        self.nodes.iter().find(|node| node.id == Some(id)).map_or_else(|| id.to_string(), |node| node.name.clone())
-    }
-}
-
 #[derive(Clone, Debug)]
 pub struct Reader {
     pub target: Arc<Target>,
@@ -125,8 +67,8 @@ pub struct Reader {
     /// The timeout of one call.
     pub timeout: Duration,
     channels: Arc<Mutex<BTreeMap<String, Channel>>>,
-    /// The console knows them. A command asks all nodes for them when it first needs them.
-    routes: OnceCell<Routes>,
+    /// The console already has a snapshot. A command asks all nodes when it first needs one.
+    snapshot: OnceCell<Arc<Snapshot>>,
 }
 
 impl Reader {
@@ -136,7 +78,7 @@ impl Reader {
             client: Arc::new(client),
             timeout,
             channels: Arc::default(),
-            routes: OnceCell::new(),
+            snapshot: OnceCell::new(),
         }
     }
 
@@ -146,12 +88,12 @@ impl Reader {
     }
 
     /// Returns a reader with the same connections.
-    pub fn with_routes(&self, routes: Routes) -> Reader {
-        Reader { routes: routes.into(), ..self.clone() }
+    pub fn with_snapshot(&self, snapshot: Arc<Snapshot>) -> Reader {
+        Reader { snapshot: snapshot.into(), ..self.clone() }
     }
 
-    pub async fn routes(&self) -> Result<&Routes, Failure> {
-        self.routes.get_or_try_init(|| async { Ok(Routes::of(&View::gather(&self.target).await.reached()?)) }).await
+    pub async fn snapshot(&self) -> Result<&Snapshot, Failure> {
+        Ok(self.snapshot.get_or_try_init(|| async { self.target.snapshot().await.map(Arc::new) }).await?)
     }
 
     /// Calls the admin service of one node.
@@ -190,13 +132,13 @@ impl Reader {
         read: impl Fn(Arc<Client>, Duration) -> F,
         append: fn(&mut T, T),
     ) -> Result<Partial<T>, Failure> {
-        if self.routes.get().is_none_or(|routes| routes.leaderless.is_empty()) {
+        if self.snapshot.get().is_none_or(|snapshot| leaderless(snapshot).is_empty()) {
             let error = match read(Arc::clone(&self.client), self.timeout).await {
                 Ok(found) => return Ok(Partial { found, missing: Vec::new() }),
                 Err(error) => error,
             };
             if matches!(error, ClientError::Refused { .. })
-                || !self.routes().await.is_ok_and(|routes| routes.group_count() > 1)
+                || !self.snapshot().await.is_ok_and(|snapshot| snapshot.group_count() > 1)
             {
                 return Err(error.into());
             }
@@ -210,9 +152,9 @@ impl Reader {
         read: impl Fn(Arc<Client>, Duration) -> F,
         append: fn(&mut T, T),
     ) -> Result<Partial<T>, Failure> {
-        let routes = self.routes().await?;
+        let snapshot = self.snapshot().await?;
         let (leaderless, led): (Vec<GroupId>, Vec<GroupId>) =
-            GroupSet::all(routes.group_count()).iter().partition(|group| routes.leaderless.contains(group));
+            GroupSet::all(snapshot.group_count()).iter().partition(|group| leaderless(snapshot).contains(group));
         let missing = leaderless
             .iter()
             .map(|group| Missing { source: group.to_string(), why: "it has no leader".to_owned() })
@@ -227,4 +169,12 @@ impl Reader {
         }
         Ok(all)
     }
+}
+
+/// The groups that a read leaves out. With one group there is nothing else to show, so a read waits for the election.
+fn leaderless(snapshot: &Snapshot) -> Vec<GroupId> {
+    if snapshot.group_count() == 1 {
+        return Vec::new();
+    }
+    snapshot.health.groups().iter().filter(|group| group.leader.is_none()).map(|group| group.id).collect()
 }

@@ -4,30 +4,30 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_cluster::diagnosis;
+use raftdeck_cluster::{diagnosis, snapshot::Node};
 use raftdeck_shared::{
-    ids::{GroupId, NodeId},
+    ids::GroupId,
     wire::{FindKeysRequest, KeysSummary, ListRequest, SummarizeKeysRequest},
 };
 use raftdeck_text::{duration, ms, now_ms, values::date_time};
 use serde_json::{Value, json};
 
 use super::{
-    Missing, Partial, Reader, Routes,
+    Missing, Partial, Reader,
     row::Row,
     table::{self, Columns},
 };
 use crate::{
     audit,
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, roles},
-    connect::{InGroup, Target, View},
+    connect::{InGroup, Target},
     failure::Failure,
     jobs::{
         errors,
         filter::{self, JobFilter},
     },
     keys::{self, rows::Watched},
-    nodes::{self, entries, rows::Node},
+    nodes::{self, entries},
     problems::{self, incidents},
     queues::limit_rows,
     users::{self, rows::Token},
@@ -104,12 +104,13 @@ impl Source for Nodes {
     const COLUMNS: Columns = nodes::rows::COLUMNS;
 
     async fn read(&self, target: Target) -> Result<Listing, Failure> {
-        let view = View::gather(&target).await.reached()?;
-        let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
-        let name = |id: NodeId| view.name_of(id.0);
-        let all = Node::of_all(&view);
-        let json = Value::from_iter(all.iter().map(|node| node.to_json(&name)));
-        Ok(Listing::new(json!({ "nodes": json }), all.iter().map(|node| node.row(&findings, &name))))
+        let snapshot = target.snapshot().await?;
+        let findings = diagnosis::diagnose(&snapshot);
+        let json = Value::from_iter(snapshot.nodes.iter().map(|node| nodes::rows::to_json(&snapshot, node)));
+        Ok(Listing::new(
+            json!({ "nodes": json }),
+            snapshot.nodes.iter().map(|node| nodes::rows::row(&snapshot, node, &findings)),
+        ))
     }
 }
 
@@ -132,8 +133,8 @@ impl Source for Problems {
         if let Some(since) = self.since {
             return incidents_after(&target, now_ms().saturating_sub(ms(since)), "problems").await;
         }
-        let view = View::gather(&target).await.reached()?;
-        let all = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
+        let snapshot = target.snapshot().await?;
+        let all = diagnosis::diagnose(&snapshot);
         Ok(Listing::new(json!({ "problems": diagnosis::to_json(&all) }), all.iter().map(problems::rows::row)))
     }
 }
@@ -223,7 +224,7 @@ impl Source for Backups {
         let Partial { found, missing } = audit::rows::latest(&Reader::of(&target)?, audit::rows::BACKUP_TEXT).await?;
         // A request may still fail on the caller's machine.
         let last_ms =
-            View::gather(&target).await.statuses().map(|status| status.last_backup_ms).max().filter(|ms| *ms > 0);
+            target.ask().await.snapshot().statuses().map(|status| status.last_backup_ms).max().filter(|ms| *ms > 0);
         let footer = Some(format!("last complete backup: {}", last_ms.map_or_else(|| "none".to_owned(), date_time)));
         let listing = Listing::new(
             json!({ "backups": found, "last_complete_ms": last_ms }),
@@ -253,7 +254,7 @@ impl Source for Entries {
         let reader = Reader::of(&target)?;
         let node = match &self.node {
             Some(node) => node,
-            None => &reader.routes().await?.server(self.group.id())?.name,
+            None => &reader.snapshot().await?.server(self.group.id())?.name,
         };
         let newest = self.before.map_or(u64::MAX, |before| before.saturating_sub(1));
         let log = entries::read(&reader, node, target.group, newest, entries::PAGE_MAX).await?;
@@ -323,9 +324,9 @@ impl Source for Watches {
     async fn read(&self, target: Target) -> Result<Listing, Failure> {
         let target = self.group.select(target).await?;
         let reader = Reader::of(&target)?;
-        let view = View::gather(&target).await.reached()?;
-        let mut nodes = Routes::of(&view).nodes;
-        nodes.retain(|node| node.id.and_then(|id| view.has_member(id.0)) != Some(false));
+        let snapshot = target.snapshot().await?;
+        let is_replica = |node: &&Node| snapshot.is_in(snapshot.group, node.id) != Some(false);
+        let nodes = Vec::from_iter(snapshot.nodes.iter().filter(is_replica));
         let calls = nodes.iter().map(|node| {
             reader.admin((&node.api, target.group), SummarizeKeysRequest {}, |mut admin, request| async move {
                 admin.summarize_keys(request).await

@@ -4,6 +4,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_text::{clock, count, now_ms, values};
 use serde::Serialize;
 use serde_json::json;
@@ -11,7 +12,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{Load, News, Totals};
 use crate::{
-    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Risk, Roles, Shown, Statuses, roles},
+    command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Shown, Statuses, roles},
     connect::{CALL_TIMEOUT, Target},
     failure::Failure,
     jobs::text::count_jobs,
@@ -38,7 +39,7 @@ impl Change for LoadArgs {
     const SHOWN: Shown = Shown::Page;
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Option<Cluster>;
+    type Facts = Option<Snapshot>;
     type Plan = ();
 
     fn risk(&self) -> Risk {
@@ -46,10 +47,10 @@ impl Change for LoadArgs {
     }
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        context.for_preview(async { Cluster::gather(&context.target()?).await }).await
+        context.for_preview(async { context.target()?.snapshot().await }).await
     }
 
-    fn plan(&self, _: &Cluster, cluster: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, cluster: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(cluster) = cluster else { return Ok(((), Preview::default())) };
         let end = self
             .length

@@ -10,7 +10,10 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use raftdeck_cluster::health::Disruption;
+use raftdeck_cluster::{
+    health::Disruption,
+    snapshot::{Node, Snapshot},
+};
 use raftdeck_shared::{
     client::{Client, ClientError},
     cluster::{NodeEntry, check_name},
@@ -30,11 +33,10 @@ use super::{
 use crate::{
     command::{
         change::{Change, Statuses},
-        cluster::{Cluster, Node},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
     },
-    connect::{CALL_TIMEOUT, Target, View, address, one_node, poll::Seen, ready},
+    connect::{CALL_TIMEOUT, Target, address, one_node, poll::Seen, ready},
     failure::Failure,
     groups::placing,
     launch::{ClusterDirectory, Started, ports},
@@ -102,21 +104,23 @@ impl Change for Add {
         }
         let client = target.client_of_caller()?;
         let members = client.members(CALL_TIMEOUT).await?;
-        let view = View::gather(target).await;
-        let has_groups = view.health().has_several_groups();
+        let snapshot = target.ask().await.snapshot();
+        let has_groups = snapshot.health.has_several_groups();
         if has_groups && self.learner {
             return Err("--learner needs a cluster with one group; with several, `drain` keeps a node empty".into());
         }
         let learner_only = self.learner || has_groups;
         let (id, newcomer, request) = match &target.directory {
             Some(directory) if self.api.is_none() => {
-                let id = local_id(directory, &self.node, &members, &view)?;
+                let id = local_id(directory, &self.node, &members, &snapshot)?;
                 // A node that the file lacks has no addresses yet.
                 (id, Newcomer::Local, directory.file.node(&self.node).map(|node| request_for(node, learner_only)))
             }
             Some(_) | None => {
-                let request =
-                    AddMemberRequest { learner_only, ..self.request_for_running_node(target, &members, &view).await? };
+                let request = AddMemberRequest {
+                    learner_only,
+                    ..self.request_for_running_node(target, &members, &snapshot).await?
+                };
                 (NodeId(request.node), Newcomer::Remote(Box::new(request.clone())), Some(request))
             }
         };
@@ -126,13 +130,15 @@ impl Change for Add {
                 return Ok(Addition { id, newcomer, is_begun: true, has_groups });
             }
         }
-        if let Some(voters) = checks::member_change(&client, &view, &members, request.map(MemberChange::Add)).await? {
+        if let Some(voters) =
+            checks::member_change(&client, &snapshot, &members, request.map(MemberChange::Add)).await?
+        {
             return Err(format!("{} cannot be added: the cluster has {voters}", self.node).into());
         }
         Ok(Addition { id, newcomer, is_begun: false, has_groups })
     }
 
-    fn plan(&self, cluster: &Cluster, addition: &Addition) -> Result<(Addition, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, addition: &Addition) -> Result<(Addition, Preview), Failure> {
         let mut preview =
             Preview::new(format!("Add {} to the cluster?", self.node), cluster.quorum(), cluster.quorum());
         if addition.has_groups {
@@ -143,20 +149,14 @@ impl Change for Add {
             let after = cluster.health.after(&[Disruption::AddVoter(addition.id)]);
             let needed = after.first().network.voters.current.len() / 2 + 1;
             let mut named = cluster.clone();
-            named.nodes.push(Node {
-                id: Some(addition.id),
-                name: self.node.clone(),
-                api: String::new(),
-                takes_faults: None,
-                refusal: None,
-            });
+            named.nodes.push(Node { id: Some(addition.id), name: self.node.clone(), ..Node::default() });
             preview.after = named.describe_quorum(&after);
             preview.note = format!("It gets its vote when it has caught up; a quorum then needs {needed} voters.");
         }
         Ok((addition.clone(), preview))
     }
 
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+    fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure> {
         if self.api.is_none() && !cluster.is_local {
             return Err(NOT_LOCAL.into());
         }
@@ -213,7 +213,7 @@ impl Add {
         &self,
         target: &Target,
         members: &MembersReply,
-        view: &View,
+        snapshot: &Snapshot,
     ) -> Result<AddMemberRequest, Failure> {
         let api = self.api.clone().unwrap_or_default();
         let status = one_node::status(&target.credentials, &api, one_node::READ_TIMEOUT).await;
@@ -223,7 +223,7 @@ impl Add {
         if name != self.node && status.node.to_string() != self.node {
             return Err(format!("{name} answers at {api}, not {}", self.node).into());
         }
-        if let Some(cluster_id) = view.cluster_id().filter(|id| *id != status.cluster_id) {
+        if let Some(cluster_id) = snapshot.cluster_id().filter(|id| *id != status.cluster_id) {
             let other = plain(&status.cluster_id);
             return Err(format!("{name} belongs to cluster {other}, not to cluster {cluster_id}").into());
         }
@@ -300,7 +300,12 @@ fn request_for(node: &NodeEntry, learner_only: bool) -> AddMemberRequest {
 }
 
 /// Returns the id that a local node has in the cluster file, or else a free one. Refuses the name of a former member.
-fn local_id(directory: &ClusterDirectory, name: &str, members: &MembersReply, view: &View) -> Result<NodeId, Failure> {
+fn local_id(
+    directory: &ClusterDirectory,
+    name: &str,
+    members: &MembersReply,
+    snapshot: &Snapshot,
+) -> Result<NodeId, Failure> {
     let mut ids = Vec::from_iter(members.members.iter().map(|member| member.node));
     if let Some(node) = directory.file.node(name) {
         if !node.joins && !ids.contains(&node.id.0) {
@@ -317,8 +322,8 @@ fn local_id(directory: &ClusterDirectory, name: &str, members: &MembersReply, vi
     }
     ids.extend(directory.file.nodes.iter().map(|node| node.id.0));
     // A removed node may still be in the placement table, and the others may still have its address.
-    ids.extend(view.draining());
-    let known = view.statuses().flat_map(|status| &status.known);
+    ids.extend(snapshot.draining());
+    let known = snapshot.statuses().flat_map(|status| &status.known);
     ids.extend(known.filter(|known| known.name != name).map(|known| known.node));
     let own_number = name.strip_prefix('n').and_then(|n| n.parse().ok());
     let next = 1 + ids.iter().max().copied().unwrap_or_default();
@@ -423,14 +428,14 @@ async fn joined(
 /// Waits until the controller has moved replicas to a new node, and returns their number.
 async fn filled(target: &Target, node: NodeId, timeout: Duration) -> Result<usize, Failure> {
     let start = Instant::now();
-    placing::until(target, 0, timeout, |view| {
-        let moves = view.health().groups().iter().filter(|group| group.moving.is_some()).count();
-        Ok(match drain::replicas(view, node) {
+    placing::until(target, 0, timeout, |snapshot| {
+        let moves = snapshot.health.groups().iter().filter(|group| group.moving.is_some()).count();
+        Ok(match drain::replicas(snapshot, node) {
             replicas if moves == 0 && (replicas > 0 || start.elapsed() >= FIRST_MOVE_TIMEOUT.min(timeout)) => {
                 Seen::Done(replicas)
             }
             replicas => {
-                Seen::NotYet(format!("{} is being filled: {} so far", view.name_of(node.0), count(replicas, "replica")))
+                Seen::NotYet(format!("{} is being filled: {} so far", snapshot.name(node), count(replicas, "replica")))
             }
         })
     })

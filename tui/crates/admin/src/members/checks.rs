@@ -2,6 +2,7 @@
 //!
 //! The checks are RPCs of their own. An older leader would ignore a flag for a dry run, and make the change.
 
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::{Client, ClientError},
     wire::{
@@ -12,15 +13,12 @@ use raftdeck_shared::{
 use tonic::Code;
 
 use super::older_leader;
-use crate::{
-    connect::{CALL_TIMEOUT, View},
-    failure::Failure,
-};
+use crate::{connect::CALL_TIMEOUT, failure::Failure};
 
 /// Fails if the change would be refused even with force. Describes the voters that it leaves, if those are no quorum.
 pub(super) async fn member_change(
     client: &Client,
-    view: &View,
+    snapshot: &Snapshot,
     members: &MembersReply,
     change: Option<MemberChange>,
 ) -> Result<Option<String>, Failure> {
@@ -30,7 +28,7 @@ pub(super) async fn member_change(
     };
     let verdict = match client.check_member_change(CheckMemberChangeRequest { change }, CALL_TIMEOUT).await {
         Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
-            older_leader::member_change(view, members, leaving)?
+            older_leader::member_change(snapshot, members, leaving)?
         }
         verdict => verdict?,
     };
@@ -41,9 +39,9 @@ pub(super) async fn member_change(
 }
 
 /// Fails if a change of the placement table would be refused.
-pub(super) async fn placing(client: &Client, view: &View, change: Placing) -> Result<CheckPlaceReply, Failure> {
+pub(super) async fn placing(client: &Client, snapshot: &Snapshot, change: Placing) -> Result<CheckPlaceReply, Failure> {
     match client.check_place(change, CALL_TIMEOUT).await {
-        Err(ClientError::Refused { code: Code::Unimplemented, .. }) => older_leader::placing(view, change),
+        Err(ClientError::Refused { code: Code::Unimplemented, .. }) => older_leader::placing(snapshot, change),
         verdict => Ok(verdict?),
     }
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{ids::NodeId, wire::place_request::Change as Placing};
 use raftdeck_text::{count, duration, ms};
 use serde_json::json;
@@ -12,12 +13,11 @@ use crate::{
     command::{
         Adjustable, Chosen, ForRows,
         change::{Change, Statuses},
-        cluster::Cluster,
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
         words,
     },
-    connect::{Target, View, poll::Seen},
+    connect::{Target, poll::Seen},
     failure::Failure,
     groups::placing,
 };
@@ -56,17 +56,22 @@ impl Change for Drain {
 
     async fn read(&self, context: &Context) -> Result<CheckedNode, Failure> {
         let target = &context.target()?;
-        let view = placing::gather(target).await?;
-        let (id, name) = placing::node(&view, &self.node)?;
+        let snapshot = placing::gather(target).await?;
+        let (id, name) = placing::node(&snapshot, &self.node)?;
         let change = if self.undo { Placing::Undrain(id.0) } else { Placing::Drain(id.0) };
-        let verdict = checks::placing(&target.client_of_caller()?, &view, change).await?;
+        let verdict = checks::placing(&target.client_of_caller()?, &snapshot, change).await?;
         if let Some(why) = verdict.no_spare {
             return Err(why.into());
         }
-        Ok(CheckedNode { id, name, is_draining: view.draining().contains(&id.0), replicas: replicas(&view, id) })
+        Ok(CheckedNode {
+            id,
+            name,
+            is_draining: snapshot.draining().contains(&id.0),
+            replicas: replicas(&snapshot, id),
+        })
     }
 
-    fn plan(&self, _: &Cluster, node: &CheckedNode) -> Result<(CheckedNode, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, node: &CheckedNode) -> Result<(CheckedNode, Preview), Failure> {
         let name = node.name.as_str();
         let state = |is_draining| {
             if is_draining { format!("{name} gets no replicas") } else { format!("{name} may hold replicas") }
@@ -115,16 +120,16 @@ impl ForRows for Drain {
 }
 
 /// Counts the replicas that a node has or is getting.
-pub(super) fn replicas(view: &View, node: NodeId) -> usize {
-    view.health().groups().iter().filter(|group| group.uses(node)).count()
+pub(super) fn replicas(snapshot: &Snapshot, node: NodeId) -> usize {
+    snapshot.health.groups().iter().filter(|group| group.uses(node)).count()
 }
 
 /// Drains a node, and waits until it has no replicas.
 pub(super) async fn empty(target: &Target, node: NodeId, timeout: Duration) -> Result<(), Failure> {
     let index = placing::change(target, Placing::Drain(node.0)).await?;
-    placing::until(target, index, timeout, |view| match (replicas(view, node), view.name_of(node.0)) {
+    placing::until(target, index, timeout, |snapshot| match (replicas(snapshot, node), snapshot.name(node)) {
         (0, _) => Ok(Seen::Done(())),
-        (_, name) if !view.draining().contains(&node.0) => Err(format!("the drain of {name} was undone").into()),
+        (_, name) if !snapshot.draining().contains(&node.0) => Err(format!("the drain of {name} was undone").into()),
         (left, name) => Ok(Seen::NotYet(format!("{name} still has {}", count(left, "replica")))),
     })
     .await

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::{Snapshot, Status};
 use raftdeck_shared::{
     client::ClientError,
-    ids::GroupId,
+    ids::{GroupId, NodeId},
     plain::plain,
     wire::{self, MemberRole, MembersReply},
 };
@@ -17,7 +18,7 @@ use serde_json::{Value, json};
 use super::read::{name, role};
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::{CALL_TIMEOUT, InGroup, Target, View},
+    connect::{CALL_TIMEOUT, InGroup, Target},
     failure::Failure,
     list::{
         Table,
@@ -70,21 +71,21 @@ impl Execute for Members {
 }
 
 /// The members as the node with the newest log knows them.
-fn last_known(view: &View, status: &wire::NodeStatus) -> MembersReply {
+fn last_known(snapshot: &Snapshot, status: &Status) -> MembersReply {
     let wire::Membership { voters, outgoing, learners, .. } = status.membership.clone().unwrap_or_default();
     let leaving = outgoing.iter().filter(|node| !voters.contains(node)).map(|node| (*node, MemberRole::Outgoing));
     let learners = learners.iter().map(|learner| (learner.node, MemberRole::Learner));
     let all = voters.iter().map(|node| (*node, MemberRole::Voter)).chain(leaving).chain(learners);
     let member = |(node, role): (u64, MemberRole)| {
         let address = status.known.iter().find(|known| known.node == node).cloned().unwrap_or_default();
-        let row = view.rows.iter().find(|row| row.id() == Some(node));
+        let row = snapshot.by_id(NodeId(node));
         wire::Member {
             node,
-            name: view.name_of(node),
+            name: snapshot.name(NodeId(node)),
             peer: address.peer,
-            api: row.map_or(address.api, |row| row.member.api.clone()),
+            api: row.map_or(address.api, |row| row.api.clone()),
             role: role.into(),
-            match_index: row.and_then(|row| row.status.as_ref()).map_or(0, |status| status.last),
+            match_index: row.and_then(|row| row.status()).map_or(0, |status| status.last),
             ..wire::Member::default()
         }
     };
@@ -98,10 +99,10 @@ fn last_known(view: &View, status: &wire::NodeStatus) -> MembersReply {
 }
 
 async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
-    let view = View::gather(target).await.reached()?;
-    let timeout = if view.leader_id().is_some() { CALL_TIMEOUT } else { ELECTION_TIMEOUT };
-    let reply = match (target.client_of_caller()?.members(timeout).await, view.newest()) {
-        (Err(ClientError::NotDone(_) | ClientError::Unknown(_)), Some(status)) => last_known(&view, status),
+    let snapshot = target.snapshot().await?;
+    let timeout = if snapshot.selected_group().leader.is_some() { CALL_TIMEOUT } else { ELECTION_TIMEOUT };
+    let reply = match (target.client_of_caller()?.members(timeout).await, snapshot.newest()) {
+        (Err(ClientError::NotDone(_) | ClientError::Unknown(_)), Some(status)) => last_known(&snapshot, status),
         (reply, _) => reply?,
     };
     print(&reply, out)

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::{ReplicaMove, place_request::Change as Placing},
@@ -14,7 +15,6 @@ use super::checks;
 use crate::{
     command::{
         change::{Change, Statuses},
-        cluster::Cluster,
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
     },
@@ -55,16 +55,16 @@ impl Change for Move {
 
     async fn read(&self, context: &Context) -> Result<CheckedMove, Failure> {
         let target = &context.target()?;
-        let view = placing::gather(target).await?;
-        select::check(&view, GroupId(self.group))?;
-        let (old, from) = placing::node(&view, &self.from)?;
-        let (new, to) = placing::node(&view, &self.to)?;
+        let snapshot = placing::gather(target).await?;
+        select::check(&snapshot, GroupId(self.group))?;
+        let (old, from) = placing::node(&snapshot, &self.from)?;
+        let (new, to) = placing::node(&snapshot, &self.to)?;
         let request = ReplicaMove { group: self.group, from: old.0, to: new.0 };
-        checks::placing(&target.client_of_caller()?, &view, Placing::Replica(request)).await?;
+        checks::placing(&target.client_of_caller()?, &snapshot, Placing::Replica(request)).await?;
         Ok(CheckedMove { request, from, to })
     }
 
-    fn plan(&self, _: &Cluster, checked: &CheckedMove) -> Result<(CheckedMove, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, checked: &CheckedMove) -> Result<(CheckedMove, Preview), Failure> {
         let CheckedMove { from, to, .. } = checked;
         let preview = Preview {
             note: "Jobs continue. The controller may move other replicas to restore the balance.".into(),
@@ -84,14 +84,17 @@ impl Change for Move {
         let new = NodeId(request.to);
         let start = Instant::now();
         let index = placing::change(target, Placing::Replica(request)).await?;
-        let stays = placing::until(target, index, self.within, |view| match view.health().group(GroupId(group)) {
-            Some(row) if row.replicas.contains(&new) => {
-                Ok(Seen::Done(row.moving.is_none_or(|(leaves, _)| leaves != new)))
-            }
-            Some(row) if row.uses(new) => Ok(Seen::NotYet(format!("group {group} is moving to {to}"))),
-            _ => Err(format!("the controller gave up the move: it needs {to} and a quorum of group {group}").into()),
-        })
-        .await?;
+        let stays =
+            placing::until(target, index, self.within, |snapshot| match snapshot.health.group(GroupId(group)) {
+                Some(row) if row.replicas.contains(&new) => {
+                    Ok(Seen::Done(row.moving.is_none_or(|(leaves, _)| leaves != new)))
+                }
+                Some(row) if row.uses(new) => Ok(Seen::NotYet(format!("group {group} is moving to {to}"))),
+                _ => {
+                    Err(format!("the controller gave up the move: it needs {to} and a quorum of group {group}").into())
+                }
+            })
+            .await?;
         let took_ms = ms(start.elapsed());
         let note = if stays { "" } else { "; the controller moves it again, to keep nodes and zones balanced" };
         let json = json!({ "group": group, "from": from, "to": to, "stays": stays, "took_ms": took_ms });

@@ -1,7 +1,10 @@
 //! Stands in for a leader of release 0.5.0 or earlier, which checks no change of members. The rules for quorums and spare nodes are
 //! the node's own, applied to the statuses that this program has gathered.
 
-use raftdeck_cluster::health::{groups::Group, quorum::Nodes};
+use raftdeck_cluster::{
+    health::{groups::Group, quorum::Nodes},
+    snapshot::{Snapshot, Status},
+};
 use raftdeck_diagnosis::links::largest_reach;
 use raftdeck_placement::{Blocker, GroupMembers, Op, RollCall, check_majority};
 use raftdeck_shared::{
@@ -14,17 +17,14 @@ use raftdeck_shared::{
 use raftdeck_types::ordered::Collect as _;
 use tonic::Code;
 
-use crate::{
-    connect::{CALL_TIMEOUT, View},
-    failure::Failure,
-};
+use crate::{connect::CALL_TIMEOUT, failure::Failure};
 
 pub(super) fn member_change(
-    view: &View,
+    snapshot: &Snapshot,
     members: &MembersReply,
     leaving: Option<u64>,
 ) -> Result<CheckMemberChangeReply, Failure> {
-    let health = view.health().after(&[]);
+    let health = snapshot.health.after(&[]);
     // The leader's own list is newer than what the nodes say.
     let voters = members.members.iter().filter(|member| member.role() == MemberRole::Voter);
     let mut voters = voters.map(|member| NodeId(member.node)).collect_set();
@@ -37,15 +37,15 @@ pub(super) fn member_change(
     }
     let damaged = members.members.iter().filter(|member| member.damaged).map(|member| NodeId(member.node));
     let healthy = &healthy_nodes(health.first()) - &damaged.collect_set();
-    let connected = largest_reach(&(&voters & &healthy), &Vec::from_iter(view.statuses()));
+    let connected = largest_reach(&(&voters & &healthy), &Vec::from_iter(snapshot.statuses().map(Status::message)));
     let shortfall = check_majority(&voters, &connected).err();
-    let no_quorum = shortfall.map(|shortfall| shortfall.describe(|node| view.name_of(node.0)));
+    let no_quorum = shortfall.map(|shortfall| shortfall.describe(|node| snapshot.name(node)));
     Ok(CheckMemberChangeReply { no_quorum, keeps_settings: false })
 }
 
-pub(super) fn placing(view: &View, change: Change) -> Result<CheckPlaceReply, Failure> {
-    let roll_call = roll_call(view);
-    let describe = |blocker: Blocker| blocker.describe(|node| view.name_of(node.0));
+pub(super) fn placing(snapshot: &Snapshot, change: Change) -> Result<CheckPlaceReply, Failure> {
+    let roll_call = roll_call(snapshot);
+    let describe = |blocker: Blocker| blocker.describe(|node| snapshot.name(node));
     match change {
         Change::Drain(node) => {
             let node = NodeId(node);
@@ -63,16 +63,16 @@ pub(super) fn placing(view: &View, change: Change) -> Result<CheckPlaceReply, Fa
     }
 }
 
-fn roll_call(view: &View) -> RollCall {
-    let health = view.health();
+fn roll_call(snapshot: &Snapshot) -> RollCall {
+    let health = &snapshot.health;
     let groups = health.groups().iter().map(|group| {
         let voters = group.network.voters.current.clone();
         (group.id, GroupMembers { replicas: group.replicas.clone(), voters, healthy: healthy_nodes(group) })
     });
     let running = health.first().network.up.iter().copied();
     RollCall {
-        responding: running.filter(|node| view.has_member(node.0) == Some(true)).collect_set(),
-        draining: view.draining().iter().copied().map(NodeId).collect_set(),
+        responding: running.filter(|node| snapshot.is_in(GroupId::FIRST, Some(*node)) == Some(true)).collect_set(),
+        draining: snapshot.draining().iter().copied().map(NodeId).collect_set(),
         groups: groups.collect_map(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use raftdeck_cluster::snapshot::{Snapshot, node_names::find_node};
 use raftdeck_shared::{
     client::{Client, ClientError},
     plain::plain,
@@ -10,10 +11,8 @@ use raftdeck_shared::{
 
 use crate::{
     connect::{
-        node_names::find_node,
         poll::{self, Seen},
         target::CALL_TIMEOUT,
-        view::View,
     },
     failure::Failure,
 };
@@ -33,9 +32,14 @@ pub fn name(member: &wire::Member) -> String {
 }
 
 /// Asks the leader for the members. While there is no leader, a name that no node knows is refused at once.
-pub async fn ask(view: &View, client: &Client, wanted: &str, timeout: Duration) -> Result<MembersReply, Failure> {
-    if view.leader_id().is_none() {
-        view.row(wanted)?;
+pub async fn ask(
+    snapshot: &Snapshot,
+    client: &Client,
+    wanted: &str,
+    timeout: Duration,
+) -> Result<MembersReply, Failure> {
+    if snapshot.selected_group().leader.is_none() {
+        snapshot.node(wanted)?;
     }
     Ok(client.members(timeout.min(CALL_TIMEOUT)).await?)
 }

@@ -11,7 +11,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use raftdeck_cluster::health::Disruption;
+use raftdeck_cluster::{health::Disruption, snapshot::Snapshot};
 use raftdeck_shared::{
     client::{Client, ClientError},
     cluster::NodeEntry,
@@ -31,12 +31,11 @@ use crate::{
     command::{
         Adjustable, Chosen, ForRows,
         change::{Change, Statuses},
-        cluster::Cluster,
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
         words,
     },
-    connect::{View, poll::Seen, ready},
+    connect::{poll::Seen, ready},
     failure::Failure,
     groups::placing,
     launch::{ClusterDirectory, Stopped},
@@ -94,8 +93,8 @@ impl Change for Remove {
     async fn read(&self, context: &Context) -> Result<Removal, Failure> {
         let target = &context.target()?;
         let client = target.client_of_caller()?;
-        let view = View::gather(target).await.reached()?;
-        let members = read::ask(&view, &client, &self.node, self.within).await?;
+        let snapshot = target.snapshot().await?;
+        let members = read::ask(&snapshot, &client, &self.node, self.within).await?;
         let member = match find(&members, &self.node) {
             Ok(member) => member,
             Err(why) => {
@@ -110,11 +109,11 @@ impl Change for Remove {
             }
         };
         let id = NodeId(member.node);
-        let departure = departure(&client, &view, &members, id).await?;
+        let departure = departure(&client, &snapshot, &members, id).await?;
         Ok(Removal { id, name: name(member), leads: id.0 == members.leader, departure })
     }
 
-    fn plan(&self, cluster: &Cluster, removal: &Removal) -> Result<(Removal, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, removal: &Removal) -> Result<(Removal, Preview), Failure> {
         let name = &removal.name;
         let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
         let mut preview =
@@ -200,19 +199,24 @@ impl ForRows for Remove {
 }
 
 /// Asks the leader how a member could leave. Fails if not even force would remove it.
-async fn departure(client: &Client, view: &View, members: &MembersReply, node: NodeId) -> Result<Departure, Failure> {
-    let no_quorum = checks::member_change(client, view, members, Some(MemberChange::Remove(node.0))).await?;
+async fn departure(
+    client: &Client,
+    snapshot: &Snapshot,
+    members: &MembersReply,
+    node: NodeId,
+) -> Result<Departure, Failure> {
+    let no_quorum = checks::member_change(client, snapshot, members, Some(MemberChange::Remove(node.0))).await?;
     if let Some(voters) = no_quorum {
         return Ok(Departure::LosesQuorum(voters));
     }
-    if !view.health().has_several_groups() {
+    if !snapshot.health.has_several_groups() {
         return Ok(Departure::KeepsQuorum);
     }
-    let verdict = checks::placing(client, view, Placing::Drain(node.0)).await?;
+    let verdict = checks::placing(client, snapshot, Placing::Drain(node.0)).await?;
     match verdict.no_spare {
         None => Ok(Departure::AfterDrain),
         Some(why) if verdict.node_responds => Err(why.into()),
-        Some(why) => Ok(Departure::Unreplaced { why, replicas: drain::replicas(view, node) }),
+        Some(why) => Ok(Departure::Unreplaced { why, replicas: drain::replicas(snapshot, node) }),
     }
 }
 

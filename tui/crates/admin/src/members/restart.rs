@@ -6,11 +6,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
 use futures_util::future::join_all;
-use raftdeck_cluster::health::{
-    Disruption,
-    groups::Group,
-    quorum::{Nodes, is_frozen},
-    reports,
+use raftdeck_cluster::{
+    health::{
+        Disruption,
+        groups::Group,
+        quorum::{Nodes, is_frozen},
+        reports,
+    },
+    snapshot::Snapshot,
 };
 use raftdeck_placement::{Obstacle, ObstacleKind, Readiness, RestartStep, next_restart};
 use raftdeck_shared::{
@@ -25,13 +28,12 @@ use crate::{
     command::{
         Adjustable, Chosen, ForRows,
         change::{Change, Risk, Statuses},
-        cluster::Cluster,
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
         words,
     },
     connect::{
-        Target, View,
+        Target,
         poll::{self, Seen},
         ready,
     },
@@ -82,7 +84,7 @@ impl Change for Restart {
     }
 
     /// The console restarts a single node only if that is down: a running one would be stopped without a question.
-    fn check_in_console(&self, cluster: &Cluster) -> Result<(), Failure> {
+    fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure> {
         match &self.node {
             Some(name) if cluster.is_local && is_in_use(cluster, name)? => {
                 Err(format!("{name} is already running; `restart --rolling` restarts running nodes").into())
@@ -101,7 +103,7 @@ impl Change for Restart {
         Ok(())
     }
 
-    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         if !cluster.is_local {
             return Err(NOT_LOCAL.into());
         }
@@ -148,7 +150,7 @@ impl ForRows for Restart {
 }
 
 /// The order is no part of the plan, because each restart changes which node can be spared.
-fn plan_rolling(cluster: &Cluster, timeout: Duration) -> (Plan, Preview) {
+fn plan_rolling(cluster: &Snapshot, timeout: Duration) -> (Plan, Preview) {
     let health = &cluster.health;
     let mut preview =
         Preview::new("Restart all nodes, one after the other?", cluster.quorum(), "all nodes run as new processes");
@@ -176,7 +178,7 @@ fn plan_rolling(cluster: &Cluster, timeout: Duration) -> (Plan, Preview) {
 }
 
 /// Whether a node answers, or is part of a quorum that needs it although only the other nodes reach it.
-fn is_in_use(cluster: &Cluster, name: &str) -> Result<bool, String> {
+fn is_in_use(cluster: &Snapshot, name: &str) -> Result<bool, String> {
     let node = cluster.node(name)?;
     Ok(node.check_reachable().is_ok() || node.id.is_some_and(|id| cluster.health.needs(id)))
 }
@@ -237,18 +239,18 @@ async fn next<'a>(
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
         let down = own().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect_set();
-        let view = View::gather(target).await;
-        let health = view.health();
+        let snapshot = target.ask().await.snapshot();
+        let health = &snapshot.health;
         let groups: Vec<Readiness> =
-            health.groups().iter().map(|group| readiness(&view, group, &mut commits)).collect();
-        if view.statuses().next().is_none() && left.is_disjoint(&down) {
+            health.groups().iter().map(|group| readiness(&snapshot, group, &mut commits)).collect();
+        if snapshot.statuses().next().is_none() && left.is_disjoint(&down) {
             return Ok(Seen::NotYet("no node answers, so none is known to be spare".into()));
         }
         match next_restart(&left, restarted, &down, &groups) {
             // Followers that are ready reach their leader, but may not reach each other.
             RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => Ok(Seen::NotYet(format!(
                 "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
-                view.name_of(node.0)
+                snapshot.name(node)
             ))),
             RestartStep::Restart(node) => Ok(Seen::Done(directory.file.by_id(node))),
             RestartStep::Done => Ok(Seen::Done(None)),
@@ -257,14 +259,15 @@ async fn next<'a>(
             }
             // The plan did not know of this pause, so the user of the console has not agreed to it.
             RestartStep::Interrupt(obstacle) if !target.caller.is_command_line() => {
-                Err(format!("{}; `raftdeck restart --rolling` restarts it anyway", describe(&view, obstacle)).into())
+                Err(format!("{}; `raftdeck restart --rolling` restarts it anyway", describe(&snapshot, obstacle))
+                    .into())
             }
             RestartStep::Interrupt(obstacle) => {
-                target.caller.tell(&format!("warning: {}", describe(&view, obstacle)));
+                target.caller.tell(&format!("warning: {}", describe(&snapshot, obstacle)));
                 Ok(Seen::Done(directory.file.by_id(obstacle.node)))
             }
             RestartStep::Wait(obstacle) => {
-                Ok(Seen::NotYet(format!("{}; waited {}", describe(&view, obstacle), format_duration(timeout))))
+                Ok(Seen::NotYet(format!("{}; waited {}", describe(&snapshot, obstacle), format_duration(timeout))))
             }
         }
     })
@@ -272,9 +275,9 @@ async fn next<'a>(
 }
 
 /// `commits` keeps what each group had committed when it was first seen with a leader. A replica that has so much has caught up.
-fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -> Readiness {
+fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -> Readiness {
     let commit = group.leader.map(|_| *commits.entry(group.id).or_insert(group.commit));
-    let ready = view.statuses().filter(|status| {
+    let ready = snapshot.statuses().filter(|status| {
         let node = NodeId(status.node);
         let follows = reports::replica(status, group.id).is_some_and(|own| {
             own.in_touch && own.term == group.term && commit.is_some_and(|commit| own.commit >= commit)
@@ -287,7 +290,8 @@ fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -
         wanted.insert(to);
     }
     // With one group there is no table, and a voter that has lost its disk is a learner for a while.
-    let learners = view.newest().and_then(|status| status.membership.as_ref()).filter(|_| group.id == GroupId::FIRST);
+    let learners =
+        snapshot.newest().and_then(|status| status.membership.as_ref()).filter(|_| group.id == GroupId::FIRST);
     let promoted = learners.iter().flat_map(|all| &all.learners).filter(|learner| learner.promote);
     wanted.extend(promoted.map(|learner| NodeId(learner.node)));
     Readiness {
@@ -301,10 +305,10 @@ fn readiness(view: &View, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -
     }
 }
 
-fn describe(view: &View, Obstacle { group, node, kind }: Obstacle) -> String {
-    let name = view.name_of(node.0);
+fn describe(snapshot: &Snapshot, Obstacle { group, node, kind }: Obstacle) -> String {
+    let name = snapshot.name(node);
     let group =
-        if view.health().has_several_groups() { format!("group {}", group.0) } else { "the cluster".to_owned() };
+        if snapshot.health.has_several_groups() { format!("group {}", group.0) } else { "the cluster".to_owned() };
     match kind {
         ObstacleKind::NoLeader => format!("{group} has no leader"),
         ObstacleKind::Behind => format!("{name} has not caught up with {group}"),

@@ -1,13 +1,13 @@
 //! `snapshot`: a node saves its state and drops the log entries that it no longer needs.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::{Node, Snapshot};
 use serde_json::json;
 
 use crate::{
     command::{
         Adjustable,
         change::{Change, Statuses},
-        cluster::{Cluster, Node},
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
     },
@@ -16,14 +16,14 @@ use crate::{
 };
 
 #[derive(Clone, Debug, PartialEq, Args)]
-pub struct Snapshot {
+pub struct TakeSnapshot {
     /// Name of the node
     node: String,
     #[command(flatten)]
     group: InGroup,
 }
 
-impl Change for Snapshot {
+impl Change for TakeSnapshot {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Required;
@@ -36,7 +36,7 @@ impl Change for Snapshot {
         Ok(())
     }
 
-    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         cluster.health.find_group(self.group.id())?;
         let node = cluster.node(&self.node)?;
         node.check_reachable()?;

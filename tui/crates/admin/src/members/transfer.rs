@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::{LeaderMove, place_request},
@@ -14,7 +15,6 @@ use crate::{
     command::{
         Adjustable, Chosen, ForRows,
         change::{Change, Statuses},
-        cluster::Cluster,
         execute::{ActionKind, Context, Impact, Outcome, Roles, Runs, roles},
         preview::Preview,
         words,
@@ -60,7 +60,7 @@ impl Change for Transfer {
         Ok(())
     }
 
-    fn plan(&self, cluster: &Cluster, (): &()) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let health = &cluster.health;
         let group = health.find_group(self.group.id())?;
         let to = cluster.id(&self.node)?;
@@ -138,7 +138,7 @@ impl Transfer {
 async fn place_leader(target: &Target, id: GroupId, to: NodeId, name: &str) -> Result<u64, Failure> {
     let group = id.0;
     let index = placing::change(target, place_request::Change::Leader(LeaderMove { group, to: to.0 })).await?;
-    placing::until(target, index, PLACEMENT_TIMEOUT, |view| match view.health().find_group(id)? {
+    placing::until(target, index, PLACEMENT_TIMEOUT, |snapshot| match snapshot.health.find_group(id)? {
         row if row.wanted_leader != Some(to) => Err(format!(
             "the controller undid the transfer: with {name} leading group {group}, the leaders are not balanced"
         )

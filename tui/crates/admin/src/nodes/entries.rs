@@ -8,7 +8,6 @@ use raftdeck_text::tone::Tone;
 use serde_json::{Value, json};
 
 use crate::{
-    connect::node_names::find_node,
     failure::Failure,
     list::{reader::Reader, row::Row, table::Columns},
 };
@@ -25,8 +24,8 @@ pub async fn read(
     newest: u64,
     count: u64,
 ) -> Result<LogRangeReply, Failure> {
-    let node = find_node(&reader.routes().await?.nodes, node, |node| node.name.clone(), |node| Some(node.id?.0))?;
-    if !node.answers {
+    let node = reader.snapshot().await?.node(node)?;
+    if !node.answers() {
         return Err(format!("{} does not answer", node.name).into());
     }
     let range = |from: u64, limit: u64| {

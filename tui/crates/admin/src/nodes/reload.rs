@@ -2,13 +2,14 @@
 
 use clap::Args;
 use futures_util::future::join_all;
+use raftdeck_cluster::snapshot::{Node, Snapshot};
 use raftdeck_shared::plain::plain;
 use serde_json::json;
 use tonic::Code;
 
 use crate::{
-    command::{ActionKind, Change, Cluster, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
-    connect::{Row, View, one_node},
+    command::{ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Statuses, roles},
+    connect::one_node,
     failure::Failure,
 };
 
@@ -24,18 +25,18 @@ impl Change for Reload {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = View;
+    type Facts = Snapshot;
     /// The name and the address of each node.
     type Plan = Vec<(String, String)>;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        View::gather(&context.target()?).await.reached()
+        context.target()?.snapshot().await
     }
 
-    fn plan(&self, _: &Cluster, view: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
-        let rows = self.select(view)?;
-        let names = Vec::from_iter(rows.iter().map(|row| row.name()));
-        let silent = Vec::from_iter(rows.iter().filter(|row| row.status.is_none()).map(|row| row.name()));
+    fn plan(&self, _: &Snapshot, snapshot: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+        let rows = self.select(snapshot)?;
+        let names = Vec::from_iter(rows.iter().map(|row| row.name.clone()));
+        let silent = Vec::from_iter(rows.iter().filter(|row| !row.answers()).map(|row| row.name.clone()));
         let nodes = if self.nodes.is_empty() { "all nodes".to_owned() } else { names.join(", ") };
         let now = format!("{} of {} answer", rows.len() - silent.len(), rows.len());
         let after = "each has the handlers and certificates of its own files";
@@ -46,7 +47,7 @@ impl Change for Reload {
         if !silent.is_empty() {
             preview.partial_failure = Some(format!("not reachable: {}", silent.join(", ")));
         }
-        Ok((rows.iter().map(|row| (row.name(), row.member.api.clone())).collect(), preview))
+        Ok((rows.iter().map(|row| (row.name.clone(), row.api.clone())).collect(), preview))
     }
 
     async fn apply(&self, members: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
@@ -80,12 +81,11 @@ impl Change for Reload {
 }
 
 impl Reload {
-    fn select<'a>(&self, view: &'a View) -> Result<Vec<&'a Row>, String> {
+    fn select<'a>(&self, snapshot: &'a Snapshot) -> Result<Vec<&'a Node>, String> {
         if !self.nodes.is_empty() {
-            return self.nodes.iter().map(|name| view.row(name)).collect();
+            return self.nodes.iter().map(|name| snapshot.node(name)).collect();
         }
         // The cluster file may still list a node that was removed.
-        let is_gone = |row: &Row| row.status.is_none() && row.id().and_then(|id| view.has_member(id)) == Some(false);
-        Ok(view.rows.iter().filter(|row| !is_gone(row)).collect())
+        Ok(snapshot.present().collect())
     }
 }

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use raftdeck_cluster::diagnosis;
+use raftdeck_cluster::{diagnosis, snapshot::Snapshot};
 use raftdeck_shared::{
     cluster::{ClusterFile, Text},
     plain::plain,
@@ -23,7 +23,7 @@ use crate::{
     certificates,
     cluster::status::Status,
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::{Target, View},
+    connect::Target,
     failure::Failure,
     faults::list::Faults,
     list::sources::{Incidents, List},
@@ -64,10 +64,10 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
         fs::create_dir(&directory)
             .map_err(|error| format!("{}: {error}; `--output -` prints the report", directory.display()))?;
     }
-    let view = View::gather(target).await;
-    let findings = view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
+    let snapshot = target.ask().await.snapshot();
+    let findings = diagnosis::diagnose(&snapshot);
     let found: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
-    let builds = sqlite_builds(&view);
+    let builds = sqlite_builds(&snapshot);
     let sqlite: String = builds.iter().map(|build| format!("{build}\n")).collect();
     let mut files = vec![("machine.txt", machine() + &sqlite), ("problems.txt", found.clone())];
     if let Some(file) = &target.file {
@@ -136,13 +136,13 @@ impl fmt::Display for SqliteBuild {
 }
 
 /// Leaves out the nodes that do not answer, and those of releases that do not report their build.
-fn sqlite_builds(view: &View) -> Vec<SqliteBuild> {
+fn sqlite_builds(snapshot: &Snapshot) -> Vec<SqliteBuild> {
     let mut builds: Vec<SqliteBuild> = Vec::new();
-    for status in view.statuses() {
+    for status in snapshot.statuses() {
         let mut words = status.sqlite.split_whitespace().map(plain);
         let Some(version) = words.next() else { continue };
         let options: Vec<String> = words.collect();
-        let node = view.name_of(status.node);
+        let node = snapshot.name(status.id());
         match builds.iter_mut().find(|build| build.version == version && build.options == options) {
             Some(build) => build.nodes.push(node),
             None => builds.push(SqliteBuild { nodes: vec![node], version, options }),

@@ -1,11 +1,14 @@
 //! The problems of the past and the present, from the journals of the nodes.
 
-use raftdeck_cluster::diagnosis::incidents::{History, Incident, Present};
+use raftdeck_cluster::diagnosis::{
+    diagnose,
+    incidents::{History, Incident},
+};
 use raftdeck_shared::wire::{JournalRequest, journal_client::JournalClient};
 
 use super::rows;
 use crate::{
-    connect::{Target, View, one_node},
+    connect::{Target, one_node},
     failure::Failure,
     list::{
         reader::{Missing, Partial, Reader},
@@ -19,18 +22,16 @@ pub const COLUMNS: Columns =
 
 /// The journals of the others tell of a node that is down, so that one does not count as missing.
 pub async fn read(target: &Target) -> Result<Partial<Vec<Incident>>, Failure> {
-    let view = View::gather(target).await.reached()?;
+    let snapshot = target.snapshot().await?;
     let reader = Reader::of(target)?;
     let mut history = History::default();
     let mut missing = Vec::new();
-    for row in view.rows.iter().filter(|row| row.status.is_some()) {
-        if let Err(why) = add_journal(&mut history, &reader, &row.member.api).await {
-            missing.push(Missing { source: row.name(), why: why.message().to_owned() });
+    for row in snapshot.nodes.iter().filter(|row| row.answers()) {
+        if let Err(why) = add_journal(&mut history, &reader, &row.api).await {
+            missing.push(Missing { source: row.name.clone(), why: why.message().to_owned() });
         }
     }
-    let findings = &view.findings(target.file.as_ref().map(|file| &*file.cluster_id));
-    let statuses = &Vec::from_iter(view.statuses());
-    Ok(Partial { found: history.incidents(Present { statuses, findings, name_of: &|id| view.name_of(id) }), missing })
+    Ok(Partial { found: history.incidents(&snapshot, &diagnose(&snapshot)), missing })
 }
 
 async fn add_journal(history: &mut History, reader: &Reader, address: &str) -> Result<(), Failure> {

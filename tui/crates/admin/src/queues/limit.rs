@@ -1,6 +1,7 @@
 //! `limit`: how many jobs of a queue run, start or wait.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::Client,
     wire::{QueueLimits, Rate, SetLimitsRequest, call},
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Cluster, Context, ForRows, Merge, Preview, Statuses,
+        Change, Chosen, Context, ForRows, Merge, Preview, Statuses,
         condition::Condition,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
         preview::Difference,
@@ -171,13 +172,13 @@ impl Change for Limit {
             context.for_preview(releases::check(&context.target()?, request)).await?;
         }
         let reader = Reader::of(&context.target()?)?;
-        let read = async { of_partitions(&reader.client, &self.queue, reader.routes().await?.group_count()).await };
+        let read = async { of_partitions(&reader.client, &self.queue, reader.snapshot().await?.group_count()).await };
         let old = async { if self.merge.is_set { read.await.map(Some) } else { context.for_warning(read).await } };
         let (old, unknown_queue) = tokio::join!(old, names::unknown_queue(context, &self.queue));
         Ok(Facts { old: old?, unknown_queue })
     }
 
-    fn plan(&self, _: &Cluster, facts: &Facts) -> Result<(Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Facts) -> Result<(Plan, Preview), Failure> {
         let Some([old, other_partitions @ ..]) = facts.old.as_deref() else {
             return Ok((Plan { old: None, new: self.named()? }, Preview::default()));
         };

@@ -50,7 +50,11 @@ pub async fn read(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
         .of_all_groups(|client, timeout| async move { client.limits(timeout).await }, LimitsReply::append)
         .await?;
     let has_partitions = all.found.queues.iter().any(|limits| limits.queue.contains('@'));
-    if has_partitions && reader.routes().await?.group_count() > 1 { compare_partitions(reader).await } else { Ok(all) }
+    if has_partitions && reader.snapshot().await?.group_count() > 1 {
+        compare_partitions(reader).await
+    } else {
+        Ok(all)
+    }
 }
 
 /// A `limit` that has failed may have reached only some partitions of its queue.
@@ -60,7 +64,7 @@ async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Fai
         all.waits.extend(next.waits);
     };
     let mut read = reader.of_each_group(|client, timeout| async move { client.limits(timeout).await }, gather).await?;
-    let group_count = reader.routes().await?.group_count();
+    let group_count = reader.snapshot().await?.group_count();
     let have_all_answered = read.missing.is_empty();
     read.found.queues.order_by(|a, b| a.queue.cmp(&b.queue));
     for parts in read.found.queues.chunk_by(|a, b| a.queue == b.queue) {
@@ -77,7 +81,7 @@ async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Fai
 
 /// Reads the limits of one queue from its own group, so that no other group has to answer.
 pub async fn of_queue(reader: &Reader, queue: &str) -> Result<QueueLimits, Failure> {
-    let groups = GroupSet::of_queue(queue, reader.routes().await?.group_count());
+    let groups = GroupSet::of_queue(queue, reader.snapshot().await?.group_count());
     let group = groups.iter().next().expect("a queue has a group");
     let all = reader.client.in_group(group).limits(reader.timeout).await?.queues;
     Ok(all.into_iter().find(|limits| limits.queue == queue).unwrap_or_default())

@@ -1,6 +1,7 @@
 //! `pause` and `resume`: whether workers get the jobs of a queue.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_jobs::JobState;
 use raftdeck_shared::wire::PauseQueueReply;
 use raftdeck_types::{Subject, queue_name};
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     command::{
-        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        Change, Chosen, Context, ForRows, Preview, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
         words,
     },
@@ -52,7 +53,7 @@ impl Named {
         queue_name(Subject::QueueName, name)?;
         let with_leaders = async {
             // Any replica has a status. Like the change, this read needs the leader of each group of the queue.
-            limit_rows::of_partitions(&reader.client, name, reader.routes().await?.group_count()).await?;
+            limit_rows::of_partitions(&reader.client, name, reader.snapshot().await?.group_count()).await?;
             rows::read(reader, usize::MAX).await
         };
         let listed = match context.for_preview(with_leaders).await? {
@@ -112,7 +113,7 @@ impl Change for Pause {
     async fn read(&self, context: &Context) -> Result<Named, Failure> {
         let name = &self.queue;
         let reader = Reader::of(&context.target()?)?;
-        let is_node = reader.routes().await?.nodes.iter().any(|node| node.name == *name);
+        let is_node = reader.snapshot().await?.present().any(|node| node.name == *name);
         // Nearly always, the operator means the node.
         if is_node && rows::read(&reader, usize::MAX).await?.found.iter().all(|queue| queue.name != *name) {
             let freeze = format!("to freeze the node, use `raftdeck freeze {name}`");
@@ -121,7 +122,7 @@ impl Change for Pause {
         Named::read(name, &reader, context).await
     }
 
-    fn plan(&self, _: &Cluster, named: &Named) -> Result<((), Preview), Failure> {
+    fn plan(&self, _: &Snapshot, named: &Named) -> Result<((), Preview), Failure> {
         let question = format!("Pause queue {}? No new jobs will start.", self.queue);
         let after = format!("{} running jobs finish; the others wait until you resume", named.count(JobState::Running));
         let mut preview = named.preview(question, after);
@@ -166,7 +167,7 @@ impl Change for Resume {
         Named::read(&self.queue, &Reader::of(&context.target()?)?, context).await
     }
 
-    fn plan(&self, _: &Cluster, named: &Named) -> Result<((), Preview), Failure> {
+    fn plan(&self, _: &Snapshot, named: &Named) -> Result<((), Preview), Failure> {
         let available = named.count(JobState::Available);
         let mut preview =
             named.preview(format!("Resume queue {}?", self.queue), format!("{} can start", count_jobs(available)));

@@ -73,7 +73,7 @@ pub struct Queue {
 
 /// Reads at most `pages_max` pages of each group, beside its busiest queues.
 pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue>>, Failure> {
-    let count = reader.routes().await?.group_count();
+    let count = reader.snapshot().await?.group_count();
     let groups = Vec::from_iter(GroupSet::all(count).iter());
     let reads = Vec::from_iter(groups.iter().map(|group| of_group(reader, *group, pages_max)));
     let mut queues: BTreeMap<String, Queue> = BTreeMap::new();
@@ -109,7 +109,7 @@ pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue
 
 /// Returns a status to which the further pages of queues are added. It may list a queue twice.
 async fn of_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<NodeStatus, Failure> {
-    let to = (&*reader.routes().await?.server(group)?.api, Some(group));
+    let to = (&*reader.snapshot().await?.server(group)?.api, Some(group));
     let ask = |queues_after| {
         reader.admin(
             to,

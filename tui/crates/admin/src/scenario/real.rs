@@ -12,7 +12,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use raftdeck_cluster::health::groups;
+use raftdeck_cluster::{
+    health::groups,
+    snapshot::{self, Node, Snapshot, Status},
+};
 use raftdeck_scenario::{
     group_rows::{GroupRow, GroupRows},
     shell::ShellLine,
@@ -34,8 +37,8 @@ use super::{
     host::RealHost,
 };
 use crate::{
-    command::{self, cluster, verbs::Verbs},
-    connect::{CALL_TIMEOUT, Row, Target, View, one_node, ready, time::Stopwatch},
+    command::{self, verbs::Verbs},
+    connect::{CALL_TIMEOUT, Target, one_node, ready, time::Stopwatch},
     faults::kill,
     launch::{ClusterDirectory, bit_flip::flip_jobs},
 };
@@ -117,8 +120,8 @@ impl Real {
         }
     }
 
-    fn view(&self) -> View {
-        self.runtime.block_on(View::gather_with_timeout(&self.target, DOWN_AFTER))
+    fn snapshot(&self) -> Snapshot {
+        self.runtime.block_on(self.target.ask_with_timeout(DOWN_AFTER)).snapshot()
     }
 
     /// The folder as it is now: nodes may have joined.
@@ -130,25 +133,26 @@ impl Real {
     /// The folder, if faults are enabled for these nodes. A node cannot refuse what is done to its files, so it is checked here.
     fn directory_to_damage(&self, what: &str, nodes: &[NodeId]) -> Result<ClusterDirectory, Stop> {
         let directory = self.directory(what)?;
-        let view = self.view();
-        let is_enabled_in_cluster = directory.file.enable_faults || view.statuses().any(|status| status.faults_enabled);
+        let snapshot = self.snapshot();
+        let is_enabled_in_cluster =
+            directory.file.enable_faults || snapshot.statuses().any(|status| status.faults_enabled);
         for node in nodes {
-            let status = view.statuses().find(|status| status.node == node.0);
+            let status = snapshot.statuses().find(|status| status.node == node.0);
             if !status.map_or(is_enabled_in_cluster, |status| status.faults_enabled) {
-                return Err(unexpected(format!("{node}: {}", cluster::FAULTS_OFF)));
+                return Err(unexpected(format!("{node}: {}", snapshot::FAULTS_OFF)));
             }
         }
         Ok(directory)
     }
 
-    fn row(&self, node: NodeId) -> Result<Row, Stop> {
-        let row = self.view().rows.into_iter().find(|row| row.id() == Some(node.0));
+    fn row(&self, node: NodeId) -> Result<Node, Stop> {
+        let row = self.snapshot().nodes.into_iter().find(|row| row.id == Some(node));
         row.ok_or_else(|| unexpected(format!("there is no {node}")))
     }
 
     fn api(&self, node: NodeId) -> Result<String, Stop> {
         let known = self.target.members.iter().find(|member| member.id == Some(node.0));
-        known.map_or_else(|| Ok(self.row(node)?.member.api), |member| Ok(member.api.clone()))
+        known.map_or_else(|| Ok(self.row(node)?.api), |member| Ok(member.api.clone()))
     }
 
     /// Runs a command of the operator, in the words of the command line.
@@ -157,10 +161,10 @@ impl Real {
         let target = self.target_now()?;
         if command.names_leader() {
             let until = self.elapsed() + LEADER_TIMEOUT;
-            while self.view().leader().is_none() && self.elapsed() < until {
+            while self.snapshot().leader().is_none() && self.elapsed() < until {
                 self.sleep(LOOK_EVERY)?;
             }
-            let cluster = self.runtime.block_on(command::Cluster::gather(&target));
+            let cluster = self.runtime.block_on(target.snapshot());
             let resolved = cluster.and_then(|cluster| command.with_leader(&cluster, None));
             command = resolved.map_err(|failure| unexpected(failure.message()))?;
         }
@@ -174,7 +178,7 @@ impl Real {
             self.has_shell_faults |= line.action.is_fault();
             return self.operate(&line.words());
         }
-        let node = line.value("--node").map(|name| self.view().row(name).map(Row::id)).transpose();
+        let node = line.value("--node").map(|name| self.snapshot().node(name).map(|node| Some(node.id?.0))).transpose();
         let node = node.map_err(Stop::Unexpected)?.flatten().map(NodeId);
         let before = node.and_then(|node| self.last(node));
         let command = self.verbs.parse(&line.words()).map_err(Stop::Unexpected)?;
@@ -215,12 +219,12 @@ impl Real {
     }
 
     fn heal_listed(&self, nodes: &[NodeId], is_meant: impl Fn(&wire::Fault) -> bool) -> Result<(), Stop> {
-        let view = self.view();
-        let is_named = |row: &&Row| nodes.is_empty() || nodes.iter().any(|node| row.id() == Some(node.0));
-        let heal = view.rows.iter().filter(is_named).filter_map(|row| {
-            let faults = &row.status.as_ref()?.faults;
+        let snapshot = self.snapshot();
+        let is_named = |row: &&Node| nodes.is_empty() || nodes.iter().any(|node| row.id == Some(*node));
+        let heal = snapshot.nodes.iter().filter(is_named).filter_map(|row| {
+            let faults = &row.status()?.faults;
             let ids: Vec<u64> = faults.iter().filter(|fault| is_meant(fault)).map(|fault| fault.id).collect();
-            (!ids.is_empty()).then(|| one_node::heal(&self.target.credentials, &row.member.api, ids))
+            (!ids.is_empty()).then(|| one_node::heal(&self.target.credentials, &row.api, ids))
         });
         let healed: Result<Vec<_>, _> = self.runtime.block_on(join_all(heal)).into_iter().collect();
         healed.map(drop).map_err(|status| unexpected(one_node::why(&status)))
@@ -248,7 +252,7 @@ impl Real {
                 self.clients.operate(command, self.target_now()?);
             }
             Request::Remove(old) => {
-                let command = operate(&["remove", &self.row(*old)?.name(), "--force"])?;
+                let command = operate(&["remove", &self.row(*old)?.name, "--force"])?;
                 self.clients.operate(command, self.target_now()?);
             }
             Request::Voters(_) => return Err(unexpected("real nodes are added and removed one at a time")),
@@ -321,9 +325,9 @@ impl Real {
 
     /// Ends processes, all at the same time. One that has ended already stays as it is.
     fn kill(&self, nodes: &[NodeId]) -> Result<(), Stop> {
-        let view = self.view();
-        let is_named = |row: &&Row| nodes.iter().any(|node| row.id() == Some(node.0)) && row.status.is_some();
-        let kills = view.rows.iter().filter(is_named).map(|row| kill::kill(&self.target, row));
+        let snapshot = self.snapshot();
+        let is_named = |row: &&Node| nodes.iter().any(|node| row.id == Some(*node)) && row.answers();
+        let kills = snapshot.nodes.iter().filter(is_named).map(|row| kill::kill(&self.target, row));
         self.runtime
             .block_on(join_all(kills))
             .into_iter()
@@ -358,8 +362,8 @@ impl Real {
     }
 
     fn cut(&self, left: &[NodeId], right: &[NodeId], one_way: bool) -> Result<(), Stop> {
-        let view = self.view();
-        let names = |side: &[NodeId]| side.iter().map(|node| view.name_of(node.0)).collect::<Vec<_>>().join(",");
+        let snapshot = self.snapshot();
+        let names = |side: &[NodeId]| snapshot.names(side, ",");
         let (left, right) = (names(left), names(right));
         let mut words = vec!["cut", &left];
         if !right.is_empty() {
@@ -489,8 +493,8 @@ impl World for Real {
     }
 
     fn nodes(&mut self) -> Nodes {
-        let rows = self.view().rows.into_iter();
-        rows.filter_map(|row| Some((NodeId(row.id()?), row.status))).collect_map()
+        let rows = self.snapshot().nodes.into_iter();
+        rows.filter_map(|row| Some((row.id?, row.status().map(Status::message).cloned()))).collect_map()
     }
 
     fn groups(&mut self) -> GroupRows {
@@ -503,7 +507,7 @@ impl World for Real {
             let state = if leader == wanted_leader { state } else { state.max(groups::State::Moving) };
             (id, GroupRow { leader, replicas, state: state.to_string() })
         };
-        let health = self.view().health();
+        let health = self.snapshot().health;
         if health.has_several_groups() {
             health.groups().iter().cloned().map(row).collect_map()
         } else {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_jobs::{CatchUp, ClockChange, Cron, Overlap, ScheduleRefusal, Timing};
 use raftdeck_shared::{
     client::Client,
@@ -17,9 +18,7 @@ use super::{
     stored::{Definition, Stored, checked_client, find},
 };
 use crate::{
-    command::{
-        ActionKind, Change, Cluster, Context, Difference, Impact, Merge, Outcome, Preview, Roles, Statuses, roles,
-    },
+    command::{ActionKind, Change, Context, Difference, Impact, Merge, Outcome, Preview, Roles, Statuses, roles},
     connect::CALL_TIMEOUT,
     failure::Failure,
     jobs::{
@@ -188,7 +187,7 @@ impl Change for Add {
         Some(&self.name)
     }
 
-    fn check_in_console(&self, _: &Cluster) -> Result<(), Failure> {
+    fn check_in_console(&self, _: &Snapshot) -> Result<(), Failure> {
         refuse_stdin(self.payload.as_deref())
     }
 
@@ -206,7 +205,7 @@ impl Change for Add {
         Ok(AddFacts { payload, stored })
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let shown = facts.stored.as_ref().map(Stored::definition);
         let old = shown.clone().flatten();
         let is_merged = self.merge.is_set && old.is_some();

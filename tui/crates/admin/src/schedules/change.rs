@@ -1,6 +1,7 @@
 //! The commands that act on an existing schedule. Each sends one `ChangeSchedule` request.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::ClientError,
     states,
@@ -15,8 +16,7 @@ use super::{
 };
 use crate::{
     command::{
-        ActionKind, Change, Chosen, Cluster, Context, ForRows, Impact, Outcome, Preview, Risk, Roles, Statuses, roles,
-        words,
+        ActionKind, Change, Chosen, Context, ForRows, Impact, Outcome, Preview, Risk, Roles, Statuses, roles, words,
     },
     connect::{CALL_TIMEOUT, releases},
     failure::Failure,
@@ -45,7 +45,7 @@ impl Change for Pause {
         context.for_preview(existing(context, &self.name)).await
     }
 
-    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(status) = status else { return Ok((None, Preview::default())) };
         let after = "its times are left out until it is resumed";
         let preview = Preview::new(format!("Pause schedule {}?", self.name), describe(status), after);
@@ -91,7 +91,7 @@ impl Change for Resume {
         context.for_preview(existing(context, &self.name)).await
     }
 
-    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(status) = status else { return Ok((None, Preview::default())) };
         let after = "its next times get jobs again";
         let preview = Preview::new(format!("Resume schedule {}?", self.name), describe(status), after);
@@ -133,7 +133,7 @@ impl Change for Remove {
         context.for_preview(existing(context, &self.name)).await
     }
 
-    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(status) = status else { return Ok((None, Preview::default())) };
         let after = "the schedule and its history are gone; its jobs stay";
         let preview = Preview::new(format!("Remove schedule {}?", self.name), describe(status), after);
@@ -177,7 +177,7 @@ impl Change for Run {
         context.for_preview(existing(context, &self.name)).await
     }
 
-    fn plan(&self, _: &Cluster, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, status: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let Some(status) = status else { return Ok((None, Preview::default())) };
         let after = effect_of_run(status);
         let preview = Preview::new(format!("Run schedule {} now?", self.name), describe(status), after);
@@ -252,7 +252,7 @@ impl Change for Backfill {
         Ok(BackfillFacts { status, read_at_ms: values::now_ms() })
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let range = TimeRange { from_ms: self.from.unix_ms, until_ms: self.to.map_or(u64::MAX, |to| to.unix_ms) };
         if range.from_ms > range.until_ms {
             return Err("the start of the backfill is after its end".into());

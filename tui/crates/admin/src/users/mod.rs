@@ -8,6 +8,7 @@ pub mod share;
 use std::time::Duration;
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     cluster::check_name,
     identity::Role,
@@ -29,8 +30,8 @@ use self::{
 };
 use crate::{
     command::{
-        ActionKind, Change, Chosen, Cluster, Context, Difference, Execute, ForRows, Impact, Merge, Outcome, Preview,
-        Risk, Roles, Shown, Statuses, roles, words,
+        ActionKind, Change, Chosen, Context, Difference, Execute, ForRows, Impact, Merge, Outcome, Preview, Risk,
+        Roles, Shown, Statuses, roles, words,
     },
     failure::Failure,
     list::{Table, object::ObjectId, row::Row},
@@ -181,7 +182,7 @@ impl Change for Set {
         Facts::with_list(context, &self.name, Asked::Set(grant), list).await
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let name = &self.name;
         let new = self.applied_to(facts.list.as_ref())?;
         let after = format!("{}; also on open connections", describe_grant(&new));
@@ -242,7 +243,7 @@ impl Change for Disable {
         Facts::read(context, &self.name, Asked::Disable(true)).await
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let name = &self.name;
         let (plan, mut preview) =
             facts.plan(format!("Disable user {name}?"), "its tokens are revoked, and its certificates are refused")?;
@@ -289,7 +290,7 @@ impl Change for Remove {
         Facts::read(context, &self.name, Asked::Remove(true)).await
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         facts.require_user()?;
         let after = "its tokens are revoked, and its certificates have their own role";
         let (plan, mut preview) = facts.plan(format!("Remove user {}?", self.name), after)?;
@@ -353,7 +354,7 @@ impl Change for CreateToken {
         Facts::read(context, &self.user, Asked::CreateTokenMs(ms(self.valid_for))).await
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         facts.require_user()?;
         let last_day = day(now_ms().saturating_add(ms(self.valid_for)));
         facts.plan(
@@ -391,7 +392,7 @@ impl Change for RevokeToken {
         Facts::read(context, &self.user, Asked::RevokeToken(self.id.clone())).await
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         facts.require_user()?;
         let token = facts.user().map(|user| self.find_token(user)).transpose()?;
         let question = format!("Revoke token {} of user {}?", self.id, self.user);

@@ -1,6 +1,7 @@
 //! `share`: limits what a user may hold, lists what each holds, and frees it.
 
 use clap::{ArgGroup, Args};
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{FreeShareRequest, Share, ShareUsage};
 use raftdeck_text::{count, nearest::unknown_name};
 use raftdeck_types::{ordered::Order as _, size};
@@ -9,8 +10,8 @@ use serde_json::{Value, json};
 use super::access::AccessList;
 use crate::{
     command::{
-        ActionKind, Change, Cluster, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview, Roles,
-        Statuses, roles,
+        ActionKind, Change, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview, Roles, Statuses,
+        roles,
     },
     connect::CALL_TIMEOUT,
     failure::Failure,
@@ -107,7 +108,7 @@ impl Change for Set {
         Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let new = self.applied_to(&facts.read.clone().unwrap_or_default());
         let question = format!("Set the share of user {}?", self.user);
         let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
@@ -142,7 +143,7 @@ impl Change for Remove {
         Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let new = Share { user: self.user.clone(), ..Share::default() };
         let question = format!("Remove the share of user {}?", self.user);
         let mut preview = facts.read.as_ref().map(|old| preview(question, old, &new)).unwrap_or_default();
@@ -191,7 +192,7 @@ impl Change for Free {
         Ok(UserFacts { read, unknown: unknown_user(context, &self.user).await })
     }
 
-    fn plan(&self, _: &Cluster, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
         let request = FreeShareRequest { user: self.user.clone(), jobs: self.jobs, ..Default::default() };
         let hints = Vec::from_iter(facts.unknown.clone());
         let Some(usage) = &facts.read else { return Ok((request, Preview { hints, ..Preview::default() })) };

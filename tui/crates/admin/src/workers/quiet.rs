@@ -1,6 +1,7 @@
 //! `quiet`: a worker gets no new jobs.
 
 use clap::Args;
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_jobs::WorkerRefusal;
 use raftdeck_shared::wire::{QuietRequest, WorkersReply};
 use raftdeck_text::nearest::nearest;
@@ -8,7 +9,7 @@ use serde_json::json;
 
 use crate::{
     command::{
-        Change, Chosen, Cluster, Context, ForRows, Preview, Statuses,
+        Change, Chosen, Context, ForRows, Preview, Statuses,
         execute::{ActionKind, Impact, Outcome, Roles, roles},
         words,
     },
@@ -45,7 +46,7 @@ impl Change for Quiet {
         }
     }
 
-    fn plan(&self, _: &Cluster, listed: &Self::Facts) -> Result<(QuietRequest, Preview), Failure> {
+    fn plan(&self, _: &Snapshot, listed: &Self::Facts) -> Result<(QuietRequest, Preview), Failure> {
         let quiet = !self.off;
         let request = QuietRequest { worker: self.worker.clone(), quiet, session: None };
         let Some(listed) = listed else { return Ok((request, Preview::default())) };

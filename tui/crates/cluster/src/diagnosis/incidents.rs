@@ -9,12 +9,15 @@ use std::{
 };
 
 use raftdeck_diagnosis::{Identity, Kind, Rank, Severity};
-use raftdeck_shared::wire::{Downtime, JournalRecord, NodeStatus, Problem, ProblemCause};
+use raftdeck_shared::{
+    ids::NodeId,
+    wire::{Downtime, JournalRecord, Problem, ProblemCause},
+};
 use raftdeck_types::ordered::{Collect as _, Order as _};
 use serde_json::Value;
 
 use super::{effects, finding::Finding};
-use crate::health::Health;
+use crate::{health::Health, snapshot::Snapshot};
 
 /// The maximum of problems, of downtimes and of leader gaps that are kept.
 const KEPT_MAX: usize = 5_000;
@@ -134,17 +137,10 @@ struct Absence {
 }
 
 /// The cluster now.
-#[derive(Clone, Copy)]
-pub struct Present<'a> {
-    pub statuses: &'a [&'a NodeStatus],
-    pub findings: &'a [Finding],
-    pub name_of: &'a dyn Fn(u64) -> String,
-}
-
-impl std::fmt::Debug for Present<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Present").field("findings", &self.findings).finish_non_exhaustive()
-    }
+#[derive(Clone, Copy, Debug)]
+struct Present<'a> {
+    snapshot: &'a Snapshot,
+    findings: &'a [Finding],
 }
 
 /// The records from which incidents follow. A record may be added more than once.
@@ -197,7 +193,8 @@ impl History {
     }
 
     /// The newest first.
-    pub fn incidents(&self, present: Present<'_>) -> Vec<Incident> {
+    pub fn incidents(&self, snapshot: &Snapshot, findings: &[Finding]) -> Vec<Incident> {
+        let present = Present { snapshot, findings };
         let mut all = Vec::from_iter(self.problems.values().map(|recorded| self.of_problem(recorded, present)));
         for ((_, node), downtime) in &self.downtimes {
             if downtime.crashed || downtime.until_ms.saturating_sub(downtime.since_ms) >= RESTART_MS_MAX {
@@ -225,7 +222,7 @@ impl History {
                 .reporters
                 .keys()
                 .filter(|node| **node != recorded.problem.node)
-                .map(|node| (present.name_of)(*node))
+                .map(|node| present.snapshot.name(NodeId(*node)))
                 .collect();
         }
         if incident.until_ms != ONGOING {
@@ -233,8 +230,8 @@ impl History {
         }
         let mut current = present.findings.iter().flat_map(Finding::with_effects);
         let is_reported = present
-            .statuses
-            .iter()
+            .snapshot
+            .statuses()
             .flat_map(|status| &status.problems)
             .any(|problem| problem.since_ms == recorded.problem.since_ms && problem.kind == recorded.problem.kind);
         // Without a leader, nobody reports the problems of queues, and nobody knows that they have ended.
@@ -264,14 +261,14 @@ impl History {
             until_ms: downtime.until_ms,
         }));
         // A node that is still down has not recorded that.
-        let answers = |node: u64| present.statuses.iter().any(|status| status.node == node);
-        let reported = present.statuses.iter().flat_map(|status| &status.problems);
+        let answers = |node: u64| present.snapshot.statuses().any(|status| status.node == node);
+        let reported = present.snapshot.statuses().flat_map(|status| &status.problems);
         for problem in reported.filter(|problem| Kind::of(problem).is_connection_failure() && !answers(problem.node)) {
             down.push(Absence { node: problem.node, since_ms: problem.since_ms, until_ms: ONGOING });
         }
 
         let mut incidents = Vec::new();
-        for (group, voters) in voters_by_group(present.statuses) {
+        for (group, voters) in voters_by_group(&present.snapshot.health) {
             let gaps = self.gaps.iter().filter(|(gap, _)| gap.group == group.max(1)).map(|(gap, until_ms)| Absence {
                 node: gap.node,
                 since_ms: gap.since_ms,
@@ -295,13 +292,12 @@ impl History {
 }
 
 fn own_incident(problem: &Problem, until_ms: u64, present: Present<'_>) -> Incident {
-    let node = (present.name_of)(problem.node);
+    let node = present.snapshot.name(NodeId(problem.node));
     Incident { finding: Finding::of(problem, node.clone(), &node), until_ms, is_downtime: false }
 }
 
 /// The only group of a cluster has the number 0, as in its problems.
-fn voters_by_group(statuses: &[&NodeStatus]) -> BTreeMap<u64, BTreeSet<u64>> {
-    let health = Health::of_statuses(statuses.iter().copied());
+fn voters_by_group(health: &Health) -> BTreeMap<u64, BTreeSet<u64>> {
     let mut voters = BTreeMap::new();
     for group in health.groups() {
         let number = if health.has_several_groups() { group.id.0 } else { 0 };
@@ -405,7 +401,7 @@ mod tests {
     }
 
     fn summaries(history: &History) -> Vec<String> {
-        let incidents = history.incidents(Present { statuses: &[], findings: &[], name_of: &|id| format!("n{id}") });
+        let incidents = history.incidents(&Snapshot::default(), &[]);
         incidents.iter().map(|incident| incident.finding.summary()).collect()
     }
 

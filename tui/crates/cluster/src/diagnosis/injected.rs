@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_diagnosis::Kind;
-use raftdeck_shared::wire::{NodeStatus, fault_spec::Fault};
+use raftdeck_shared::wire::fault_spec::Fault;
 use raftdeck_types::ordered::Order as _;
 
 use super::{Finding, Object};
-use crate::faults;
+use crate::{faults, snapshot::Status};
 
 type Nodes = BTreeSet<u64>;
 
@@ -17,7 +17,7 @@ type Nodes = BTreeSet<u64>;
 type Links = BTreeMap<u64, Nodes>;
 
 /// Describes the active faults. The text is empty if there are none.
-pub fn describe(statuses: &[&NodeStatus], name_of: &dyn Fn(u64) -> String) -> String {
+pub fn describe(statuses: &[&Status], name_of: &dyn Fn(u64) -> String) -> String {
     let mut cuts = Links::new();
     let mut one_way_cuts = Links::new();
     let mut link_faults: BTreeMap<String, Links> = BTreeMap::new();
@@ -73,7 +73,7 @@ fn bundles(links: &Links) -> Vec<(Nodes, Nodes)> {
 /// Whether an active fault can have caused a finding. Healing starts no process, so with a node missing it may not bring
 /// the quorum back.
 pub(super) fn explains(
-    statuses: &[&NodeStatus],
+    statuses: &[&Status],
     name_of: &dyn Fn(u64) -> String,
     all_answer: bool,
     finding: &Finding,

@@ -12,44 +12,40 @@ mod quorum;
 use raftdeck_diagnosis::node::NodeSample;
 pub use raftdeck_diagnosis::node::expired_certificate;
 pub use raftdeck_diagnosis::{Kind, Severity};
-use raftdeck_shared::{
-    plain::plain,
-    wire::{NodeStatus, Problem},
-};
+use raftdeck_shared::{ids::NodeId, plain::plain};
+
+use crate::snapshot::{Node, Reach, Snapshot};
 
 pub use self::finding::{Finding, Object, to_json};
 
 /// How this program appears among those that have seen a problem.
 const HERE: &str = "here";
 
-/// A node, as this program has met it.
-#[derive(Clone, Debug)]
-pub struct Witness<'a> {
-    pub id: Option<u64>,
-    pub name: String,
-    /// The error is why this program has no status of it.
-    pub status: Result<&'a NodeStatus, Problem>,
-}
-
 /// Returns the problems, the worst first.
-pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
-    let statuses: Vec<&NodeStatus> = nodes.iter().filter_map(|node| node.status.as_ref().ok().copied()).collect();
+pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
+    // A node that has fallen silent a moment ago has no problem yet, and its last status still counts. Nothing is known about a
+    // node until the first attempt to connect has ended.
+    let has_report = |node: &&Node| node.problem.is_some() || matches!(node.reach, Reach::Up | Reach::Silent);
+    let nodes = Vec::from_iter(snapshot.present().filter(has_report));
+    let usable = nodes.iter().filter(|node| node.problem.is_none());
+    let statuses = Vec::from_iter(usable.filter_map(|node| node.last_status.as_deref()));
     let members = || statuses.iter().flat_map(|status| &status.known);
     let name_of = |id: u64| {
-        let met = nodes.iter().find(|node| node.id == Some(id)).map(|node| node.name.clone());
+        let met = nodes.iter().find(|node| node.id == Some(NodeId(id))).map(|node| node.name.clone());
         let listed = || members().find(|member| member.node == id).map(|member| plain(&member.name));
         met.or_else(listed).unwrap_or_else(|| format!("n{id}"))
     };
     let mut findings = Vec::new();
-    for node in nodes {
-        match &node.status {
-            Err(problem) => {
+    for node in &nodes {
+        match (&node.problem, &node.last_status) {
+            (None, None) => {}
+            (Some(problem), _) => {
                 // A node that has never answered goes by its address.
                 let member = members().find(|member| member.api == node.name);
                 let name = member.map_or_else(|| node.name.clone(), |member| name_of(member.node));
                 merge(&mut findings, Finding::of(problem, name, HERE));
             }
-            Ok(status) => {
+            (None, Some(status)) => {
                 // Nodes of earlier releases do not apply these rules themselves.
                 let evident = NodeSample::of_status(status).problems();
                 // A leader's view of its quorum is for the alerts. All statuses together tell more, and sooner.
@@ -60,7 +56,7 @@ pub fn diagnose(nodes: &[Witness<'_>]) -> Vec<Finding> {
             }
         }
     }
-    quorum::add(&mut findings, &statuses, &name_of);
+    quorum::add(&mut findings, &statuses, snapshot.group, &name_of);
     // A node's own report of its faults lags behind its list of them.
     let faults = injected::describe(&statuses, &name_of);
     findings.retain(|finding| finding.kind != Kind::FaultInjected || !faults.is_empty());

@@ -3,24 +3,35 @@
 use std::collections::BTreeSet;
 
 use raftdeck_diagnosis::Kind;
-use raftdeck_shared::wire::{LinkState, NodeStatus, ProblemCause};
+use raftdeck_shared::{
+    ids::GroupId,
+    wire::{LinkState, ProblemCause},
+};
 use raftdeck_types::ordered::Collect as _;
 
 use super::{Finding, merge};
-use crate::health::{
-    Health,
-    groups::{Group, State},
-    quorum::Nodes,
-    reports::log_end,
+use crate::{
+    health::{
+        Health,
+        groups::{Group, State},
+        quorum::Nodes,
+    },
+    snapshot::Status,
 };
 
 const GROUPS_NAMED_MAX: usize = 3;
 
-pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of: &dyn Fn(u64) -> String) {
-    let with_voters = statuses.iter().filter(|status| !status.voters.is_empty());
+pub(super) fn add(
+    findings: &mut Vec<Finding>,
+    statuses: &[&Status],
+    selected: GroupId,
+    name_of: &dyn Fn(u64) -> String,
+) {
+    let health = Health::of_statuses(statuses.iter().map(|status| status.message()));
+    let newest = health.group(selected).unwrap_or(health.first()).newest;
     let finding =
         |kind: Kind, node: u64, detail: &str| Finding::of(&kind.problem(node, detail), name_of(node), &name_of(node));
-    let Some(newest) = with_voters.max_by_key(|status| log_end(status)) else {
+    let Some(newest) = statuses.iter().find(|status| Some(status.id()) == newest) else {
         let (kind, detail) = if all_answer(statuses) {
             (Kind::GroupLost, "the nodes have no data: are their volumes mounted?")
         } else {
@@ -38,7 +49,6 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
         }
         return;
     }
-    let health = Health::of_statuses(statuses.iter().copied());
     let groups = health.groups();
     // A problem does not name the only group of a cluster.
     let shown_id = |group: &Group| health.has_several_groups().then_some(group.id.0);
@@ -75,7 +85,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, statuses: &[&NodeStatus], name_of
     }
 }
 
-fn all_answer(statuses: &[&NodeStatus]) -> bool {
+fn all_answer(statuses: &[&Status]) -> bool {
     let mut known = statuses.iter().flat_map(|status| &status.known).peekable();
     // The console keeps no addresses in its statuses, and a single empty node may only be waiting to join.
     (known.peek().is_some() || statuses.len() > 1)
@@ -109,7 +119,7 @@ fn in_groups(groups: &BTreeSet<u64>) -> String {
 }
 
 /// The first members that no node reaches.
-fn awaited_founders(statuses: &[&NodeStatus], newest: &NodeStatus) -> Vec<u64> {
+fn awaited_founders(statuses: &[&Status], newest: &Status) -> Vec<u64> {
     let links = || statuses.iter().flat_map(|status| &status.peers);
     let is_reached = |node: &u64| links().any(|peer| peer.node == *node && peer.link() == LinkState::Up);
     let is_alone = |node: &u64| statuses.iter().all(|status| status.node == *node);

@@ -66,6 +66,10 @@ pub struct Group {
     /// The committed entries that the slowest voter lacks, of the voters that answer.
     pub behind: Option<u64>,
     pub live_jobs: u64,
+    /// Of the nodes that answer, the one with the newest log.
+    pub newest: Option<NodeId>,
+    /// The voters, the learners, and the nodes that the placement table lists. Unknown if no node that answers names them.
+    pub members: Option<Nodes>,
     /// During a move, those before it.
     pub replicas: Nodes,
     /// The replicas that are down, empty, damaged, or cut off from the leader.
@@ -100,11 +104,14 @@ impl Group {
         let all = Replica::all(&reports.current, id);
         let outdated = Replica::all(&reports.outdated, id);
         let unknown = GroupStatus::default();
-        let log = newest_log(&all).or_else(|| newest_log(&outdated)).unwrap_or(&unknown);
+        let newest = newest_log(&all);
+        let log = newest.or_else(|| newest_log(&outdated)).map_or(&unknown, |replica| &replica.own);
         let tables = all.iter().map(|replica| &*replica.own);
         let table = tables.max_by_key(|own| (own.epoch, own.replicas.len())).unwrap_or(log);
 
         let replicas = nodes(if table.replicas.is_empty() { &log.voters } else { &table.replicas });
+        let knows_members = newest.is_some_and(Replica::names_all_members);
+        let members = knows_members.then(|| nodes(&[&log.voters[..], &log.learners, &table.replicas].concat()));
         let moving = table.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
         // A group completes a move before the table shows that.
         let has_moved = moving.is_some_and(|(_, to)| log.voters.contains(&to.0));
@@ -143,6 +150,8 @@ impl Group {
             behind: answering.iter().map(|own| log.commit.saturating_sub(own.last)).max(),
             live_jobs: log.live_jobs,
             state: if is_lost(&all, &replicas) { State::Lost } else { State::Ok },
+            newest: newest.map(|replica| replica.node),
+            members,
             replicas,
             missing,
             moving,
@@ -178,9 +187,9 @@ fn nodes(ids: &[u64]) -> Nodes {
 }
 
 /// The replica that knows most about the members: a membership holds from the moment it is in the log.
-fn newest_log<'a>(replicas: &'a [Replica<'_>]) -> Option<&'a GroupStatus> {
-    let with_voters = replicas.iter().map(|replica| &*replica.own).filter(|own| !own.voters.is_empty());
-    with_voters.max_by_key(|own| (!own.second_copy, own.commit, own.last_term, own.last))
+fn newest_log<'a, 'b>(replicas: &'a [Replica<'b>]) -> Option<&'a Replica<'b>> {
+    let with_voters = replicas.iter().filter(|replica| !replica.own.voters.is_empty());
+    with_voters.max_by_key(|Replica { own, .. }| (!own.second_copy, own.commit, own.last_term, own.last))
 }
 
 /// The log says who votes, unless it is empty. A replica that the table lists may be a learner, after the loss of its disk.

@@ -12,7 +12,7 @@ use raftdeck_diagnosis::links::active_faults;
 use raftdeck_shared::{
     faults::WHOLE_PPM,
     ids::{GroupId, NodeId},
-    wire::{NodeStatus, fault_spec::Fault},
+    wire::fault_spec::Fault,
 };
 
 use self::{groups::Group, quorum::Network, reports::Reports};
@@ -60,11 +60,6 @@ impl Health {
         // A leader states no timeout, and it may be the only node that answers.
         let timeouts = reports.current.iter().chain(&reports.outdated).map(|report| report.status.election_timeout_ms);
         Health { groups: groups.collect(), faults, election_timeout_ms: timeouts.filter(|ms| *ms > 0).max() }
-    }
-
-    /// Takes the answers of nodes that were asked at the same time.
-    pub fn of_statuses<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Health {
-        Health::of(&Reports::of_statuses(statuses))
     }
 
     /// All groups by id. There is at least one.

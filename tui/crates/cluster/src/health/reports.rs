@@ -9,7 +9,10 @@ use raftdeck_shared::{
     wire::{GroupStatus, NodeStatus, Role},
 };
 
-use super::quorum::{Nodes, Voters, is_frozen};
+use super::{
+    Health,
+    quorum::{Nodes, Voters, is_frozen},
+};
 
 /// A status, and when it arrived by the clock of this program.
 #[derive(Clone, Copy, Debug)]
@@ -29,13 +32,15 @@ pub struct Reports<'a> {
     pub listed: Nodes,
 }
 
-impl<'a> Reports<'a> {
-    /// Takes the answers of nodes that were asked at the same time.
-    pub fn of_statuses(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Reports<'a> {
+impl Health {
+    /// Judges the answers of nodes that were asked at the same time.
+    pub fn of_statuses<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Health {
         let current = statuses.into_iter().map(|status| Report { status, received_ms: 0 }).collect();
-        Reports { current, ..Reports::default() }
+        Health::of(&Reports { current, ..Reports::default() })
     }
+}
 
+impl<'a> Reports<'a> {
     pub(crate) fn statuses(&self) -> impl Iterator<Item = &'a NodeStatus> {
         self.current.iter().map(|report| report.status)
     }
@@ -64,6 +69,11 @@ impl<'a> Replica<'a> {
             }
         }
         replicas
+    }
+
+    /// Whether the status also lists the learners. Statuses of release 0.1 do not.
+    pub(crate) fn names_all_members(&self) -> bool {
+        self.report.status.membership.is_some() || !self.report.status.groups.is_empty()
     }
 
     pub(crate) fn claims_to_lead(&self) -> bool {
@@ -103,6 +113,7 @@ pub fn selected_replica(status: &NodeStatus) -> GroupStatus {
         last: status.last,
         last_term: status.last_term,
         voters: ids(voters.all()),
+        learners: status.membership.iter().flat_map(|all| &all.learners).map(|learner| learner.node).collect(),
         joining: ids(joining),
         leaving: ids(&voters.outgoing - &voters.current),
         damaged: status.damaged,
@@ -114,11 +125,6 @@ pub fn selected_replica(status: &NodeStatus) -> GroupStatus {
         commit_stalled_ms: status.commit_stalled_ms,
         ..GroupStatus::default()
     }
-}
-
-/// Term and index of the last entry of a node. The greater of two is that of the newer log.
-pub fn log_end(status: &NodeStatus) -> (u64, u64) {
-    (status.log_tail.last().map_or(status.last_term, |entry| entry.term), status.last)
 }
 
 /// The role decides whether a node names itself, because an observation that it has stepped down changes only its role.

@@ -1,6 +1,6 @@
 //! Each situation gets the same verdict in a cluster with one group and in one with several.
 
-use raftdeck_shared::wire::{self, FaultSpec, GroupStatus};
+use raftdeck_shared::wire::{self, FaultSpec, GroupStatus, NodeStatus};
 use raftdeck_test_support::statuses::{healthy, stop};
 
 use super::{

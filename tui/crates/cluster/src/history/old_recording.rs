@@ -275,7 +275,6 @@ pub(super) fn action(act: &str) -> ActionKind {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use raftdeck_shared::{
         ids::{Index, NodeId, Term},
@@ -364,7 +363,7 @@ mod tests {
             (status.queues[0].waiting(), status.queues[0].paused, status.log_end()),
             (3, true, (Term(2), Index(4)))
         );
-        assert_eq!(status.members().map(|id| id.0).collect::<BTreeSet<_>>(), BTreeSet::from([1, 2, 3]));
+        assert_eq!(status.membership.as_ref().unwrap().voters, [1, 2, 3]);
         let loss = &status.faults[0];
         assert_eq!(
             (faults::peer(loss), faults::describe(loss).as_str(), loss.effect.map(|e| e.dropped)),

@@ -15,7 +15,7 @@ use raftdeck_shared::{
     wire::Role,
 };
 
-use super::status::Status;
+use crate::snapshot::status::Status;
 
 /// Indexes and terms remembered per check.
 const REMEMBERED_MAX: usize = 4096;

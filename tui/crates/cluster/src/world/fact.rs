@@ -12,7 +12,8 @@ use raftdeck_shared::{
 use raftdeck_text::tone::Tone;
 use serde::{Deserialize, Serialize};
 
-use super::{status::Status, submit_step::Step};
+use super::submit_step::Step;
+use crate::snapshot::status::Status;
 
 /// A time that never comes.
 pub const NEVER: u64 = u64::MAX;

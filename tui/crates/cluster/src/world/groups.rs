@@ -12,8 +12,8 @@ use raftdeck_shared::{
 use raftdeck_text::{span_ms, tone::Tone};
 use raftdeck_types::ordered::{Collect as _, Order as _};
 
-use super::{World, node::Node, status::Status};
-use crate::health::groups::Group;
+use super::{World, node::Node};
+use crate::{health::groups::Group, snapshot::status::Status};
 
 pub const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
 
@@ -73,15 +73,12 @@ impl World {
 
     /// Whether a node is a member of a group, or is meant to be one. `None` if there is only one group.
     pub fn is_in(&self, group: GroupId, node: &Node) -> Option<bool> {
-        let rows = || self.live_statuses().filter_map(|status| status.groups.get(group.position()));
-        let (newest, table) = (rows().max_by_key(|row| (row.commit, row.last))?, rows().max_by_key(|row| row.epoch)?);
-        let id = node.id?.0;
-        Some([&newest.voters, &newest.learners, &table.replicas].iter().any(|nodes| nodes.contains(&id)))
+        if self.has_groups() { self.snapshot().is_in(group, node.id) } else { None }
     }
 
     /// Whether a node has a replica of the selected group.
     pub fn has_replica(&self, node: &Node) -> bool {
-        !self.has_groups() || self.is_in(self.group(), node) != Some(false)
+        self.is_in(self.group(), node) != Some(false)
     }
 
     /// Adds one event for the groups that have just lost the same leader, and one when all groups have a leader again.
@@ -116,7 +113,7 @@ impl World {
     /// Forgets what belongs to the group before.
     pub(super) fn select(&mut self, group: GroupId) {
         self.selected = Some(group);
-        self.health.take();
+        self.snapshot.take();
         (self.leadership, self.losses) = Default::default();
         self.timeline.forget_group();
         let broken = std::mem::take(&mut self.checks).broken;

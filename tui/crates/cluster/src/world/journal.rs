@@ -11,11 +11,10 @@ use raftdeck_text::{cells::clean, tone::Tone};
 use super::{
     World,
     events::{Stamp, event_text::Event},
-    node::Node,
 };
 use crate::diagnosis::{
     Kind,
-    incidents::{History, Incident, Present},
+    incidents::{History, Incident},
 };
 
 /// The maximum number of observations, of all nodes together.
@@ -59,9 +58,7 @@ impl World {
         if self.journal.observations.is_empty() && self.figures.is_empty() {
             return None;
         }
-        let statuses = &Vec::from_iter(self.nodes.iter().filter_map(Node::live_status).map(|status| &**status));
-        let present = Present { statuses, findings: &self.problems(), name_of: &|id| self.name(NodeId(id)) };
-        Some(self.journal.history.incidents(present))
+        Some(self.journal.history.incidents(self.snapshot(), &self.problems()))
     }
 
     /// Lists the past of a group that was just selected.

@@ -12,7 +12,8 @@ use raftdeck_shared::{
     wire::{ClusterClock, Role},
 };
 
-use super::{fact::Time, status::Status};
+use super::fact::Time;
+use crate::snapshot::status::Status;
 
 /// Most candidates that are remembered.
 const CANDIDATES_MAX: usize = 256;

@@ -15,9 +15,8 @@ pub mod node;
 pub mod order;
 pub mod outage;
 pub mod overview;
-mod problems;
+mod reports;
 pub mod seating;
-pub mod status;
 pub mod submit_step;
 pub mod troubles;
 pub mod work;
@@ -50,22 +49,22 @@ use self::{
     journal::Journal,
     leadership::{Change, Leadership},
     log::{entries::Entries, followed::Followed, news::LogNews},
-    messages::votes,
     messages::{
         lost::{Losses, on_the_way},
         trace::Trace,
         traffic::Traffic,
-        votes::Election,
+        votes::{self, Election},
     },
     node::{Conn, Node},
     outage::{Cause, Outages},
     seating::Seating,
-    status::Status,
     troubles::Troubles,
     work::{depth::Depth, queues::KnownQueues, throughput::Throughput},
 };
-use crate::faults;
-use crate::health::Health;
+use crate::{
+    faults,
+    snapshot::{Snapshot, status::Status},
+};
 
 pub const NODES_MAX: usize = 256;
 
@@ -110,7 +109,7 @@ pub struct World {
     /// When the leaders and the jobs were last tracked.
     tracked_run_ms: u64,
     /// Computed on demand, and dropped whenever a node changes.
-    health: OnceLock<Arc<Health>>,
+    snapshot: OnceLock<Arc<Snapshot>>,
 }
 
 impl World {
@@ -199,13 +198,8 @@ impl World {
         refusal.filter(|_| self.live() == 0)
     }
 
-    /// Whether the newest status of the live nodes no longer lists it as a member.
     pub fn removed(&self, node: &Node) -> bool {
-        if self.has_groups() {
-            return self.is_in(GroupId::FIRST, node) == Some(false);
-        }
-        let newest = self.live_statuses().filter(|s| s.membership.is_some()).max_by_key(|s| s.commit);
-        newest.zip(node.id).is_some_and(|(s, id)| !s.members().any(|member| member == id))
+        self.snapshot().is_removed(node.id)
     }
 
     /// Whether it left the cluster: it is silent, and no longer a member.
@@ -258,6 +252,10 @@ impl World {
         if now.run_ms >= self.now.run_ms {
             self.now = now;
         }
+        // Silence becomes a problem as time passes, without any new fact.
+        if self.nodes.iter().any(|node| matches!(node.conn, Conn::Silent { .. })) {
+            self.snapshot.take();
+        }
         while let Some(asked) = self.losses.expired(self.cluster_ms()) {
             for (to, fault) in asked.silent {
                 if let Some(why) = fault.or_else(|| self.silence(to)) {
@@ -282,12 +280,13 @@ impl World {
             Fact::Member { id, name, api } => {
                 if self.nodes.len() < NODES_MAX {
                     self.nodes.push(Node::new(*id, name.clone(), api.clone()));
-                    self.health.take();
+                    self.snapshot.take();
                 }
             }
             Fact::Moved { slot, api } => {
                 if let Some(node) = self.nodes.get_mut(slot.0) {
                     node.api.clone_from(api);
+                    self.snapshot.take();
                 }
             }
             Fact::Node(slot, news) => {
@@ -355,7 +354,7 @@ impl World {
             NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other(o.group) => return,
             NodeMsg::Status(status) if is_other(status.group) => return,
             NodeMsg::Snapshot(status) if is_other(status.group) => {
-                self.snapshot(slot, &Arc::new(status.in_group(group)));
+                self.first_status(slot, &Arc::new(status.in_group(group)));
             }
             NodeMsg::Sent(message) if is_other(message.group) || !node.connected() => return,
             NodeMsg::Sent(message) => return self.traffic.add(*message),
@@ -366,6 +365,7 @@ impl World {
                 node.conn = Conn::Retrying { at_run_ms: *at_run_ms, why: why.clone(), cause: *cause };
                 node.failed = true;
                 if was_live {
+                    self.snapshot.take();
                     self.disconnected(slot, why);
                 }
             }
@@ -374,7 +374,7 @@ impl World {
             }
             NodeMsg::Heard if node.connected() => node.conn = Conn::Live,
             NodeMsg::Silent { .. } | NodeMsg::Heard => {}
-            NodeMsg::Snapshot(status) => self.snapshot(slot, status),
+            NodeMsg::Snapshot(status) => self.first_status(slot, status),
             NodeMsg::Status(status) if node.connected() => {
                 let is_routine = node.live_status().is_some_and(|before| {
                     status.is_routine_after(before)
@@ -392,7 +392,7 @@ impl World {
                 self.accept_status(slot, due);
                 let is_settled = self.leadership.lost.is_none() && self.group_leaders.is_complete();
                 if is_routine && is_settled && now.run_ms.saturating_sub(self.tracked_run_ms) < TRACK_EVERY_MS {
-                    self.health.take();
+                    self.snapshot.take();
                     return;
                 }
             }
@@ -405,8 +405,10 @@ impl World {
                 self.note(Tone::Warn, text);
             }
             NodeMsg::Observed(o) => {
+                // The snapshot shares the status. If it were kept, the observation would have to copy the status to change it.
+                self.snapshot.take();
                 self.observed(slot, o);
-                self.health.take();
+                self.snapshot.take();
                 match o.what {
                     Some(What::RoleChanged(_) | What::TermChanged(_)) => {}
                     Some(What::FaultStarted(_) | What::FaultEnded(_)) => return self.track_seating(),
@@ -415,7 +417,7 @@ impl World {
                 }
             }
         }
-        self.health.take();
+        self.snapshot.take();
         self.track_group_leaders();
         self.leadership();
         self.track_seating();
@@ -471,7 +473,7 @@ impl World {
     }
 
     /// Takes the first status on a new stream.
-    fn snapshot(&mut self, slot: Slot, status: &Arc<Status>) {
+    fn first_status(&mut self, slot: Slot, status: &Arc<Status>) {
         if self.cluster_id.is_empty() {
             self.cluster_id.clone_from(&status.cluster_id);
         }

@@ -4,11 +4,8 @@ use std::sync::Arc;
 
 use raftdeck_shared::ids::{Index, NodeId, Term};
 
-use super::{
-    fact::{KeysRead, Time},
-    log::tail::Tail,
-    status::Status,
-};
+use super::fact::{KeysRead, Time};
+use crate::snapshot::{log_tail::Tail, status::Status};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Conn {

@@ -101,7 +101,10 @@ mod tests {
     use raftdeck_shared::{ids::NodeId, wire};
 
     use super::*;
-    use crate::world::{fact::Time, node::Conn, status::Status};
+    use crate::{
+        snapshot::status::Status,
+        world::{fact::Time, node::Conn},
+    };
 
     /// The displayed order of nodes of which number 9 leads and number 11 cannot be reached.
     fn order(count: u64, rows: usize) -> Vec<u64> {

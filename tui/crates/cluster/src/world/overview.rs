@@ -1,6 +1,6 @@
 //! What the console draws of the cluster as a whole: its health, for the selected group and by the slots of the nodes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use raftdeck_shared::{
     ids::{NodeId, Term},
@@ -8,12 +8,13 @@ use raftdeck_shared::{
 };
 use raftdeck_types::ordered::Collect as _;
 
-use super::{World, fact::Slot, node::Node, status::Status};
-use crate::health::{
-    Health,
-    groups::Group,
-    quorum::{Network, Nodes, VoteCount},
-    reports::{Report, Reports},
+use super::{World, fact::Slot, node::Node};
+use crate::{
+    health::{
+        groups::Group,
+        quorum::{Network, Nodes, VoteCount},
+    },
+    snapshot::status::Status,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -49,33 +50,9 @@ impl Overview {
 }
 
 impl World {
-    pub fn health(&self) -> &Health {
-        self.health.get_or_init(|| Arc::new(Health::of(&self.reports())))
-    }
-
-    fn reports(&self) -> Reports<'_> {
-        let mut reports = Reports::default();
-        for node in &self.nodes {
-            reports.listed.extend(node.id);
-            let Some((status, received)) = &node.status else { continue };
-            let report = Report { status, received_ms: received.run_ms };
-            if node.live() {
-                reports.current.push(report);
-            } else {
-                reports.outdated.push(report);
-            }
-        }
-        reports
-    }
-
-    pub(super) fn selected_group(&self) -> &Group {
-        let health = self.health();
-        health.group(self.group()).unwrap_or(health.first())
-    }
-
     /// The leader of the selected group.
     pub fn leader(&self) -> Option<Slot> {
-        let group = self.selected_group();
+        let group = self.snapshot().selected_group();
         let leader = group.leader?;
         let leads = |status: &Status| (status.id(), status.role(), status.term) == (leader, Role::Leader, group.term);
         // A node can be listed under two addresses, of which only one works.
@@ -93,7 +70,7 @@ impl World {
     }
 
     pub fn overview(&self) -> Overview {
-        let group = self.selected_group();
+        let group = self.snapshot().selected_group();
         let is_stale = |status: &Status| status.role() == Role::Leader && group.leader != Some(status.id());
         let stale = self.slots().filter(|(_, node)| node.live_status().is_some_and(is_stale));
         let commits = self.nodes.iter().filter_map(Node::last_status).map(|status| status.commit);

@@ -25,7 +25,7 @@ pub struct Seating {
 impl World {
     pub(super) fn track_seating(&mut self) {
         let now_ms = self.now.run_ms;
-        let found = self.selected_group().network.sides();
+        let found = self.snapshot().selected_group().network.sides();
         let apart_since_ms = (!found.is_empty()).then(|| self.seating.apart_since_run_ms.unwrap_or(now_ms));
         self.seating.apart_since_run_ms = apart_since_ms;
         let is_confirmed =
@@ -38,7 +38,7 @@ impl World {
     }
 
     fn seated(&self, mut found: Vec<Nodes>) -> Sides {
-        let network = &self.selected_group().network;
+        let network = &self.snapshot().selected_group().network;
         found.order_by_key(|side| !side.iter().any(|node| network.can_lead(*node)));
         let mut sides = Vec::from_iter(found.into_iter().map(Vec::from_iter));
 

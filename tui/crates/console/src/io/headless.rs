@@ -9,10 +9,8 @@ use crossterm::event::KeyCode;
 use raftdeck_admin::connect::Target;
 use raftdeck_cluster::{
     history::{recording, simulation::Simulation},
-    world::{
-        fact::{NodeMsg, Slot, Time},
-        status::Status,
-    },
+    snapshot::status::Status,
+    world::fact::{NodeMsg, Slot, Time},
 };
 use raftdeck_look::terminal::Colours;
 use raftdeck_scenario::lesson::Lesson;

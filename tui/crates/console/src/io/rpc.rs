@@ -183,7 +183,7 @@ impl Rpc {
                     Part::Details => list.read_details,
                 };
                 let (query, read) = (request.query.clone(), read.expect("only what a list has is asked for"));
-                let answer = timeout(3 * CALL_MAX, read(rpc.reader.with_routes(request.routes.clone()), *request))
+                let answer = timeout(3 * CALL_MAX, read(rpc.reader.with_snapshot(request.snapshot.clone()), *request))
                     .await
                     .unwrap_or_else(|_| Err("no answer".into()));
                 Body::Table(list.name, part, query, answer.map(Arc::new).map_err(|why| clean(why.message())))

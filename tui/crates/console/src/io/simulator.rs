@@ -13,10 +13,8 @@ use std::{
 
 use raftdeck_cluster::{
     history::simulation::{Simulation, Stretch},
-    world::{
-        fact::{Fact, NEVER, NodeMsg, Record, Slot, Time},
-        status::Status,
-    },
+    snapshot::status::Status,
+    world::fact::{Fact, NEVER, NodeMsg, Record, Slot, Time},
 };
 use raftdeck_scenario::observer::{Ending, Frame, NodeView, Observer, Update};
 use raftdeck_shared::{

@@ -20,11 +20,13 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_cluster::world::{
-    events::event_text,
-    fact::{NodeMsg, Slot, Time},
-    node::Disconnect,
-    status::Status,
+use raftdeck_cluster::{
+    snapshot::status::Status,
+    world::{
+        events::event_text,
+        fact::{NodeMsg, Slot, Time},
+        node::Disconnect,
+    },
 };
 use raftdeck_shared::{
     client::{Channel, NotConnected, is_from_other_cluster},

@@ -88,7 +88,7 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
     let keys = reader
         .target
         .credentials
-        .keys([request.routes.server(request.group())?.api.clone()])?
+        .keys([request.snapshot.server(request.group())?.api.clone()])?
         .in_group(request.group());
     let (keys, name) = (keys.without_waiting(), BASE64.decode(&request.query.from)?);
     let key = tokio::time::timeout(CALL_MAX, keys.get(name)).await??.ok_or("the key is gone")?;

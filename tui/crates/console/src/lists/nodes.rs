@@ -1,10 +1,7 @@
 //! The nodes as processes on machines. The cluster view has their part in Raft.
 
 use raftdeck_admin::nodes;
-use raftdeck_cluster::{
-    diagnosis::Finding,
-    world::{World, node::Node},
-};
+use raftdeck_cluster::world::{World, node::Node};
 
 use super::{
     declaration::{Arity, Does, List, Operation, on},
@@ -26,7 +23,8 @@ pub(crate) const LIST: List = List {
     columns: nodes::rows::COLUMNS,
     known: Some(|Known { world, .. }| {
         let findings = world.problems();
-        world.nodes.iter().map(|node| row_with(world, node, &findings)).collect()
+        let snapshot = world.snapshot();
+        snapshot.nodes.iter().map(|node| nodes::rows::row(snapshot, node, &findings)).collect()
     }),
     open: Some(Does::Node),
     actions: &[
@@ -45,18 +43,5 @@ pub(crate) const LIST: List = List {
 };
 
 pub(crate) fn row(world: &World, node: &Node) -> Row {
-    row_with(world, node, &world.problems())
-}
-
-fn row_with(world: &World, node: &Node, findings: &[Finding]) -> Row {
-    let listed = nodes::rows::Node {
-        id: node.id,
-        name: node.name.clone(),
-        api: &node.api,
-        peer: Some(&node.peer),
-        version: &node.version,
-        status: node.live_status().map(|status| &**status),
-        is_gone: world.gone(node),
-    };
-    listed.row(findings, &|id| world.name(id))
+    nodes::rows::row(world.snapshot(), &node.report(world.now), &world.problems())
 }

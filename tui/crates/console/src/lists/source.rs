@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
+use raftdeck_admin::failure::Failure;
 pub(crate) use raftdeck_admin::list::Reader;
-use raftdeck_admin::{failure::Failure, list::Routes};
+use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_cluster::world::{World, events::filter::Filter};
 use raftdeck_shared::{ids::GroupId, wire::ListReply};
 
@@ -39,7 +40,7 @@ pub struct Query {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Request {
     pub(crate) query: Query,
-    pub(crate) routes: Routes,
+    pub(crate) snapshot: Arc<Snapshot>,
     /// That of the last [`Table`], if this request continues its search.
     pub(crate) so_far: Option<Arc<ListReply>>,
 }

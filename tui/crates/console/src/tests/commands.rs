@@ -54,6 +54,15 @@ fn a_link_form_becomes_a_command() {
     assert_eq!(console.model.same_as, line);
 }
 
+#[test]
+fn a_hard_kill_of_a_stopped_node_is_refused_as_in_the_shell() {
+    let mut console = TestConsole::healthy();
+    console.model.is_local = true;
+    console.lose(3);
+    console.enter("kill n3 --hard");
+    assert!(toast(&console).contains("n3 is not running"), "{}", toast(&console));
+}
+
 /// The palette highlights the row that Enter runs, and none if Enter runs none.
 #[test]
 fn the_palette_highlights_the_row_that_enter_runs() {

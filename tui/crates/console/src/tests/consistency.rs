@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use raftdeck_cluster::{
     history::{recording, simulation::Stop},
+    snapshot::status::Status,
     world::{
         events::Stamp,
         fact::{Fact, NodeMsg, Slot, Time},
-        status::Status,
     },
 };
 use raftdeck_shared::wire::{self, Role, observation::What};

@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use raftdeck_cluster::{
+    snapshot::status::Status,
+    world::fact::{NodeMsg, Slot},
+};
 use raftdeck_shared::wire;
 
 use super::{
@@ -11,10 +15,6 @@ use super::{
 use crate::{
     io::event_loop,
     model::{msg::Body, view::Pane},
-};
-use raftdeck_cluster::world::{
-    fact::{NodeMsg, Slot},
-    status::Status,
 };
 
 fn row(console: &TestConsole, name: &str) -> String {

@@ -4,9 +4,9 @@ use std::sync::{Arc, LazyLock};
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_admin::command::verbs::Verbs;
-use raftdeck_cluster::world::{
-    fact::{Fact, NodeMsg, Slot, Time},
-    status::Status,
+use raftdeck_cluster::{
+    snapshot::status::Status,
+    world::fact::{Fact, NodeMsg, Slot, Time},
 };
 use raftdeck_shared::{
     ids::NodeId,

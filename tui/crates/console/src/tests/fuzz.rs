@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use proptest::prelude::*;
-use raftdeck_cluster::world::{
-    fact::{NodeMsg, Slot},
-    node::Node,
-    status::Status,
-    work::jobs::clean_page,
+use raftdeck_cluster::{
+    snapshot::status::Status,
+    world::{
+        fact::{NodeMsg, Slot},
+        node::Node,
+        work::jobs::clean_page,
+    },
 };
 use raftdeck_shared::wire::{self, observation::What};
 use raftdeck_text::cells::clean;

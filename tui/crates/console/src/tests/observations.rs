@@ -1,16 +1,18 @@
 //! What the console derives from statuses and observations.
 
+use raftdeck_cluster::{
+    snapshot::status::Status,
+    world::{
+        fact::{NodeMsg, Slot},
+        node::Conn,
+    },
+};
 use raftdeck_shared::{
     ids::NodeId,
     wire::{self, observation::What},
 };
 
 use super::fixture::{TestConsole, UNIX_MS, committed, election, role, seen, set_link, split, status};
-use raftdeck_cluster::world::{
-    fact::{NodeMsg, Slot},
-    node::Conn,
-    status::Status,
-};
 
 fn events(console: &TestConsole) -> Vec<String> {
     console.model.live.wanted(console.model.every, None).into_iter().map(|l| l.text).collect()

@@ -2,10 +2,8 @@
 
 use raftdeck_cluster::{
     history::recording::{self, Writer},
-    world::{
-        fact::{NodeMsg, Slot},
-        status::Status,
-    },
+    snapshot::status::Status,
+    world::fact::{NodeMsg, Slot},
 };
 use raftdeck_shared::{ids::NodeId, wire};
 

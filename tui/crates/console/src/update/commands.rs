@@ -9,12 +9,15 @@
 
 use raftdeck_admin::{
     command::{
-        Cluster, Command, Impact, Node, Preview, Risk, Runs, Shown,
+        Command, Impact, Preview, Risk, Runs, Shown,
         operation::{Operation, only},
     },
     failure::Failure,
 };
-use raftdeck_cluster::world::{fact::Fact, node, submit_step::Step};
+use raftdeck_cluster::{
+    snapshot::Snapshot,
+    world::{fact::Fact, submit_step::Step},
+};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_text::{cells::clean, count, shell_line, tone::Tone};
 
@@ -44,22 +47,8 @@ const MESSAGE_BYTES_MAX: usize = 200;
 const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 
 /// The cluster as the console sees it now.
-pub(crate) fn cluster(model: &Model) -> Cluster {
-    let world = &model.live;
-    let node = |node: &node::Node| Node {
-        id: node.id,
-        name: node.name.clone(),
-        api: node.api.clone(),
-        takes_faults: node.live_status().map(|status| status.faults_enabled),
-        refusal: None,
-    };
-    Cluster {
-        nodes: world.nodes.iter().map(node).collect(),
-        health: world.health().clone(),
-        shown_group: Some(world.group()),
-        is_local: model.is_local,
-        stopped: std::collections::BTreeSet::new(),
-    }
+pub(crate) fn cluster(model: &Model) -> Snapshot {
+    Snapshot { is_local: model.is_local, ..Snapshot::clone(model.live.snapshot()) }
 }
 
 /// What a command would do now, or why it would be refused by now.
@@ -68,7 +57,7 @@ pub(crate) fn preview(model: &Model, command: &Command) -> Result<Option<Preview
 }
 
 /// Checks a command, and fixes what it means: the node that `leader` stands for, and whether it has to be forced.
-fn prepare(model: &Model, cluster: &Cluster, command: Command) -> Result<Command, Failure> {
+fn prepare(model: &Model, cluster: &Snapshot, command: Command) -> Result<Command, Failure> {
     if command.changes_cluster() {
         model.check_verb(command.verb)?;
     } else {
@@ -82,7 +71,7 @@ fn prepare(model: &Model, cluster: &Cluster, command: Command) -> Result<Command
 }
 
 /// Fails if the plan is refused. The phrase that the operator types for the loss of the quorum takes the place of `--force`.
-fn check_plan(command: Command, cluster: &Cluster) -> Result<Command, Failure> {
+fn check_plan(command: Command, cluster: &Snapshot) -> Result<Command, Failure> {
     if command.changes_cluster() {
         let mut forced = command.clone();
         forced.force();
@@ -94,7 +83,7 @@ fn check_plan(command: Command, cluster: &Cluster) -> Result<Command, Failure> {
     Ok(command)
 }
 
-fn needs_confirmation(model: &Model, command: &Command, cluster: &Cluster) -> bool {
+fn needs_confirmation(model: &Model, command: &Command, cluster: &Snapshot) -> bool {
     let is_experiment = matches!(
         command.verb.impact,
         Impact::Changes(ActionKind::Kill | ActionKind::Fault | ActionKind::Repair | ActionKind::Start)

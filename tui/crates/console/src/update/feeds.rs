@@ -6,11 +6,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_admin::list::{Contact, Routes};
-use raftdeck_cluster::world::{
-    World,
-    fact::{Fact, Slot},
-};
+use raftdeck_cluster::world::fact::{Fact, Slot};
 use raftdeck_shared::ids::GroupId;
 
 use super::targets;
@@ -111,21 +107,7 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
         feed.asked = Some((query.clone(), now_ms));
     }
     feed.is_open = true;
-    Some(Effect::Ask(list, part, Box::new(Request { query, routes: routes(&model.live), so_far })))
-}
-
-fn routes(world: &World) -> Routes {
-    let members = world.nodes.iter().filter(|node| !world.gone(node));
-    let nodes = members.map(|node| Contact {
-        id: node.id,
-        name: node.name.clone(),
-        api: node.api.clone(),
-        answers: node.live(),
-    });
-    let best = world.most_applied().map(|status| status.id());
-    let any = || world.nodes.iter().find(|node| node.live())?.id;
-    let best = best.filter(|id| world.by_id(*id).is_some_and(|node| node.live())).or_else(any);
-    Routes::new(nodes.collect(), world.health(), best)
+    Some(Effect::Ask(list, part, Box::new(Request { query, snapshot: Arc::clone(model.live.snapshot()), so_far })))
 }
 
 fn log(model: &mut Model) -> Option<Effect> {

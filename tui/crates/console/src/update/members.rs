@@ -4,11 +4,13 @@
 //! that cannot be reached at the old one, and only if the leader reports it, or a follower in the newest term if the leader
 //! itself moved. So old information of a node that was cut off changes no address.
 
-use raftdeck_cluster::world::{
-    NODES_MAX,
-    fact::{Fact, Slot},
-    node::Node,
-    status::Status,
+use raftdeck_cluster::{
+    snapshot::status::Status,
+    world::{
+        NODES_MAX,
+        fact::{Fact, Slot},
+        node::Node,
+    },
 };
 use raftdeck_shared::{
     ids::NodeId,

@@ -3,7 +3,8 @@
 
 use raftdeck_cluster::{
     faults,
-    world::{node::Node, overview::Overview, status::SLOW_MS},
+    snapshot::status::SLOW_MS,
+    world::{node::Node, overview::Overview},
 };
 use raftdeck_shared::wire::LinkState;
 use raftdeck_text::{cells::width as cells, span_ms, tone::Tone};

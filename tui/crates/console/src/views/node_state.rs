@@ -2,11 +2,11 @@
 
 use raftdeck_cluster::{
     health::quorum::is_frozen,
+    snapshot::status::Status,
     world::{
         fact::Slot,
         node::{Conn, Disconnect, Node},
         overview::Overview,
-        status::Status,
     },
 };
 use raftdeck_shared::wire::Role;

@@ -2,7 +2,7 @@
 
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind, injected},
-    world::{node::Node, overview::Overview},
+    world::overview::Overview,
 };
 use raftdeck_shared::ids::NodeId;
 use raftdeck_text::tone::Tone;
@@ -61,7 +61,7 @@ impl Panes<'_> {
         if !model.is_stage() {
             return (Tone::Dim, format!("{} replays  {} enlarges", key("slow-replay"), key("stage")));
         }
-        let statuses = Vec::from_iter(world.nodes.iter().filter_map(Node::live_status).map(|status| &**status));
+        let statuses = Vec::from_iter(world.snapshot().statuses());
         let faults = injected::describe(&statuses, &|id| world.name(NodeId(id)));
         let problem = findings.into_iter().flatten().find(|finding| finding.kind != Kind::FaultInjected);
         let may_heal = model.is_live() && model.lesson.is_none() && model.allows(Action::Heal);

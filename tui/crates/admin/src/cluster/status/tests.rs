@@ -1,11 +1,11 @@
 //! The status report for given replies of the nodes: leader, quorum, JSON and tables.
 
+use raftdeck_cluster::snapshot::Node;
 use raftdeck_shared::wire::{
     Fault, GroupStatus, Latency, LinkState, Membership, NodeStatus, PeerStatus, QueueStatus, Role,
 };
 
 use super::*;
-use crate::connect::{Member, Row, view::close_links};
 
 fn status(node: u64, role: Role, term: u64, leader: u64) -> NodeStatus {
     NodeStatus {
@@ -24,22 +24,13 @@ fn status(node: u64, role: Role, term: u64, leader: u64) -> NodeStatus {
     }
 }
 
-fn view(statuses: [Option<NodeStatus>; 3]) -> View {
-    let rows = statuses.into_iter().zip(1..).map(|(status, id)| Row {
-        member: Member {
-            name: Some(format!("n{id}")),
-            id: Some(id),
-            api: format!("127.0.0.1:710{id}"),
-            peer: Some(format!("127.0.0.1:720{id}")),
-        },
-        status,
-    });
-    View { rows: rows.collect(), unreached: Vec::new() }
+fn snapshot(statuses: [Option<NodeStatus>; 3]) -> Snapshot {
+    crate::tests::snapshot(3, &Vec::from_iter(statuses.into_iter().flatten()))
 }
 
 #[test]
 fn the_node_that_all_follow_is_the_leader() {
-    let all = view([
+    let all = snapshot([
         Some(status(1, Role::Follower, 4, 2)),
         Some(status(2, Role::Leader, 4, 2)),
         Some(status(3, Role::Follower, 4, 2)),
@@ -49,7 +40,7 @@ fn the_node_that_all_follow_is_the_leader() {
 
 #[test]
 fn a_stale_leader_does_not_hide_the_new_one() {
-    let cut = view([
+    let cut = snapshot([
         Some(status(1, Role::Leader, 4, 1)),
         Some(status(2, Role::Leader, 6, 2)),
         Some(status(3, Role::Follower, 6, 2)),
@@ -59,7 +50,7 @@ fn a_stale_leader_does_not_hide_the_new_one() {
 
 #[test]
 fn a_leader_without_followers_is_not_reported() {
-    let cut = view([
+    let cut = snapshot([
         Some(status(1, Role::Leader, 4, 1)),
         Some(status(2, Role::Candidate, 5, 0)),
         Some(status(3, Role::Follower, 5, 0)),
@@ -67,15 +58,15 @@ fn a_leader_without_followers_is_not_reported() {
     assert!(cut.leader().is_none());
     let report = super::report(&cut);
     assert_eq!((report.leader, report.term), (None, 5));
-    let alone = view([Some(status(1, Role::Leader, 4, 1)), None, None]);
+    let alone = snapshot([Some(status(1, Role::Leader, 4, 1)), None, None]);
     assert!(alone.leader().is_none());
     assert!(!super::report(&alone).quorum.ok);
 }
 
 #[test]
 fn an_unreachable_leader_is_not_reported() {
-    let dead = view([None, Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))]);
-    assert_eq!(dead.leader_id(), None);
+    let dead = snapshot([None, Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))]);
+    assert_eq!(dead.selected_group().leader, None);
 }
 
 #[test]
@@ -83,8 +74,8 @@ fn nodes_without_a_known_address_are_reported_by_their_peers() {
     let peer = |node: u64, link: LinkState| PeerStatus { node, link: link.into(), ..PeerStatus::default() };
     let peers = vec![PeerStatus { heard_ms: Some(20), ..peer(1, LinkState::Up) }, peer(3, LinkState::Down)];
     let follower = NodeStatus { peers, ..status(2, Role::Follower, 4, 1) };
-    let member = Member { name: None, id: None, api: "h:2".into(), peer: None };
-    let report = super::report(&View { rows: vec![Row { member, status: Some(follower) }], unreached: Vec::new() });
+    let only_follower = snapshot([None, Some(follower), None]).nodes.swap_remove(1);
+    let report = super::report(&Snapshot::new(vec![only_follower], GroupId::FIRST));
     assert_eq!((report.leader.as_deref(), report.quorum.up, report.quorum.ok), (Some("n1"), 2, true));
 }
 
@@ -95,7 +86,7 @@ fn a_membership_change_needs_both_majorities() {
         let membership = Membership { voters: vec![1, 2], outgoing: vec![1, 2, 3], ..Membership::default() };
         Some(NodeStatus { membership: Some(membership), ..status(node, Role::Follower, 4, 0) })
     };
-    let report = super::report(&view([changing(1), None, changing(3)]));
+    let report = super::report(&snapshot([changing(1), None, changing(3)]));
     assert_eq!((report.quorum.up, report.quorum.needed, report.quorum.ok), (1, 2, false));
     let words = report.text(None);
     assert!(
@@ -112,7 +103,7 @@ fn nodes_without_connections_have_no_quorum() {
         let peers = (1..=3).filter(|peer| *peer != node).map(cut).collect();
         Some(NodeStatus { peers, faults: vec![Fault::default(); 2], ..status(node, Role::PreCandidate, 4, 0) })
     };
-    let report = super::report(&view([1, 2, 3].map(alone)));
+    let report = super::report(&snapshot([1, 2, 3].map(alone)));
     assert_eq!((report.quorum.up, report.quorum.ok, report.faults), (1, false, 6));
     let words = report.text(None);
     assert!(words.ends_with("2 are needed\n6 faults active: see `raftdeck faults`"), "{words}");
@@ -128,16 +119,17 @@ fn the_quorum_is_that_of_the_nodes_which_reach_each_other() {
     };
     let (up, cut) = (LinkState::Up, LinkState::Cut);
     let nodes = [linked(1, [(2, cut), (3, cut)]), linked(2, [(1, cut), (3, up)]), linked(3, [(1, cut), (2, up)])];
-    let quorum = super::report(&view(nodes)).quorum;
+    let quorum = super::report(&snapshot(nodes)).quorum;
     assert_eq!((quorum.up, quorum.ok), (2, true));
 }
 
 #[test]
 fn a_node_whose_process_has_ended_is_down_although_a_peer_has_not_noticed() {
     let peer = |node: u64| PeerStatus { node, link: LinkState::Up.into(), ..PeerStatus::default() };
-    let mut left = NodeStatus { peers: vec![peer(1), peer(3)], ..status(2, Role::Follower, 4, 1) };
-    close_links(&mut left, &[1, 3]);
-    let quorum = super::report(&view([None, Some(left), None])).quorum;
+    let left = NodeStatus { peers: vec![peer(1), peer(3)], ..status(2, Role::Follower, 4, 1) };
+    let mut left = raftdeck_cluster::snapshot::Status::from(left);
+    left.close_links(&[NodeId(1), NodeId(3)]);
+    let quorum = super::report(&snapshot([None, Some(left.message().clone()), None])).quorum;
     assert_eq!((quorum.up, quorum.ok), (1, false));
 }
 
@@ -145,8 +137,8 @@ fn a_node_whose_process_has_ended_is_down_although_a_peer_has_not_noticed() {
 fn a_node_that_is_low_on_disk_space_is_named() {
     let low = raftdeck_shared::wire::DiskSpace { free_bytes: 90_000_000, limit_bytes: 200_000_000 };
     let leader = NodeStatus { disk_space: Some(low), ..status(1, Role::Leader, 4, 1) };
-    let view = view([Some(leader), None, None]);
-    let words = super::Report { problems: view.findings(None), ..super::report(&view) }.text(None);
+    let snapshot = snapshot([Some(leader), None, None]);
+    let words = super::Report { problems: diagnose(&snapshot), ..super::report(&snapshot) }.text(None);
     assert!(words.contains("\nn1: low on disk space: 90 MB free, the limit is 200 MB\n  delete what fills"), "{words}");
 }
 
@@ -163,7 +155,7 @@ fn status_has_exact_json_with_nulls_for_a_node_that_is_down() {
         paused: true,
         ..queue
     }];
-    let report = super::report(&view([Some(leader), Some(status(2, Role::Follower, 4, 1)), None]));
+    let report = super::report(&snapshot([Some(leader), Some(status(2, Role::Follower, 4, 1)), None]));
     assert_eq!(
         serde_json::to_string(&report).unwrap(),
         concat!(
@@ -184,7 +176,7 @@ fn status_is_printed_as_a_table() {
     let latency = |p99_us| Some(Latency { p50_us: 800, p99_us });
     let leader =
         NodeStatus { commit_latency: latency(14_020), fsync_latency: latency(1_250), ..status(1, Role::Leader, 4, 1) };
-    let words = super::report(&view([Some(leader), Some(status(2, Role::Follower, 4, 1)), None])).text(None);
+    let words = super::report(&snapshot([Some(leader), Some(status(2, Role::Follower, 4, 1)), None])).text(None);
     assert_eq!(
         words,
         "\
@@ -208,7 +200,7 @@ fn the_tables_fit_the_terminal() {
         queues: vec![queue("default"), queue("a-queue-of-a-long-name")],
         ..status(node, role, 12, 1)
     };
-    let report = super::report(&view([Role::Leader, Role::Follower, Role::Follower].map({
+    let report = super::report(&snapshot([Role::Leader, Role::Follower, Role::Follower].map({
         let mut node = 0;
         move |role| {
             node += 1;
@@ -236,34 +228,12 @@ NODE  API             ROLE      TERM  LEADER     LAST   COMMIT  APPLIED  FSYNC
 }
 
 #[test]
-fn the_error_without_a_reachable_node_lists_the_addresses() {
-    let error = view([None, None, None]).reached().unwrap_err();
-    assert_eq!(
-        error,
-        Failure::Refused("no node reachable: tried 127.0.0.1:7101, 127.0.0.1:7102, 127.0.0.1:7103".into())
-    );
-}
-
-#[test]
-fn nodes_given_by_address_are_found_by_their_reported_names() {
-    let member = |api: &str| Member { name: None, id: None, api: api.into(), peer: None };
-    let rows = vec![
-        Row { member: member("h:1"), status: Some(status(2, Role::Leader, 4, 2)) },
-        Row { member: member("h:2"), status: None },
-    ];
-    let view = View { rows, unreached: Vec::new() };
-    assert_eq!(view.row("n2").unwrap().id(), Some(2));
-    assert_eq!(view.row("h:2").unwrap().id(), None);
-    assert_eq!(view.row("n9").unwrap_err(), "no node \"n9\": the cluster has n2, h:2");
-}
-
-#[test]
 fn learners_and_draining_and_dead_nodes_are_named() {
     let node = |id, role| {
         let groups = vec![GroupStatus { id: 1, voters: vec![1], learners: vec![2, 3], ..GroupStatus::default() }; 2];
         Some(NodeStatus { groups, voters: vec![1], draining: vec![2], dead: vec![3], ..status(id, role, 4, 1) })
     };
-    let words = super::report(&view([node(1, Role::Leader), node(2, Role::Follower), None])).text(None);
+    let words = super::report(&snapshot([node(1, Role::Leader), node(2, Role::Follower), None])).text(None);
     let roles: Vec<_> = words.lines().take(4).filter_map(|line| line.split_whitespace().nth(4)).collect();
     assert_eq!(roles, ["ROLE", "leader", "learner", "down"]);
     assert!(words.ends_with("\nn2 is draining\nn3 is marked as dead"), "{words}");
@@ -271,7 +241,7 @@ fn learners_and_draining_and_dead_nodes_are_named() {
 
 #[test]
 fn a_cluster_that_cannot_commit_is_an_outage() {
-    let outage = |statuses| super::report(&view(statuses)).outage();
+    let outage = |statuses| super::report(&snapshot(statuses)).outage();
     let (leader, follower) = (|| Some(status(1, Role::Leader, 4, 1)), |node| status(node, Role::Follower, 4, 1));
     assert_eq!(outage([leader(), Some(follower(2)), None]), None);
     assert_eq!(outage([None, Some(follower(2)), Some(follower(3))]).unwrap(), "no leader: nothing can be committed");
@@ -286,7 +256,7 @@ fn a_cluster_that_cannot_commit_is_an_outage() {
 fn conflicting_data_in_another_group_is_a_failure() {
     let with = |problems| {
         let leader = NodeStatus { problems, ..status(1, Role::Leader, 4, 1) };
-        view([Some(leader), Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))])
+        snapshot([Some(leader), Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))])
     };
     assert_eq!(conflicting_replica(&with(Vec::new())), None);
     for kind in [Kind::SecondCopy, Kind::Diverged] {
@@ -301,11 +271,11 @@ fn a_removed_node_is_neither_down_nor_missing_from_a_read() {
         let membership = Some(Membership { voters: vec![1, 2], ..Membership::default() });
         Some(NodeStatus { membership, voters: vec![1, 2], ..status(id, role, 4, 1) })
     };
-    let view = view([node(1, Role::Leader), node(2, Role::Follower), None]);
-    let words = super::report(&view).text(None);
+    let snapshot = snapshot([node(1, Role::Leader), node(2, Role::Follower), None]);
+    let words = super::report(&snapshot).text(None);
     assert!(!words.contains("down"), "{words}");
     assert!(words.ends_with("2 of 2 voters\nn3 is in the cluster file, but is not a member"), "{words}");
-    assert!(Routes::of(&view).nodes.iter().all(|node| node.answers));
+    assert!(snapshot.present().all(Node::answers));
 }
 
 #[test]
@@ -317,8 +287,9 @@ fn problems_follow_the_queues() {
     }));
     let problems = vec![Kind::SlowDisk.problem(1, "disk is slow")];
     let leader = NodeStatus { queues, problems, ..status(1, Role::Leader, 4, 1) };
-    let view = view([Some(leader), Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))]);
-    let words = Report { problems: view.findings(None), ..super::report(&view) }.text(None);
+    let snapshot =
+        snapshot([Some(leader), Some(status(2, Role::Follower, 4, 1)), Some(status(3, Role::Follower, 4, 1))]);
+    let words = Report { problems: diagnose(&snapshot), ..super::report(&snapshot) }.text(None);
     let (_, after_queues) = words.rsplit_once("queue-").unwrap();
     assert!(after_queues.contains("disk is slow"), "{words}");
 }

@@ -4,4 +4,3 @@ pub mod entries;
 pub mod followed;
 pub(super) mod news;
 pub mod replication;
-pub mod tail;

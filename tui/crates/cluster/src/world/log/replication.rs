@@ -5,7 +5,8 @@ use raftdeck_shared::{ids::Index, wire::Problem};
 use crate::{
     diagnosis::Kind,
     faults,
-    world::{World, node::Node, overview::Overview, status::Status},
+    snapshot::status::Status,
+    world::{World, node::Node, overview::Overview},
 };
 
 /// The entries by which a log differs.

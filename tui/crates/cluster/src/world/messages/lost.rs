@@ -17,10 +17,8 @@ use raftdeck_shared::{
 
 use crate::{
     faults,
-    world::{
-        events::{Stamp, hidden::Hidden},
-        status::Status,
-    },
+    snapshot::status::Status,
+    world::events::{Stamp, hidden::Hidden},
 };
 
 /// A vote request without an answer for this long is lost.

@@ -8,15 +8,17 @@ pub(super) mod bar;
 pub(super) mod columns;
 pub(super) mod fields;
 
-use raftdeck_cluster::world::{
-    fact::Slot,
-    log::{
-        entries::EntryId,
-        replication::{conflicts, keeps_up, reference},
+use raftdeck_cluster::{
+    snapshot::status::Status,
+    world::{
+        fact::Slot,
+        log::{
+            entries::EntryId,
+            replication::{conflicts, keeps_up, reference},
+        },
+        node::Node,
+        overview::Overview,
     },
-    node::Node,
-    overview::Overview,
-    status::Status,
 };
 use raftdeck_shared::{
     ids::{Index, NodeId},

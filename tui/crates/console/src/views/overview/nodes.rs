@@ -6,13 +6,13 @@ use raftdeck_cluster::{
     diagnosis::Kind,
     faults,
     health::quorum::{Nodes, VoteCount},
+    snapshot::status::{SLOW_MS, Status},
     world::{
         fact::{NEVER, Slot},
         log::replication::{Difference, difference, log_ends},
         node::{Conn, Disconnect, Node},
         order::{Order, most_important},
         overview::Overview,
-        status::{SLOW_MS, Status},
     },
 };
 use raftdeck_shared::{ids::NodeId, wire::Role};

@@ -7,12 +7,12 @@ use raftdeck_admin::keys::register::KEY;
 use raftdeck_cluster::{
     faults,
     health::quorum::is_frozen,
+    snapshot::status::Status,
     world::{
         fact::Slot,
         log::entries::{EntryId, Fate},
         node::Node,
         overview::Overview,
-        status::Status,
     },
 };
 use raftdeck_look::font;

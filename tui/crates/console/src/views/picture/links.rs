@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use raftdeck_cluster::{
     faults,
-    world::{
-        messages::traffic::{CUT_AT, Flight, is_heartbeat},
-        status::Status,
-    },
+    snapshot::status::Status,
+    world::messages::traffic::{CUT_AT, Flight, is_heartbeat},
 };
 use raftdeck_shared::{
     ids::NodeId,

@@ -13,7 +13,7 @@ use raftdeck_shared::{
 use raftdeck_text::cells::clean;
 use serde::{Deserialize, Serialize};
 
-use super::log::tail::Tail;
+use super::log_tail::Tail;
 use crate::health::quorum::Voters;
 
 /// Most log entries kept of one node: more than the widest screen shows.
@@ -41,6 +41,13 @@ impl Deref for Status {
 
     fn deref(&self) -> &NodeStatus {
         &self.message
+    }
+}
+
+impl From<NodeStatus> for Status {
+    /// Keeps the whole message. The console keeps thousands of statuses, so it uses [`Status::from_wire`] instead.
+    fn from(message: NodeStatus) -> Status {
+        Status { message, tail: Tail::default() }
     }
 }
 
@@ -94,19 +101,27 @@ impl Status {
         Status { message: of, tail: Tail::default() }
     }
 
+    pub(super) fn forget_other_groups(&mut self) {
+        self.message.groups.clear();
+    }
+
+    /// Marks the links to these peers as down. The node may not have noticed yet that their processes have ended.
+    pub fn close_links(&mut self, ended: &[NodeId]) {
+        for peer in self.message.peers.iter_mut().filter(|peer| ended.contains(&NodeId(peer.node))) {
+            peer.set_link(LinkState::Down);
+        }
+    }
+
+    pub fn message(&self) -> &NodeStatus {
+        &self.message
+    }
+
     pub fn id(&self) -> NodeId {
         NodeId(self.node)
     }
 
     pub fn voters(&self) -> Voters {
         Voters::of_status(self)
-    }
-
-    /// The nodes that belong to the cluster, with a vote or without, if this status has a membership.
-    pub fn members(&self) -> impl Iterator<Item = NodeId> {
-        let voters = self.membership.iter().flat_map(|all| all.voters.iter().chain(&all.outgoing).copied());
-        let learners = self.membership.iter().flat_map(|all| all.learners.iter().map(|learner| learner.node));
-        voters.chain(learners).map(NodeId)
     }
 
     /// Takes the addresses that the node knows out of the status. The first status of a stream keeps the node's own.
@@ -153,7 +168,7 @@ impl Status {
     }
 
     /// Whether this is the status of a follower whose leaders, links and faults are as before.
-    pub(super) fn is_routine_after(&self, before: &Status) -> bool {
+    pub(crate) fn is_routine_after(&self, before: &Status) -> bool {
         let leadership = |group: &GroupStatus| (group.term, group.leader, group.in_touch);
         self.role() == Role::Follower
             && (self.role, self.term, self.leader) == (before.role, before.term, before.leader)

@@ -1,0 +1,75 @@
+//! Describes the present or predicted quorum of a cluster, for previews and replies.
+
+use super::Snapshot;
+use crate::health::{
+    Health,
+    groups::Group,
+    quorum::{Network, Nodes},
+};
+
+/// Maximum number of groups that a text names.
+const GROUPS_NAMED_MAX: usize = 12;
+
+impl Snapshot {
+    /// Names the groups of a kind, if there are any.
+    pub fn group_names(&self, is_meant: impl Fn(&Group) -> bool) -> Option<String> {
+        group_names(&self.health, is_meant)
+    }
+
+    /// Describes the present quorum in one line.
+    pub fn quorum(&self) -> String {
+        self.describe_quorum(&self.health)
+    }
+
+    /// Describes the quorum of a present or predicted health in one line.
+    pub fn describe_quorum(&self, health: &Health) -> String {
+        if !health.has_several_groups() {
+            return self.describe_voters(&health.first().network);
+        }
+        let all = health.groups().len();
+        let kept = health.groups().iter().filter(|group| group.has_quorum()).count();
+        match group_names(health, |group| !group.has_quorum()) {
+            None => format!("quorum in all {all} groups"),
+            Some(lost) if kept == 0 => format!("NO QUORUM in {lost}"),
+            Some(lost) => format!("NO QUORUM in {lost}; quorum in {kept} of {all} groups"),
+        }
+    }
+
+    /// The warning of a plan that takes a quorum away. `cause` is the subject of its sentence.
+    pub fn quorum_warning(&self, cause: &str, after: &Health) -> Option<String> {
+        let groups = self.group_names(|group| group.loses_quorum(after))?;
+        let affected = if after.has_several_groups() { &groups } else { "the cluster" };
+        Some(format!("{cause} leaves {affected} without a quorum"))
+    }
+
+    /// Says which voters are connected, whether they are enough, and which are missing.
+    fn describe_voters(&self, network: &Network) -> String {
+        let best = network.strongest();
+        let share = network.voters.share(|voter| best.contains(&voter));
+        let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
+        let connected = if best.is_empty() { "none".to_owned() } else { self.names(&best, " ") };
+        let mut line = format!("{connected} connected: {} of {} voters, {verdict}", share.have, share.of);
+        let down = network.down();
+        let others: Nodes = &(&network.voters.all() - &best) - &down;
+        let resyncing = &others & &network.resyncing;
+        let stalled = &(&others - &resyncing) & &network.stalled;
+        let apart = &(&others - &resyncing) - &stalled;
+        for (nodes, what) in [(apart, "cut off"), (resyncing, "resyncing"), (stalled, "not storing"), (down, "down")] {
+            if !nodes.is_empty() {
+                line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
+            }
+        }
+        line
+    }
+}
+
+fn group_names(health: &Health, is_meant: impl Fn(&Group) -> bool) -> Option<String> {
+    let meant = health.groups().iter().filter(|group| is_meant(group));
+    let names = Vec::from_iter(meant.map(|group| group.id.to_string()));
+    match names.len() {
+        0 => None,
+        all @ 2.. if all == health.groups().len() => Some(format!("all {all} groups")),
+        1..=GROUPS_NAMED_MAX => Some(names.join(" ")),
+        many => Some(format!("{} and {} more", names[..GROUPS_NAMED_MAX].join(" "), many - GROUPS_NAMED_MAX)),
+    }
+}

@@ -1,0 +1,79 @@
+//! Turns the state of each node's stream into a report, and the reports into a [`Snapshot`].
+
+use std::sync::Arc;
+
+use raftdeck_shared::wire::{Problem, ProblemCause};
+
+use super::{
+    World,
+    fact::Time,
+    node::{Conn, Disconnect, Node},
+};
+use crate::{
+    diagnosis::{Finding, Kind, diagnose, expired_certificate},
+    health::Health,
+    snapshot::{self, Reach, Snapshot},
+};
+
+/// How long a stream may be silent before that is a problem. A busy machine may delay it for a moment.
+const SILENT_MS: u64 = 3_000;
+
+impl World {
+    pub fn snapshot(&self) -> &Arc<Snapshot> {
+        self.snapshot.get_or_init(|| {
+            let reports = self.nodes.iter().map(|node| node.report(self.now));
+            Arc::new(Snapshot::new(reports.collect(), self.group()))
+        })
+    }
+
+    pub fn health(&self) -> &Health {
+        &self.snapshot().health
+    }
+
+    /// Returns the problems, the worst first.
+    pub fn problems(&self) -> Vec<Finding> {
+        let mut findings = diagnose(self.snapshot());
+        findings.retain(|finding| !(self.expects_no_workers && finding.kind == Kind::NoWorker));
+        findings
+    }
+}
+
+impl Node {
+    pub fn report(&self, now: Time) -> snapshot::Node {
+        snapshot::Node {
+            id: self.id,
+            name: self.name.clone(),
+            api: self.api.clone(),
+            peer: Some(self.peer.clone()),
+            reach: match self.conn {
+                Conn::Live => Reach::Up,
+                Conn::Silent { .. } => Reach::Silent,
+                Conn::Connecting | Conn::Retrying { .. } | Conn::Foreign(_) => Reach::Unreachable,
+            },
+            problem: self.problem(now),
+            is_stopped: matches!(self.conn, Conn::Retrying { cause: Some(Disconnect::NoProcess), .. }),
+            last_status: self.status.as_ref().map(|(status, _)| Arc::clone(status)),
+            received_ms: self.status.as_ref().map_or(0, |(_, received)| received.run_ms),
+        }
+    }
+
+    fn problem(&self, now: Time) -> Option<Problem> {
+        let age_ms = self.age_ms(now);
+        let unreachable = |why: &str| {
+            let since_ms = if self.status.is_some() { now.unix_ms.saturating_sub(age_ms) } else { 0 };
+            Problem { since_ms, ..Kind::Unreachable.problem(0, format!("unreachable: {why}")) }
+        };
+        let other_cluster = Kind::Cause(ProblemCause::OtherCluster);
+        match &self.conn {
+            Conn::Silent { .. } if age_ms >= SILENT_MS => Some(unreachable("it sends nothing")),
+            Conn::Connecting if self.failed => Some(unreachable("connecting again")),
+            Conn::Live | Conn::Silent { .. } | Conn::Connecting => None,
+            Conn::Retrying { why, cause: Some(Disconnect::OtherCluster), .. } => {
+                Some(other_cluster.problem(0, why.clone()))
+            }
+            Conn::Retrying { cause: Some(Disconnect::CertificateExpired), .. } => Some(expired_certificate(0)),
+            Conn::Retrying { why, .. } => Some(unreachable(why)),
+            Conn::Foreign(cluster) => Some(other_cluster.problem(0, format!("it belongs to {cluster}"))),
+        }
+    }
+}
