@@ -15,7 +15,6 @@ use raftdeck_shared::{
     task,
     wire::ReloadReply,
 };
-use raftdeck_types::ordered::Collect as _;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tracing::{error, info, warn};
@@ -170,7 +169,7 @@ fn differences(path: &str, old: &Value, new: &Value) -> Vec<String> {
     match (old, new) {
         _ if old == new => Vec::new(),
         (Value::Object(old_table), Value::Object(new_table)) => {
-            let keys: BTreeSet<&String> = old_table.keys().chain(new_table.keys()).collect_set();
+            let keys: BTreeSet<&String> = old_table.keys().chain(new_table.keys()).collect();
             keys.into_iter().flat_map(|key| differences(&format!("{path}.{key}"), &old[key], &new[key])).collect()
         }
         _ => vec![path.trim_start_matches('.').to_owned()],

@@ -1,14 +1,12 @@
 //! Adds up the replies of several groups. The sum has no log index, because each group has its own log.
 
-use raftdeck_types::ordered::Order as _;
-
 use crate::wire::{LimitsReply, SchedulesReply, WorkersReply};
 
 #[doc(hidden)]
 impl LimitsReply {
     pub fn append(&mut self, next: LimitsReply) {
         self.queues.extend(next.queues);
-        self.queues.order_by(|a, b| a.queue.cmp(&b.queue));
+        self.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
         self.queues.dedup_by(|a, b| a.queue == b.queue); // Each partition has the limits of its queue.
         self.waits.extend(next.waits);
         self.applied = 0;

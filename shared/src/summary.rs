@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use raftdeck_types::{JobState, ordered::Order as _};
+use raftdeck_types::JobState;
 
 use crate::{
     query::error_pattern,
@@ -30,7 +30,7 @@ impl JobSummary {
 
     /// The largest group first.
     pub fn sort(&mut self) {
-        self.groups.order_by_key(|group| Reverse(group.jobs));
+        self.groups.sort_by_key(|group| Reverse(group.jobs));
     }
 
     /// The number of jobs that are in none of its first `groups` groups.

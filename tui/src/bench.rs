@@ -22,7 +22,6 @@ use raftdeck_admin::{
 use raftdeck_bench::{Args, Case, Cluster, Measured, Plan, WAITING_HANDLER};
 use raftdeck_cluster::snapshot::{self, Snapshot};
 use raftdeck_shared::{client::ClusterCredentials, cluster::Handler};
-use raftdeck_types::ordered::Collect as _;
 
 #[derive(Clone, Debug, clap::Args)]
 pub struct Bench {
@@ -182,12 +181,12 @@ impl Cluster for Site {
     fn pids(&self) -> BTreeMap<String, u32> {
         if let Ok(directory) = self.directory() {
             let nodes = directory.file.nodes.iter();
-            return nodes.filter_map(|node| Some((node.name.clone(), directory.process(node)?.pid))).collect_map();
+            return nodes.filter_map(|node| Some((node.name.clone(), directory.process(node)?.pid))).collect();
         }
         let is_local = |api: &str| api.parse::<SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
         let local = self.snapshot.nodes.iter().filter(|row| is_local(&row.api));
         let pids = local.filter_map(|row| Some((row.name.clone(), row.status()?.pid)));
-        pids.filter(|(_, pid)| process::program(*pid).as_deref() == Some(binary::NAME)).collect_map()
+        pids.filter(|(_, pid)| process::program(*pid).as_deref() == Some(binary::NAME)).collect()
     }
 
     fn data_dir(&self) -> Option<PathBuf> {

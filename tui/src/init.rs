@@ -30,7 +30,7 @@ use raftdeck_shared::{
     identity::Role,
 };
 use raftdeck_text::{count, duration, host, ms, shell_line, shell_path};
-use raftdeck_types::{ordered::Collect as _, round_trip};
+use raftdeck_types::round_trip;
 use serde_json::json;
 
 use crate::backups::restore::Origin;
@@ -122,7 +122,7 @@ fn ipv6_only(hosts: &[String]) -> BTreeSet<String> {
         });
     }
     drop(sender);
-    std::iter::from_fn(|| found.recv_timeout(LOOKUP_TIMEOUT).ok()).collect_set()
+    std::iter::from_fn(|| found.recv_timeout(LOOKUP_TIMEOUT).ok()).collect()
 }
 
 /// Returns the name and the role of each client of the old cluster.
@@ -261,7 +261,7 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
         file.nodes.iter().map(|node| format!("     {}\n", line(node, &node.name))).collect()
     };
     let ports = |port: &dyn Fn(&NodeEntry) -> Vec<u16>| {
-        let ports = file.nodes.iter().flat_map(port).collect_set();
+        let ports = file.nodes.iter().flat_map(port).collect::<BTreeSet<_>>();
         Vec::from_iter(ports.iter().map(u16::to_string)).join(", ")
     };
     let copy = each(&|node, name| {

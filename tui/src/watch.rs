@@ -32,7 +32,6 @@ use raftdeck_shared::{
     wire::{Observation, Topic, observation::What},
 };
 use raftdeck_text::clock;
-use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
 use tokio::{
     sync::mpsc,
@@ -89,7 +88,11 @@ impl Streams {
                 tasks.spawn(streams::watch(Slot(at), channel, target.has_tls(), sender.clone()));
             }
         }
-        let names = target.members.iter().filter_map(|member| Some((member.id?, member.name.clone()?))).collect_map();
+        let names = target
+            .members
+            .iter()
+            .filter_map(|member| Some((member.id?, member.name.clone()?)))
+            .collect::<BTreeMap<_, _>>();
         let (members, lost) = (target.members.clone(), BTreeSet::new());
         (Streams { members, names, topics, lost, inbox, waiting: BTreeMap::new(), arrived: 0, _tasks: tasks }, sender)
     }

@@ -12,7 +12,6 @@ use raftdeck_shared::{
     wire::{self, access_server::Access, change_user_request::Change as Asked, operator_request},
 };
 use raftdeck_state_machine::At;
-use raftdeck_types::ordered::Collect as _;
 use raftdeck_users::{Change, Grant, Op, Refusal, Role, Token, User};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
@@ -196,8 +195,8 @@ fn grant(asked: &wire::Grant) -> Result<Grant, String> {
         asked.all_roles().iter().map(|role| role.parse().map_err(|expected| format!("role is {role:?}, {expected}")));
     let grant = Grant {
         roles: roles.collect::<Result<_, _>>()?,
-        queues: queues.iter().map(Into::into).collect_set(),
-        key_prefixes: key_prefixes.iter().cloned().collect_set(),
+        queues: queues.iter().map(Into::into).collect(),
+        key_prefixes: key_prefixes.iter().cloned().collect(),
     };
     // A program that reads a user and changes only `role` must not leave it with its old roles.
     if !asked.role.is_empty() && asked.role.parse().ok() != Some(grant.main_role()) {

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use prost::Message as _;
 use raftdeck_shared::wire::JournalRecord;
-use raftdeck_types::ordered::Order as _;
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -133,7 +132,7 @@ impl Records {
         for Ring { records, .. } in &self.rings {
             newer.extend(records.range(records.partition_point(|stored| stored.position <= position)..));
         }
-        newer.order_by_key(|stored| stored.position);
+        newer.sort_by_key(|stored| stored.position);
         let mut batch = Batch { encoded: Vec::new(), last: position, has_more: false };
         let mut bytes = 0;
         for stored in newer {

@@ -17,7 +17,6 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ExecutorSettings, check_name},
     system, task,
 };
-use raftdeck_types::ordered::Collect as _;
 use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};
 
@@ -70,7 +69,7 @@ impl Worker {
             credentials.for_cluster(&file.cluster_id).client(file.nodes.iter().map(|node| node.api.to_string()))?;
         let executor = Executor {
             name: name.clone(),
-            labels: self.labels.iter().flatten().cloned().collect_map(),
+            labels: self.labels.iter().flatten().cloned().collect(),
             registers: true,
             client: Arc::new(client),
             settings: ExecutorSettings { concurrency: self.concurrency, ..file.executor },

@@ -6,7 +6,6 @@ use raftdeck_jobs::JobState;
 use raftdeck_platform::clock::wall_ms;
 use raftdeck_replica::{group::Replica, status::BusiestQueues};
 use raftdeck_shared::wire::{Figures, GroupFigures, JournalRecord, QueueFigures};
-use raftdeck_types::ordered::Order as _;
 use tokio::time::sleep;
 
 use crate::{context::NodeContext, handle::RequestError, journal::SAMPLE_MS};
@@ -65,7 +64,7 @@ fn keep_deepest_queues(groups: &mut [GroupFigures]) {
     for (place, group) in groups.iter_mut().enumerate() {
         queues.extend(group.queues.drain(..).map(|queue| (place, queue)));
     }
-    queues.order_by_key(|(_, queue)| Reverse(queue.available));
+    queues.sort_by_key(|(_, queue)| Reverse(queue.available));
     for (place, queue) in queues.into_iter().take(SAMPLED_QUEUES_MAX) {
         groups[place].queues.push(queue);
     }

@@ -7,11 +7,10 @@ use raftdeck_platform::{address_book::AddressBook, clock::wall_ms, resources::me
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
 use raftdeck_replica::{
     group::{LogCompaction, bootstrap::Standing},
-    scheduler::SnapshotGate,
-    scheduler::{Budget, Pacing, Settings},
+    scheduler::{Budget, Pacing, Settings, SnapshotGate},
 };
 use raftdeck_shared::cluster::ClusterFile;
-use raftdeck_types::{duration::millis, ordered::Collect as _};
+use raftdeck_types::duration::millis;
 use tokio::{sync::watch, time::Instant};
 
 use super::config::SharedConfig;
@@ -44,11 +43,7 @@ impl Setup {
             election_ticks_max: self.ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
             spreads_timeouts: timing.is_slow_motion(),
-            witnesses: nodes
-                .iter()
-                .filter(|node| node.joins && group == GroupId::FIRST)
-                .map(|node| node.id)
-                .collect_set(),
+            witnesses: nodes.iter().filter(|node| node.joins && group == GroupId::FIRST).map(|node| node.id).collect(),
             ..Config::new(self.node, self.storage, bootstrap, seed)
         };
         config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());

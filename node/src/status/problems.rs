@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::PathBuf,
     sync::Arc,
@@ -31,10 +31,7 @@ use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
     wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };
-use raftdeck_types::{
-    duration::millis,
-    ordered::{Collect as _, Order as _},
-};
+use raftdeck_types::duration::millis;
 use raftdeck_users::Users;
 use tokio::{
     net::lookup_host,
@@ -122,7 +119,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         context.problems.leaders().wants_workers =
             watches.len() > 1 && watches.iter().any(|watch| watch.scan.needs_other_groups());
 
-        queues.order_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
+        queues.sort_by_key(|queue| Reverse(queue.count(JobState::Available) + queue.count(JobState::Running)));
         queues.truncate(LED_QUEUES_MAX);
         *context.led_queues.lock().expect("no holder panics") = queues;
         cluster_time::sleep(SAMPLE_INTERVAL).await;
@@ -153,15 +150,18 @@ pub(crate) async fn check_loopback_name(context: Arc<NodeContext>, (name, bound)
 
 pub(crate) fn executors(context: &NodeContext) -> Executors {
     let file = Arc::clone(&context.current_file.borrow());
-    let timeouts_ms =
-        file.handlers.iter().filter_map(|(name, handler)| Some((name.clone(), handler.timeout_ms?))).collect_map();
+    let timeouts_ms = file
+        .handlers
+        .iter()
+        .filter_map(|(name, handler)| Some((name.clone(), handler.timeout_ms?)))
+        .collect::<BTreeMap<_, _>>();
     if context.cluster.executor.concurrency == 0 {
         return Executors { timeouts_ms, ..Executors::default() };
     }
     let own = file.handlers.iter().filter(|(_, handler)| !handler.external).map(|(name, _)| name.clone());
     Executors {
         names: context.book.members().into_iter().map(|member| member.name).collect(),
-        handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect_set(),
+        handlers: own.chain(BUILT_IN_HANDLERS.map(str::to_owned)).collect(),
         unavailable: context.unavailable_handlers.borrow().clone(),
         timeouts_ms,
     }
@@ -185,7 +185,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
         pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
         median_commit_ms: unintended_ms(context.latencies.commit.statistics()),
-        median_round_trips_ms: context.book.known().iter().filter_map(|peer| round_trip(peer.node)).collect_map(),
+        median_round_trips_ms: context.book.known().iter().filter_map(|peer| round_trip(peer.node)).collect(),
         election_timeout_ms: context.cluster.timing.election_min_ms,
         clock_ahead_ms,
         backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),
@@ -260,7 +260,7 @@ fn add_access_problems(context: &NodeContext, found: &mut Vec<Problem>) {
 fn locked_out(users: &Users) -> BTreeSet<String> {
     let now_ms = wall_ms();
     let expired = users.certificates().unexpired(0).filter(|(_, certificate)| certificate.expires_ms <= now_ms);
-    let mut names = expired.map(|(name, _)| name.to_string()).collect_set();
+    let mut names = expired.map(|(name, _)| name.to_string()).collect::<BTreeSet<_>>();
     for (name, _) in users.certificates().unexpired(now_ms) {
         names.remove(name.as_str());
     }

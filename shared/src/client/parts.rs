@@ -1,7 +1,5 @@
 //! Splits an operation by group, and merges the replies of the groups.
 
-use raftdeck_types::ordered::Order as _;
-
 use super::ClientError;
 use crate::{
     groups::GroupSet,
@@ -70,7 +68,7 @@ pub fn sum(request: &Request, count: usize, replies: Vec<Outcome>) -> Outcome {
 
 fn arrange<T>(items: &mut Vec<T>, places: impl Iterator<Item = usize>) {
     let mut placed = Vec::from_iter(places.zip(items.drain(..)));
-    placed.order_by_key(|(place, _)| *place);
+    placed.sort_by_key(|(place, _)| *place);
     items.extend(placed.into_iter().map(|(_, item)| item));
 }
 

@@ -8,7 +8,6 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, future::OptionFuture, stream};
-use raftdeck_types::ordered::Collect as _;
 use tonic::Code;
 
 use super::{Channel, Client, ClientError, requester::Deadline};
@@ -44,7 +43,7 @@ impl Revived {
     fn of(reply: wire::BulkReply) -> Revived {
         Revived {
             retried: reply.dependents.into_iter().map(JobId).collect(),
-            refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect_map(),
+            refused: reply.refusals.into_iter().map(|(id, why)| (JobId(id), why)).collect(),
         }
     }
 }
@@ -151,7 +150,7 @@ impl Client {
             }
             requests.extend(page.more.then_some((group, wire::ListRequest { before_id: page.next_before, ..request })));
         }
-        let mut level = parents.iter().map(|id| format!("job {id}")).collect_set();
+        let mut level = parents.iter().map(|id| format!("job {id}")).collect::<BTreeSet<_>>();
         if waiting.keys().any(|name| name.starts_with("batch ")) {
             for id in parents {
                 level.extend(self.get(*id, 0, timeout).await?.job.iter().flat_map(wire::Job::awaited_as));
@@ -159,7 +158,8 @@ impl Client {
         }
         let mut revived = Revived::default();
         while !level.is_empty() {
-            let children = level.iter().filter_map(|name| waiting.get(name)).flatten().copied().collect_set();
+            let children =
+                level.iter().filter_map(|name| waiting.get(name)).flatten().copied().collect::<BTreeSet<_>>();
             let children = Vec::from_iter(children.into_iter().filter_map(|id| Some((id, own_names.get(&id)?.0))));
             let retries = Vec::from_iter(children.into_iter().map(|(id, is_blocked)| {
                 let retry = OptionFuture::from(

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterFile, JobSettings, KeySettings, QueueSettings, RetentionScope};
@@ -175,7 +174,9 @@ impl ClusterSettings {
             return None;
         }
         let mut queues = BTreeMap::new();
-        for name in files.iter().copied().chain(current).flat_map(|file| file.jobs.queues.keys()).collect_set() {
+        for name in
+            files.iter().copied().chain(current).flat_map(|file| file.jobs.queues.keys()).collect::<BTreeSet<_>>()
+        {
             let rule = |file: &ClusterSettings| file.jobs.queues.get(name).copied();
             let most_generous = || {
                 Some(QueueSettings {
@@ -213,7 +214,7 @@ impl ClusterSettings {
         let of_cluster = self.values();
         let of_file = file.values();
         let shown = |value: Option<&String>| value.map_or("unset", String::as_str).to_owned();
-        let names: BTreeSet<&String> = of_cluster.keys().chain(of_file.keys()).collect_set();
+        let names: BTreeSet<&String> = of_cluster.keys().chain(of_file.keys()).collect();
         let all = names.into_iter().map(|name| SettingDifference {
             setting: name.clone(),
             cluster: shown(of_cluster.get(name)),

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use raftdeck_types::ordered::Order as _;
 use serde::Deserialize as _;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer};
 
@@ -43,7 +42,7 @@ impl ClusterFile {
                 return Ok(file);
             }
         }
-        mistakes.order_by_key(|mistake| mistake.line);
+        mistakes.sort_by_key(|mistake| mistake.line);
         Err(mistakes)
     }
 }

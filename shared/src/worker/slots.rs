@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join;
-use raftdeck_types::ordered::Collect as _;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit},
     time::timeout,
@@ -45,7 +44,7 @@ impl Slots {
             settling: room(options.concurrency),
             // A claim in a group that has just lost its quorum holds its slots for seconds.
             claim_max: options.concurrency.div_ceil(if are_shared { 2 } else { 1 }) as usize,
-            labels: limited.map(|(name, capacity)| (name.clone(), room(*capacity))).collect_map(),
+            labels: limited.map(|(name, capacity)| (name.clone(), room(*capacity))).collect(),
         }
     }
 

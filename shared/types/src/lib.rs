@@ -8,8 +8,6 @@ mod job_ids;
 mod job_state;
 pub mod keys;
 pub mod limits;
-#[doc(hidden)]
-pub mod ordered;
 mod progress;
 pub mod query;
 mod queue_name;

@@ -45,7 +45,6 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupRequest, BackupSource, Member, MembersReply, backup_part::Part},
 };
 use raftdeck_text::{ms, now_ms};
-use raftdeck_types::ordered::Order as _;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tonic::{Code, Status};
@@ -425,7 +424,7 @@ fn replicas(snapshot: &Snapshot) -> Vec<Source> {
     let all = Vec::from_iter(snapshot.nodes.iter().filter_map(|row| Some((row, selected_replica(row.status()?)))));
     let usable = all.iter().filter(|(_, own)| has_data(own) && !own.second_copy);
     let mut asked = Vec::from_iter(usable.flat_map(|(row, own)| [(row, own, false), (row, own, true)]));
-    asked.order_by_key(|(_, own, is_partial)| (Reverse(rank(own)), *is_partial));
+    asked.sort_by_key(|(_, own, is_partial)| (Reverse(rank(own)), *is_partial));
     let sources = asked.into_iter().map(|(row, own, without_corrupt_jobs)| {
         let log_node =
             longer_log(own, all.iter().filter_map(|(row, its)| Some((row.id?.0, its)))).map(|(node, _)| node);
@@ -473,7 +472,7 @@ fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
 /// The followers with the most complete log first, and the leader last.
 fn in_order(members: &MembersReply) -> Vec<&Member> {
     let mut order: Vec<&Member> = members.members.iter().filter(|member| !member.damaged).collect();
-    order.order_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
+    order.sort_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
     order
 }
 

@@ -24,7 +24,6 @@ use raftdeck_shared::{
     },
 };
 use raftdeck_text::{ms, now_ms};
-use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
 use tokio::{sync::watch, time::sleep};
 
@@ -107,7 +106,7 @@ impl Fires {
     /// Returns the number of new fires. `jobs` are the newest of the schedule's queue, listed before the history was read.
     fn judge(&mut self, jobs: &[u64], history: &[ScheduleFire]) -> Result<u64, String> {
         let now: BTreeMap<u64, u64> =
-            history.iter().filter_map(|fire| Some((fire.scheduled_at_ms, fire.job?))).collect_map();
+            history.iter().filter_map(|fire| Some((fire.scheduled_at_ms, fire.job?))).collect();
         let before = std::mem::replace(&mut self.0, now.clone());
         let first_ms = history.first().map_or(0, |fire| fire.scheduled_at_ms);
         for (time_ms, job) in before.range(first_ms..) {

@@ -18,7 +18,6 @@ use raftdeck_admin::{
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{client::KeyRange, groups::group_of_queue, ids::GroupId, wire::NewJob};
 use raftdeck_text::{format_duration, now_ms};
-use raftdeck_types::ordered::Order as _;
 use rand::{
     RngExt as _, SeedableRng as _,
     rngs::StdRng,
@@ -103,7 +102,7 @@ impl Minority {
         order.shuffle(&mut random);
         // The seed decides whether the leader is hit, whichever node that is.
         let hits_leader = random.random_bool(0.5);
-        order.order_by_key(|node| (Some(*node) == leader) != hits_leader);
+        order.sort_by_key(|node| (Some(*node) == leader) != hits_leader);
         let (broken, healthy) = order.split_at(count);
         let defects = if self.defects.is_empty() { Defect::value_variants() } else { &self.defects };
         let defects =

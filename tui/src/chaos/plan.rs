@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use raftdeck_types::ordered::Order as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 
 /// Some faults that are active at the same time.
@@ -113,7 +112,7 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
     kinds.shuffle(&mut random);
     kinds.truncate(if random.random_bool(0.3) { 2 } else { 1 });
     // The other fault could not be injected on a node that was killed before.
-    kinds.order_by(|a, b| b.cmp(a));
+    kinds.sort_by(|a, b| b.cmp(a));
     let faults = kinds.into_iter().map(|kind| Planned { kind, commands: commands(kind, &order, &mut random) });
     Round {
         faults: faults.collect(),

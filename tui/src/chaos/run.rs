@@ -36,7 +36,6 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
 };
 use raftdeck_text::{count, format_duration, ms, now_ms};
-use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
 use tokio::{
     sync::watch,
@@ -253,7 +252,7 @@ pub(super) async fn run(
 /// Returns a queue of each group that has queues.
 fn queues(groups: usize) -> Vec<String> {
     let names = (0..100 * groups).rev().map(|number| format!("chaos-{number}"));
-    names.map(|name| (group_of_queue(&name, groups), name)).collect_map().into_values().collect()
+    names.map(|name| (group_of_queue(&name, groups), name)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 /// Records each change of the leader of group 1.

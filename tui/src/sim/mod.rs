@@ -28,7 +28,6 @@ use raftdeck_console::{self, io::settings::ConsoleArgs};
 use raftdeck_shared::groups::GROUPS_MAX;
 use raftdeck_sim::{ANY_GROUPS, Outcome, SwarmOptions, run_seeds, shrink};
 use raftdeck_text::count;
-use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use crate::with_console::WithConsole;
@@ -118,7 +117,7 @@ async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Fa
 }
 
 fn options(args: &Sim) -> SwarmOptions {
-    let only = args.only.as_ref().map(|only| only.iter().copied().collect_set());
+    let only = args.only.as_ref().map(|only| only.iter().copied().collect());
     SwarmOptions {
         seconds: args.seconds,
         nodes: args.nodes.map(u64::from),

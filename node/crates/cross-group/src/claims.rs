@@ -10,7 +10,6 @@ use raftdeck_shared::{
     groups::GroupSet,
     wire::{AwaitJobsRequest, ClaimReply, ClaimRequest, call::Request},
 };
-use raftdeck_types::ordered::Order as _;
 use tonic::Status;
 
 use crate::{Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
@@ -57,7 +56,7 @@ pub async fn claim<H: Host>(
         _ => Ok(ClaimReply::default()),
     };
     predictions.retain(|(_, prediction)| *prediction != Prediction::Idle);
-    predictions.order_by_key(|(_, prediction)| *prediction);
+    predictions.sort_by_key(|(_, prediction)| *prediction);
     for (group, prediction) in predictions {
         // A claim that is sent again gets what it has got there, and nothing else.
         if prediction == Prediction::Done {

@@ -15,7 +15,6 @@ use raftdeck_shared::{
     wire::{self, BulkReply},
 };
 use raftdeck_state_machine::LogFormat;
-use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -144,7 +143,7 @@ pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId])
         done: retried.len() as u64,
         refused: refused.len() as u64,
         dependents: retried.iter().take(DEPENDENTS_MAX).map(|id| id.0).collect(),
-        refusals: refused.into_iter().take(REFUSALS_MAX).map(|(id, why)| (id.0, why)).collect_map(),
+        refusals: refused.into_iter().take(REFUSALS_MAX).map(|(id, why)| (id.0, why)).collect(),
         ..BulkReply::default()
     })
 }

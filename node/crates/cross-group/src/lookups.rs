@@ -6,7 +6,6 @@ use futures_util::future::try_join_all;
 use raftdeck_jobs::{JobId, LockReading, Lookup, Name, Parents, Readings, Resume, Retry, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_state_machine::LogFormat;
-use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -64,7 +63,7 @@ pub async fn retry_of<H: Host>(
 ) -> Result<Retry, Status> {
     let mut retry = if keeps_waiting && !force { lookup.retry_unless_blocked() } else { lookup.retry() };
     if let Some(record) = &retry.record {
-        let parents = read_parents(host, group, record.job.options.parents().collect_set()).await?;
+        let parents = read_parents(host, group, record.job.options.parents().collect()).await?;
         retry.resume = Some(Resume { parents, force });
     }
     Ok(retry)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raftdeck_jobs::{Holding, Jobs};
 use raftdeck_shared::wire::{Problem, ProblemCause, problem::Fix};
-use raftdeck_types::{ordered::Order as _, size};
+use raftdeck_types::size;
 
 use crate::Kind;
 
@@ -163,7 +163,7 @@ impl Capacity {
 }
 
 fn fullest(mut rows: Vec<Capacity>) -> Vec<Capacity> {
-    rows.order_by_key(|row| std::cmp::Reverse(row.percent()));
+    rows.sort_by_key(|row| std::cmp::Reverse(row.percent()));
     rows.truncate(ROWS_MAX);
     rows
 }

@@ -7,7 +7,6 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
-use raftdeck_types::ordered::Collect as _;
 
 pub fn active_faults(status: &NodeStatus) -> impl Iterator<Item = &Fault> {
     status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref())
@@ -35,7 +34,8 @@ pub fn largest_reach(nodes: &BTreeSet<NodeId>, statuses: &[&NodeStatus]) -> BTre
             broken.extend([(node, peer), (peer, node)]);
         }
     }
-    let reach = |node: &NodeId| nodes.iter().copied().filter(|peer| !broken.contains(&(*node, *peer))).collect_set();
+    let reach =
+        |node: &NodeId| nodes.iter().copied().filter(|peer| !broken.contains(&(*node, *peer))).collect::<BTreeSet<_>>();
     let has_answered = |node: &NodeId| statuses.iter().any(|status| status.node == node.0);
     nodes.iter().max_by_key(|node| (has_answered(node), reach(node).len())).map(reach).unwrap_or_default()
 }

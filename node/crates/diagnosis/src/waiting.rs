@@ -6,7 +6,6 @@ use std::{
 };
 
 use raftdeck_jobs::{Backlog, HistoryKind, Job, JobId, JobState, Jobs, Name, Presence, Rate};
-use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 
 /// A worker that has started a job within this time is busy, even if it has none at the moment.
@@ -31,7 +30,7 @@ pub type BusyWorkers = BTreeMap<Name, Work>;
 
 pub fn busy_workers(jobs: &Jobs, now_ms: u64) -> BusyWorkers {
     let names = jobs.workers_at_work(now_ms.saturating_sub(IDLE_MS)).take(BUSY_WORKERS_MAX);
-    names.map(|name| (name.clone(), last_work(jobs, name))).collect_map()
+    names.map(|name| (name.clone(), last_work(jobs, name))).collect()
 }
 
 fn last_work(jobs: &Jobs, worker: &str) -> Work {

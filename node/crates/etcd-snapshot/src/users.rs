@@ -8,7 +8,6 @@ use base64::{
 use bytes::Bytes;
 use prost::Message;
 use raftdeck_keys::{Access, Auth, Password, Span, User};
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     SnapshotError::{self, Corrupt},
@@ -101,7 +100,7 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
         let password = has_password
             .then(|| password(&user.password).ok_or(Corrupt("a password is no hash of bcrypt")))
             .transpose()?;
-        auth.users.insert(user.name, User { password, roles: user.roles.into_iter().collect_set() });
+        auth.users.insert(user.name, User { password, roles: user.roles.into_iter().collect() });
     }
     for (_, value) in file.bucket("authRoles")?.into_iter().flatten() {
         let StoredRole { name, permissions } = decode(value)?;

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_state_machine::{At, Feature, LogFormat, Persisted, digest};
-use raftdeck_types::{JobId, JobState, Name, ordered::Collect as _};
+use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -368,7 +368,7 @@ impl Jobs {
 
     /// Checks that the counts of live states are those of the live jobs, and that those of finished states add up.
     fn recount(&self, found: &BTreeMap<Name, QueueCounts>) -> Result<(), RestoreError> {
-        let counted: BTreeMap<&str, &QueueCounts> = self.queues().collect_map();
+        let counted: BTreeMap<&str, &QueueCounts> = self.queues().collect();
         for queue in counted.keys().copied().chain(found.keys().map(Name::as_str)) {
             for state in JobState::ALL.into_iter().filter(|state| !state.is_final()) {
                 let counted = counted.get(queue).map_or(0, |counts| counts.get(state));

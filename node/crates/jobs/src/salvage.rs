@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_types::{JobId, JobState, Name, ordered::Collect as _};
+use raftdeck_types::{JobId, JobState, Name};
 
 use crate::{
     index::counts::QueueCounts,
@@ -50,7 +50,7 @@ impl Jobs {
     pub fn forget_lost(&mut self, census: &Census) {
         self.batches.set_live(&census.batches);
         let awaited: BTreeSet<Condition> =
-            self.blocked.waiting.iter().map(|(condition, _)| condition.clone()).collect_set();
+            self.blocked.waiting.iter().map(|(condition, _)| condition.clone()).collect();
         for condition in awaited {
             match &condition {
                 _ if self.blocked.is_signalled(&condition) => {}
@@ -68,8 +68,8 @@ impl Jobs {
         }
         self.watch_parents_again();
 
-        let defined = self.schedules.table.iter().map(|(name, _)| name.clone()).collect_set();
-        let running = self.schedules.states.iter().map(|(name, _)| name.clone()).collect_set();
+        let defined = self.schedules.table.iter().map(|(name, _)| name.clone()).collect::<BTreeSet<_>>();
+        let running = self.schedules.states.iter().map(|(name, _)| name.clone()).collect::<BTreeSet<_>>();
         for name in running.difference(&defined) {
             self.schedules.remove(name);
         }

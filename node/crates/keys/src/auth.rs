@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_state_machine::encode;
-use raftdeck_types::ordered::Order as _;
 use serde::{Deserialize, Serialize};
 
 use crate::{Action, Op, Refusal, Span, limits::AUTH_BYTES_MAX};
@@ -148,7 +147,7 @@ impl Auth {
             return Ok(Rights::All);
         }
         let mut ranges: Vec<_> = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten().collect();
-        ranges.order_by_key(|(span, _)| *span);
+        ranges.sort_by_key(|(span, _)| *span);
         Ok(Rights::Ranges(ranges))
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use raftdeck_state_machine::{Table, Tracked};
-use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 
 use crate::{Access, Action, Auth, AuthChange, LeaseId, Op, Refusal, Rights, Sender, leases::Leases};
@@ -117,7 +116,7 @@ fn check_rights(rights: &Rights<'_>, op: &Op, leases: &Leases) -> Result<(), Ref
 fn leases_of(action: &Action) -> BTreeSet<LeaseId> {
     match action {
         Action::Put(put) => BTreeSet::from([put.lease]),
-        Action::Txn(txn) => txn.actions().flat_map(leases_of).collect_set(),
+        Action::Txn(txn) => txn.actions().flat_map(leases_of).collect(),
         Action::Range(_) | Action::Delete(_) => BTreeSet::new(),
     }
 }

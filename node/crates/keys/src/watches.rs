@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{Event, Events, Keys, Span};
 
@@ -136,7 +135,7 @@ impl<W> Watches<W> {
 
     /// Wakes the watches that new events concern. Each watch costs one search, however many events there are.
     fn wake_concerned(&mut self, events: &[Event], end: i64, wake: &mut impl FnMut(&W)) {
-        let keys: BTreeSet<&[u8]> = events.iter().map(|event| &event.change.key[..]).collect_set();
+        let keys: BTreeSet<&[u8]> = events.iter().map(|event| &event.change.key[..]).collect();
         let of_range = self.of_range.iter().take_while(|_| !keys.is_empty());
         for id in keys.iter().filter_map(|key| self.of_key.get(*key)).flatten().chain(of_range) {
             let Some(watch) = self.watches.get_mut(id) else { continue };

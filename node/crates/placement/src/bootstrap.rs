@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{NodeId, Term};
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{Epoch, Group, Node, Observed, Refusal, State, Table, Zone, goal, table::check_range};
 
@@ -18,7 +17,8 @@ impl Table {
             return Err(Refusal::TooFewNodes { what: "replicas", value: replicas, nodes: nodes.len() });
         }
         check_range("replicas", replicas, MAX_REPLICAS.min(nodes.len()))?;
-        let nodes = nodes.iter().map(|(&id, &zone)| (id, Node { zone, state: State::Active })).collect_map();
+        let nodes =
+            nodes.iter().map(|(&id, &zone)| (id, Node { zone, state: State::Active })).collect::<BTreeMap<_, _>>();
         let mut table =
             Table { nodes, groups: BTreeMap::new(), founders: BTreeMap::new(), epoch: Epoch(0), term: Term(0) };
         table.founders = goal::initial(&table, groups, replicas);

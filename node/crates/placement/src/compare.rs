@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{NodeId, Term};
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     Observed, Refusal, Report, State, Table, Zone, hashing, plan,
@@ -55,7 +54,7 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
     }
     check_range("zones", zones, nodes)?;
     let (last, zone) = (nodes as u64, |id| Zone(id % zones as u64));
-    let table = Table::new(&(1..=last).map(|id| (NodeId(id), zone(id))).collect_map(), groups, replicas)?;
+    let table = Table::new(&(1..=last).map(|id| (NodeId(id), zone(id))).collect::<BTreeMap<_, _>>(), groups, replicas)?;
     measure(&table, zone(last + 1), replicas)
 }
 
@@ -92,8 +91,9 @@ fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3]
         };
         Comparison { scheme, join: change(&joined), leave: (nodes > replicas).then(|| change(&left)), load }
     };
-    let settled =
-        |table: &Table| settle(table).groups.into_iter().map(|(id, group)| (id, group.replicas)).collect_map();
+    let settled = |table: &Table| {
+        settle(table).groups.into_iter().map(|(id, group)| (id, group.replicas)).collect::<BTreeMap<_, _>>()
+    };
     Ok([measure("ring", hashing::ring), measure("rendezvous", hashing::rendezvous), measure("table", settled)])
 }
 

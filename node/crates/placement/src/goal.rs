@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     Observed, State, Table,
@@ -67,7 +66,7 @@ pub(crate) fn leaders(table: &Table, observed: &Observed) -> BTreeMap<GroupId, N
         }
         (group.replicas.contains(&node) && observed.has_quorum(id, group)).then_some(cost + TRANSFER)
     });
-    leaders.into_iter().filter_map(|(id, nodes)| Some((id, *nodes.first()?))).collect_map()
+    leaders.into_iter().filter_map(|(id, nodes)| Some((id, *nodes.first()?))).collect()
 }
 
 /// Gives each group its number of nodes. `cost` returns `None` for a node that the group cannot use.

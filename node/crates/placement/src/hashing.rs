@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_raft::{GroupId, NodeId};
-use raftdeck_types::ordered::{Collect as _, Order as _};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{State, Table, table::Layout};
@@ -39,8 +38,8 @@ fn place(table: &Table, rank: impl Fn(GroupId, NodeId) -> u64) -> Layout {
         let mut seen = BTreeMap::new();
         let mut turn = |zone| *seen.entry(zone).and_modify(|count| *count += 1).or_insert(0);
         let mut turns: Vec<_> = nodes.into_iter().map(|(id, node)| (turn(node.zone), *id)).collect();
-        turns.order_by_key(|(turn, _)| *turn);
-        turns.into_iter().take(count).map(|(_, id)| id).collect_set()
+        turns.sort_by_key(|(turn, _)| *turn);
+        turns.into_iter().take(count).map(|(_, id)| id).collect()
     };
-    table.groups.iter().map(|(id, group)| (*id, choose(*id, group.replicas.len()))).collect_map()
+    table.groups.iter().map(|(id, group)| (*id, choose(*id, group.replicas.len()))).collect()
 }

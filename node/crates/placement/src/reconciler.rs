@@ -8,7 +8,6 @@
 use std::collections::BTreeSet;
 
 use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind, Term};
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{Epoch, Group, Move, Placement, Report};
 
@@ -86,7 +85,7 @@ impl Reconciler {
         let ready = heard().filter(|(_, view)| {
             !view.damaged && !view.needs_snapshot && view.matched >= previous_commit.max(raft.log().membership_index())
         });
-        let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect_set();
+        let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
         let current = raft.membership();
         let wanted = wanted_voters(row, current);
         let next = self.next_membership(current, &wanted, &ready, removed);
@@ -97,7 +96,7 @@ impl Reconciler {
         // Only a new row interrupts a resync. The wanted leader may have handed over because it cannot make a snapshot.
         let resynced = heard()
             .filter(|(node, view)| view.needs_snapshot || (self.resynced.contains(node) && !ready.contains(node)));
-        self.resynced = resynced.map(|(node, _)| node).collect_set();
+        self.resynced = resynced.map(|(node, _)| node).collect();
         let stays = !self.resynced.is_empty() && self.inherited == Some(row.epoch) && next.voters.contains(&raft.id());
         match successor {
             Some(&node) if now_ms >= self.transfer_after_ms && !stays => {
@@ -117,11 +116,8 @@ impl Reconciler {
     ) -> Membership {
         let voters_min = current.voters.len().min(wanted.len());
         // A removed node that returns gets no data and no vote: the operator may stop it at any time.
-        let wanted: BTreeSet<NodeId> = wanted
-            .iter()
-            .copied()
-            .filter(|node| current.voters.contains(node) || !removed.contains(node))
-            .collect_set();
+        let wanted: BTreeSet<NodeId> =
+            wanted.iter().copied().filter(|node| current.voters.contains(node) || !removed.contains(node)).collect();
         let (mut next, keeps_all) = (current.clone(), self.group == GroupId::FIRST);
         next.learners.retain(|node, _| keeps_all || wanted.contains(node));
         // The core promotes a voter again after the loss of its disk, unless it is no longer wanted.
@@ -133,7 +129,7 @@ impl Reconciler {
             current.voters.contains(node)
                 || (ready.contains(node) && current.learners.get(node).is_some_and(|l| l.storage.is_some()))
         };
-        let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect_set();
+        let voters: BTreeSet<NodeId> = wanted.iter().copied().filter(may_vote).collect();
         let has_quorum = voters.intersection(ready).count() > voters.len() / 2;
         if has_quorum && voters.len() >= voters_min {
             for node in voters.difference(&current.voters) {

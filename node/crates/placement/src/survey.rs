@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId, Raft, RoleKind, Term};
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{Group, Observed, Op, Report, Table, Zone, plan};
 
@@ -37,7 +36,7 @@ impl Survey {
             return None;
         }
         let last_contact: BTreeMap<_, _> =
-            raft.followers().map(|(node, view)| (node, view.last_contact_ticks_ago)).collect_map();
+            raft.followers().map(|(node, view)| (node, view.last_contact_ticks_ago)).collect();
         let members = raft.membership().members();
         let others = members.iter().chain(table.nodes.keys()).filter(|node| **node != raft.id());
         let silent = others.filter_map(|node| {
@@ -45,7 +44,7 @@ impl Survey {
             // The time is rounded, so that the survey stays the same while nothing happens.
             (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
         });
-        let observed = Observed { silent_ms: silent.collect_map(), ..Observed::default() };
+        let observed = Observed { silent_ms: silent.collect(), ..Observed::default() };
         let members = members.into_iter().collect();
         Some(Survey {
             term: raft.term(),

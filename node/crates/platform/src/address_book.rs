@@ -16,7 +16,6 @@ use std::{
 use raftdeck_raft::{Membership, NodeId};
 use raftdeck_replica::codec::membership;
 use raftdeck_shared::{cluster::ClusterFile, wire::MemberAddress};
-use raftdeck_types::ordered::Collect as _;
 
 /// Most unknown nodes: those that connected, but are neither in the cluster file nor members.
 const UNKNOWN_MAX: usize = 64;
@@ -51,7 +50,7 @@ impl AddressBook {
     /// The nodes of a cluster file.
     #[must_use]
     pub fn of(cluster: &ClusterFile) -> AddressBook {
-        let file = cluster.nodes.iter().map(|n| (n.id, MemberAddress::from(n))).collect_map();
+        let file = cluster.nodes.iter().map(|n| (n.id, MemberAddress::from(n))).collect::<BTreeMap<_, _>>();
         AddressBook { allow_remote: cluster.is_remote_allowed(), file, learnt: Mutex::default() }
     }
 
@@ -66,7 +65,7 @@ impl AddressBook {
         let mut learnt = self.learnt.lock().expect("no holder panics");
         learnt.members = membership.members();
         let addresses = membership.addresses.iter();
-        learnt.from_log = addresses.filter_map(|(n, bytes)| Some((*n, membership::address(*n, bytes)?))).collect_map();
+        learnt.from_log = addresses.filter_map(|(n, bytes)| Some((*n, membership::address(*n, bytes)?))).collect();
     }
 
     /// Takes the address of a node that connected.
@@ -118,7 +117,7 @@ impl AddressBook {
     /// Takes the addresses that administrators have changed, as the log has them.
     pub fn follow_moves(&self, stored: &BTreeMap<NodeId, Vec<u8>>) {
         let moved = stored.iter().filter_map(|(node, bytes)| Some((*node, membership::address(*node, bytes)?)));
-        self.learnt.lock().expect("no holder panics").moved = moved.collect_map();
+        self.learnt.lock().expect("no holder panics").moved = moved.collect();
     }
 
     /// The addresses that an administrator has given a node.
@@ -145,7 +144,7 @@ impl AddressBook {
     pub fn known(&self) -> Vec<MemberAddress> {
         let learnt = self.learnt.lock().expect("no holder panics");
         let sources = [&self.file, &learnt.moved, &learnt.from_log, &learnt.from_hello];
-        let nodes: BTreeSet<NodeId> = sources.into_iter().flat_map(BTreeMap::keys).copied().collect_set();
+        let nodes: BTreeSet<NodeId> = sources.into_iter().flat_map(BTreeMap::keys).copied().collect();
         nodes.into_iter().filter_map(|node| self.choose(&learnt, node)).cloned().collect()
     }
 

@@ -21,8 +21,6 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_types::ordered::Collect as _;
-
 use crate::{
     Body, Cause, EntryKind, Index, NodeId, Observation, Raft, RoleKind, Sending, StorageId, Term, VoteRefusal,
     message::VoteRequest,
@@ -49,7 +47,7 @@ impl Node {
         if self.log.last().0 > Index(0) {
             return BTreeSet::new();
         }
-        self.membership().members().iter().chain(&self.config.witnesses).chain(&self.objectors).copied().collect_set()
+        self.membership().members().iter().chain(&self.config.witnesses).chain(&self.objectors).copied().collect()
     }
 
     /// The first node that must still grant its pre-vote, although a majority has: see the last invariant above.

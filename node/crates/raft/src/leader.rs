@@ -11,8 +11,6 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use raftdeck_types::ordered::Collect as _;
-
 use crate::{
     Entry, NodeId,
     node::Node,
@@ -26,7 +24,7 @@ impl Leader {
         let (last, now) = (node.log.last().0, node.now);
         let others = node.membership().members().into_iter().filter(|member| *member != node.id());
         Leader {
-            followers: others.map(|peer| (peer, Progress::new(last, now))).collect_map(),
+            followers: others.map(|peer| (peer, Progress::new(last, now))).collect(),
             uncommitted_bytes: node.log.range(node.commit.next(), last).iter().map(Entry::weight_bytes).sum(),
             elected_at: now,
             heartbeat_at: now,

@@ -21,7 +21,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -57,7 +56,7 @@ impl Membership {
     /// A membership of these voters.
     #[must_use]
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
-        Membership { voters: voters.into_iter().collect_set(), ..Membership::default() }
+        Membership { voters: voters.into_iter().collect(), ..Membership::default() }
     }
 
     /// Whether two sets of voters must agree.
@@ -81,7 +80,7 @@ impl Membership {
     /// All voters and learners, in order.
     #[must_use]
     pub fn members(&self) -> BTreeSet<NodeId> {
-        self.voters.iter().chain(&self.outgoing).chain(self.learners.keys()).copied().collect_set()
+        self.voters.iter().chain(&self.outgoing).chain(self.learners.keys()).copied().collect()
     }
 
     /// Whether a vote or acknowledgement of a node counts when it comes from this data directory.

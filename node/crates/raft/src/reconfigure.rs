@@ -11,8 +11,6 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_types::ordered::Collect as _;
-
 use crate::{
     Body, Cause, EntryKind, Index, Learner, Membership, NodeId, Observation, Raft, Sending, StorageId, Term,
     node::Node,
@@ -172,7 +170,7 @@ impl Leader {
         let learners = membership.learners.iter().filter(|(_, learner)| learner.storage.is_none()).map(|(id, _)| id);
         let unbound: Vec<NodeId> = voters.chain(learners).copied().collect();
         let found: BTreeMap<NodeId, StorageId> =
-            unbound.iter().filter_map(|member| Some((*member, storage_of(*member)?))).collect_map();
+            unbound.iter().filter_map(|member| Some((*member, storage_of(*member)?))).collect();
         // Wait a while for all of them, so that one entry binds all instead of one entry each.
         let may_wait = node.now - self.elected_at < u64::from(node.config.election_ticks_max);
         if found.is_empty() || (may_wait && found.len() < unbound.len()) {

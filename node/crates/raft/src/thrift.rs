@@ -9,8 +9,6 @@ mod tests;
 
 use std::cmp::Reverse;
 
-use raftdeck_types::ordered::Order as _;
-
 use crate::{
     Index, NodeId, Sending, majority,
     node::Node,
@@ -39,7 +37,7 @@ impl Leader {
             if voter == node.id() { Some(node.log.durable()) } else { Some(replicating(voter)?.matched()) }
         };
         let mut voters = Vec::from_iter(membership.voters.iter().copied());
-        voters.order_by_key(|voter| (Reverse(stored(*voter)), *voter != node.id()));
+        voters.sort_by_key(|voter| (Reverse(stored(*voter)), *voter != node.id()));
         let was_sent_all_due =
             |voter: &NodeId| replicating(*voter).is_some_and(|progress| progress.next() > self.thrift.due);
         voters.into_iter().skip(majority(membership.voters.len())).filter(was_sent_all_due).collect()

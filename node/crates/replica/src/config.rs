@@ -17,7 +17,6 @@ use raftdeck_shared::{
     wire::{MB, NodeConfig},
 };
 use raftdeck_state_machine::{Feature, LogFormat};
-use raftdeck_types::ordered::Collect as _;
 
 use self::vote::{Agreement, FileVote};
 use crate::group::{Guard, Machine};
@@ -135,7 +134,7 @@ impl ConfigSources {
         }
         let own = self.file_settings();
         let vote = FileVote {
-            files: self.files_of_peers().chain([(leader, &own)]).collect_map(),
+            files: self.files_of_peers().chain([(leader, &own)]).collect(),
             voters: &membership.voters,
             members: &membership.members(),
             stored: self.stored.as_ref(),
@@ -270,7 +269,7 @@ impl ConfigSources {
     #[must_use]
     pub fn missing_handlers(&self) -> BTreeSet<&str> {
         let of_peers = self.connected().flat_map(|(_, peer)| &peer.report.handlers).map(String::as_str);
-        of_peers.filter(|name| !self.file.handlers.contains_key(*name)).collect_set()
+        of_peers.filter(|name| !self.file.handlers.contains_key(*name)).collect()
     }
 
     /// Compares this node's file with the log. Without settings there, it is at fault unless its settings are the most common ones.

@@ -8,7 +8,6 @@ use raftdeck_shared::{
     plain::escaped,
     wire::{FindKeysRequest, KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
 };
-use raftdeck_types::ordered::{Collect as _, Order as _};
 
 /// Most rows of each list.
 const ROWS_MAX: usize = 100;
@@ -57,7 +56,7 @@ pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u6
     let places = places.unwrap_or_default();
     let locks: Vec<_> =
         in_queues(&places).take(ROWS_MAX).map(|(ahead, place)| lock_row(place, ahead, now_ms)).collect();
-    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect_set();
+    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
     let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !of_locks.contains(&key.key));
     let others: Vec<_> = others.take(ROWS_MAX).map(key_row).collect();
     let leases: Vec<_> = keys.lease_refs().take(ROWS_MAX).map(|lease| lease_row(lease, now_ms)).collect();
@@ -106,7 +105,7 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     found.leases = rows.inspect(|_| looked_at += 1).filter(is_wanted).take(ROWS_MAX).collect();
     found.more_leases = (keys.lease_count() - looked_at) as u64;
 
-    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect_set();
+    let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
     let mut looked_at = 0;
     for (name, key) in keys.all_from(request.from.clone()).take_while(|_| !request.without_keys) {
         // The next call reads an absent value.
@@ -156,7 +155,7 @@ fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
             Some(Place { lock, key: keys.find(Span::one(key.clone())).keys.pop()?, lease })
         }));
     }
-    places.order_by_key(|place| (place.lock, place.key.created));
+    places.sort_by_key(|place| (place.lock, place.key.created));
     Some(places)
 }
 

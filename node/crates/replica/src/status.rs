@@ -6,7 +6,6 @@ use raftdeck_jobs::{HandlerStatistics, JobState, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
 use raftdeck_raft::{Index, PeerView, Raft, RoleKind, Sending};
 use raftdeck_shared::wire;
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     codec::{membership, observation::role_to_wire},
@@ -37,7 +36,7 @@ impl BusiestQueues {
     pub fn look(&mut self, jobs: &Jobs) -> &[Name] {
         let part: Vec<&str> = jobs.queues_after(&self.last).map(|(name, _)| name).take(QUEUES_LOOKED_AT).collect();
         self.last = part.get(QUEUES_LOOKED_AT - 1).copied().unwrap_or_default().into();
-        let names: BTreeSet<Name> = part.into_iter().map(Name::from).chain(self.found.drain(..)).collect_set();
+        let names: BTreeSet<Name> = part.into_iter().map(Name::from).chain(self.found.drain(..)).collect();
         self.found = names.into_iter().filter(|name| jobs.queue_counts(name).total() > 0).collect();
         self.found.sort_by_cached_key(|name| {
             let counts = jobs.queue_counts(name);
@@ -180,7 +179,7 @@ pub fn replica_status(
 
 /// These queues and those that are paused, by name.
 fn queues(jobs: &Jobs, busiest: &[Name]) -> Vec<wire::QueueStatus> {
-    let names: BTreeSet<&str> = jobs.paused_queues().chain(busiest.iter().map(Name::as_str)).collect_set();
+    let names: BTreeSet<&str> = jobs.paused_queues().chain(busiest.iter().map(Name::as_str)).collect();
     names.into_iter().map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
 }
 

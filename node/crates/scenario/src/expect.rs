@@ -1,8 +1,10 @@
 //! Checks the conditions of a scenario, from what nodes report about themselves. So they mean the same on a simulated and on
 //! a real cluster.
 
+use std::collections::BTreeSet;
+
 use raftdeck_shared::{describe, wire};
-use raftdeck_types::{NodeId, ordered::Collect as _};
+use raftdeck_types::NodeId;
 
 use crate::{
     group_rows,
@@ -135,7 +137,7 @@ fn words(membership: &wire::Membership) -> String {
 }
 
 fn are(found: impl Iterator<Item = u64>, wanted: &[NodeId]) -> bool {
-    found.collect_set() == wanted.iter().map(|node| node.0).collect_set()
+    found.collect::<BTreeSet<_>>() == wanted.iter().map(|node| node.0).collect()
 }
 
 fn equal(nodes: &Nodes, wanted: &[NodeId]) -> Result<(), String> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use compact_str::CompactString;
-use raftdeck_types::{Role, ordered::Collect as _};
+use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ impl Grant {
     /// The prefixes of the keys that a limited user may use. If it names none, each of its queues has a folder for Celery.
     pub fn usable_prefixes(&self) -> BTreeSet<String> {
         let of_queues = self.queues.iter().map(|queue| celery_prefix(queue));
-        if self.key_prefixes.is_empty() { of_queues.collect_set() } else { self.key_prefixes.clone() }
+        if self.key_prefixes.is_empty() { of_queues.collect() } else { self.key_prefixes.clone() }
     }
 
     pub fn is_limited(&self) -> bool {

@@ -3,7 +3,6 @@
 use raftdeck_platform::{address_book::AddressBook, clock::wall_ms};
 use raftdeck_raft::NodeId;
 use raftdeck_shared::wire::Origin;
-use raftdeck_types::ordered::Collect as _;
 use raftdeck_users::{Denial, Forwarded, Grant, Proof};
 use tonic::Status;
 
@@ -85,8 +84,8 @@ fn read(origin: &Origin) -> Result<Forwarded, Status> {
     let roles = origin.all_roles().iter().map(|role| role.parse().map_err(Status::invalid_argument));
     let grant = Grant {
         roles: roles.collect::<Result<_, _>>()?,
-        queues: origin.queues.iter().map(Into::into).collect_set(),
-        key_prefixes: origin.key_prefixes.iter().cloned().collect_set(),
+        queues: origin.queues.iter().map(Into::into).collect(),
+        key_prefixes: origin.key_prefixes.iter().cloned().collect(),
     };
     let token = origin.token_hash[..].try_into().ok().map(Proof::Token);
     let proof = token.or_else(|| origin.certified_role.parse().ok().map(Proof::Certificate));

@@ -9,7 +9,6 @@ use raftdeck_shared::{
     task,
     wire::{AuditReply, Observation, SearchAuditRequest, observation::What},
 };
-use raftdeck_types::ordered::Collect as _;
 use raftdeck_users::audit::{Entry, Trail};
 use tonic::Status;
 
@@ -54,7 +53,7 @@ pub(super) async fn search(
 ) -> Result<AuditReply, Status> {
     check(request).map_err(Status::invalid_argument)?;
     let readable = stores.iter().zip(1..).filter(|(keys, _)| keys.shows(caller, |rights| rights.check_root().is_ok()));
-    let readable = readable.map(|(_, group)| group).collect_set();
+    let readable = readable.map(|(_, group)| group).collect::<BTreeSet<_>>();
     let mut search = Search { context: Arc::clone(context), asked, readable, page: Page::new(request) };
     context.audit.flush().await;
     for trail in Trail::ALL {

@@ -7,7 +7,6 @@ use raftdeck_placement::{Blocker, GroupMembers, Op, Refusal, RollCall, State, Ta
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group::Replica;
 use raftdeck_shared::wire::{self, place_request::Change};
-use raftdeck_types::ordered::Collect as _;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
@@ -68,7 +67,7 @@ pub(super) async fn check(context: &NodeContext, op: &Op, force: bool) -> Result
 
 /// The members that still receive the table. A node that is cut off from its peers may answer a call all the same.
 fn candidates(replica: &Replica) -> BTreeSet<NodeId> {
-    &replica.raft().membership().members() - &replica.progress().stalled_nodes().collect_set()
+    &replica.raft().membership().members() - &replica.progress().stalled_nodes().collect()
 }
 
 fn judge(context: &NodeContext, roll_call: &RollCall, op: &Op) -> Result<wire::CheckPlaceReply, Status> {
@@ -87,11 +86,7 @@ fn empty_roll_call(table: &Table) -> RollCall {
     let groups = table.groups().iter().map(|(id, row)| {
         (*id, GroupMembers { replicas: row.replicas.clone(), voters: row.replicas.clone(), healthy: BTreeSet::new() })
     });
-    RollCall {
-        responding: BTreeSet::new(),
-        draining: draining.map(|(id, _)| *id).collect_set(),
-        groups: groups.collect_map(),
-    }
+    RollCall { responding: BTreeSet::new(), draining: draining.map(|(id, _)| *id).collect(), groups: groups.collect() }
 }
 
 fn add_response(roll_call: &mut RollCall, status: &wire::NodeStatus) {
@@ -104,7 +99,7 @@ fn add_response(roll_call: &mut RollCall, status: &wire::NodeStatus) {
         }
         // Only a leader with a committed membership reports an epoch.
         if replica.settled_epoch.is_some() {
-            members.voters = replica.voters.iter().copied().map(NodeId).collect_set();
+            members.voters = replica.voters.iter().copied().map(NodeId).collect();
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The two steps by which an operator continues a group that has lost its quorum. [`raftdeck_replica::group::recovery`] decides.
 
+use std::collections::BTreeSet;
+
 use raftdeck_placement::Recovery;
 use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{GroupId, NodeId};
@@ -9,7 +11,6 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::wire::{RecoverReply, RecoverRequest, RecoverySource};
 use raftdeck_state_machine::Feature;
-use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::GroupsService;
@@ -26,7 +27,7 @@ impl GroupsService {
         }
         let table = self.context.table.borrow();
         let nodes = table.iter().flat_map(|table| table.nodes().keys().copied());
-        let silent = nodes.filter(|node| !request.answering.contains(&node.0)).collect_set();
+        let silent = nodes.filter(|node| !request.answering.contains(&node.0)).collect::<BTreeSet<_>>();
         Ok(Recovery { group, node: NodeId(request.node), generation: request.generation, silent })
     }
 

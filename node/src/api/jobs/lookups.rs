@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::{future::BoxFuture, future::join_all};
+use futures_util::future::{BoxFuture, join_all};
 use raftdeck_cross_group::{
     LocalGroup as _, OTHER_GROUP_MAX,
     lookups::{self, LOOKUPS_MAX},
@@ -12,7 +12,6 @@ use raftdeck_cross_group::{
 use raftdeck_jobs::{JobId, Op, Parcel, Parent, Reply, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
-use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::{across::outbox, leader::Leader, operations::Details};
@@ -100,7 +99,7 @@ impl Leader {
             };
             (!is_readable).then_some(job)
         };
-        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect_set()
+        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect()
     }
 
     /// Sends watches ahead of the outbox. If this group fails after the reply, the parents may be deleted before it is back.

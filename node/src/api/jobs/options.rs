@@ -1,8 +1,10 @@
 //! The options of a submit: unique keys, dependencies, batches, labels and the like.
 
+use std::collections::BTreeSet;
+
 use raftdeck_jobs::{IfExists, IfFailed, Invalid, JobId, JobOption, Op, Submit, SubmitRefusal, Unique, Until};
 use raftdeck_shared::wire;
-use raftdeck_types::{Subject, ordered::Collect as _};
+use raftdeck_types::Subject;
 use tonic::Status;
 
 use super::convert::{choice, new_job};
@@ -77,7 +79,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     options.extend(weight.map(|weight| JobOption::Weight { weight, turn: 0 }));
     options.extend(expires_ms.map(|after_ms| JobOption::Expires { after_ms }));
     // As a set: jobs with the same labels share a lane, and each label counts once against a capacity.
-    options.extend(needs.iter().collect_set().into_iter().map(|label| JobOption::Needs(label.into())));
+    options.extend(needs.iter().collect::<BTreeSet<_>>().into_iter().map(|label| JobOption::Needs(label.into())));
     options.extend((!batch.is_empty()).then(|| JobOption::Batch(batch.as_str().into())));
     options.extend(suspended.then_some(JobOption::Suspended));
     options.extend(fence.take().map(|fence| JobOption::Fence { lock: fence.lock.into(), token: fence.token }));

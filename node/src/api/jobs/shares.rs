@@ -12,7 +12,6 @@ use raftdeck_shared::{
     wire::{self, shares_server::Shares},
 };
 use raftdeck_state_machine::{decode, encode};
-use raftdeck_types::ordered::Order as _;
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 
@@ -155,7 +154,7 @@ fn usage(jobs: &Jobs, user: &str, group: u64) -> wire::ShareUsage {
         memory_bytes: usage.of(holding).bytes,
     }));
     holdings.retain(|holding| holding.count > 0);
-    holdings.order_by_key(|holding| Reverse(holding.memory_bytes));
+    holdings.sort_by_key(|holding| Reverse(holding.memory_bytes));
     wire::ShareUsage {
         share: Some(wire::Share { user: user.into(), memory_bytes: share.memory_bytes, jobs: share.jobs }),
         group,

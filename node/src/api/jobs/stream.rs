@@ -28,7 +28,6 @@ use raftdeck_shared::{
     task,
     wire::{self, answer::Outcome, call},
 };
-use raftdeck_types::ordered::Collect as _;
 use tokio::{
     sync::{mpsc, watch},
     time::{MissedTickBehavior, interval},
@@ -278,8 +277,8 @@ impl CallStream {
             return Err(Status::invalid_argument(message));
         }
         let mut calls = self.with_callers(calls, &origins)?;
-        let mut refused = refused.into_iter().map(|answer| (answer.number, answer)).collect_map();
-        let mut reads = reads.into_iter().map(|read| (read.call, read)).collect_map();
+        let mut refused = refused.into_iter().map(|answer| (answer.number, answer)).collect::<BTreeMap<_, _>>();
+        let mut reads = reads.into_iter().map(|read| (read.call, read)).collect::<BTreeMap<_, _>>();
         calls.retain_mut(|(call, caller)| {
             if let Some(read) = reads.remove(&call.number) {
                 self.begin_read(read);

@@ -1,6 +1,7 @@
 //! The calls that wait for the end of a job. One task looks at the replica for all of them.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -8,7 +9,6 @@ use std::{
 use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::JobId;
 use raftdeck_shared::client::CLAIM_WAIT_MAX;
-use raftdeck_types::ordered::Collect as _;
 use tokio::{
     sync::{Notify, oneshot, watch},
     time::{sleep, timeout},
@@ -80,7 +80,7 @@ async fn wake(group: &Group) {
             },
         }
         let leads = replica_state.borrow_and_update().leads;
-        let mut ids = waiters.lock().calls.iter().map(|(job, _)| *job).collect_set();
+        let mut ids = waiters.lock().calls.iter().map(|(job, _)| *job).collect::<BTreeSet<_>>();
         let finished = group.read_jobs(move |jobs, _| {
             ids.retain(|id| !jobs.is_live(*id));
             ids

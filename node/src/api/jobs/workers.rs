@@ -1,11 +1,12 @@
 //! Workers: their registrations, their reports, and their list.
 
+use std::collections::BTreeMap;
+
 use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use raftdeck_state_machine::Skipped;
-use raftdeck_types::ordered::Collect as _;
 use tonic::Status;
 
 use super::{
@@ -24,7 +25,7 @@ impl Serve for wire::RegisterRequest {
         Ok(Op::Register(Register {
             worker: self.worker.into(),
             handlers: self.handlers.into_iter().map(Into::into).collect(),
-            labels: self.labels.into_iter().map(|label| (label.name.into(), label.capacity)).collect_map(),
+            labels: self.labels.into_iter().map(|label| (label.name.into(), label.capacity)).collect(),
             stopping: self.stopping,
         }))
     }
@@ -52,7 +53,7 @@ impl Serve for wire::QuietRequest {
 impl Serve for wire::ReportRequest {
     fn into_op(self) -> Result<Op, Status> {
         let wire::Progress { steps, done, total, log } = self.progress.unwrap_or_default();
-        let steps = steps.into_iter().map(|step| (step.name.into(), step.value)).collect_map();
+        let steps = steps.into_iter().map(|step| (step.name.into(), step.value)).collect::<BTreeMap<_, _>>();
         Ok(Op::Report(Report { lease: lease(self.lease)?, progress: Box::new(Progress { steps, done, total, log }) }))
     }
 

@@ -7,7 +7,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use raftdeck_platform::{cluster_time::sleep_until, faults::Fate};
-use raftdeck_types::ordered::Collect as _;
 use tokio::time::Instant;
 
 /// Most messages in the queue.
@@ -81,7 +80,7 @@ impl<T: Clone> DelayLine<T> {
     pub(super) fn open(&mut self, now: Instant) {
         let due = self.waiting.keys().next().map_or(now, |(first, _)| now.min(*first));
         let waiting = std::mem::take(&mut self.waiting).into_iter();
-        self.waiting = waiting.map(|((_, number), waiting)| ((due, number), waiting)).collect_map();
+        self.waiting = waiting.map(|((_, number), waiting)| ((due, number), waiting)).collect();
         self.last_due = None;
     }
 

@@ -8,7 +8,6 @@ use std::{
 
 use raftdeck_diagnosis::{Kind, Severity, capacity::Capacity};
 use raftdeck_shared::wire::{NodeStatus, Problem};
-use raftdeck_types::ordered::Collect as _;
 
 use super::out::Out;
 
@@ -18,7 +17,7 @@ const SERIES_MAX: usize = 200;
 pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
     // Every cause has a line at all times, so that a query can tell no problem from no data.
     let mut counts: BTreeMap<(String, Severity), f64> =
-        Kind::of_nodes().map(|kind| ((kind.name(), kind.severity()), 0.0)).collect_map();
+        Kind::of_nodes().map(|kind| ((kind.name(), kind.severity()), 0.0)).collect();
     for problem in &status.problems {
         *counts.entry((Kind::of(problem).name(), Severity::of(problem))).or_default() += 1.0;
     }
@@ -28,7 +27,7 @@ pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
     out.gauges("raftdeck_problems", "Problems that the node reports, by their cause", lines)?;
 
     let series: BTreeSet<_> =
-        status.problems.iter().map(|problem| (Reverse(Severity::of(problem)), labels(status, problem))).collect_set();
+        status.problems.iter().map(|problem| (Reverse(Severity::of(problem)), labels(status, problem))).collect();
     let lines = series
         .iter()
         .take(SERIES_MAX)

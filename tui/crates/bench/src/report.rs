@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, fmt};
 
 use hdrhistogram::Histogram;
 use raftdeck_shared::plain::plain;
-use raftdeck_types::ordered::Order as _;
 use serde::Serialize;
 
 use crate::{
@@ -253,7 +252,7 @@ fn bars(latency: &Histogram<u64>) -> Vec<String> {
 /// Returns the indexes of the values, smallest value first.
 fn ascending(values: &[f64]) -> Vec<usize> {
     let mut places: Vec<usize> = (0..values.len()).collect();
-    places.order_by(|a, b| values[*a].total_cmp(&values[*b]));
+    places.sort_by(|a, b| values[*a].total_cmp(&values[*b]));
     places
 }
 

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Instant};
 
 use raftdeck_shared::system;
-use raftdeck_types::ordered::Collect as _;
 
 /// Name of this process among those of the nodes.
 pub(crate) const OWN: &str = "bench";
@@ -24,8 +23,8 @@ impl Usage {
         let all = || nodes.iter().map(|(name, pid)| (name.clone(), *pid)).chain([own.clone()]);
         Usage {
             at: Instant::now(),
-            busy_s: all().filter_map(|(name, pid)| Some((name, system::cpu_seconds(pid)?))).collect_map(),
-            rss_bytes: all().filter_map(|(name, pid)| Some((name, system::resident_bytes(pid)?))).collect_map(),
+            busy_s: all().filter_map(|(name, pid)| Some((name, system::cpu_seconds(pid)?))).collect(),
+            rss_bytes: all().filter_map(|(name, pid)| Some((name, system::resident_bytes(pid)?))).collect(),
         }
     }
 
@@ -36,7 +35,7 @@ impl Usage {
             let used = busy - before.busy_s.get(name)?;
             Some((name.clone(), (used / seconds * 100.0).round() / 100.0))
         });
-        each.collect_map()
+        each.collect()
     }
 
     /// Returns the resident memory of each process.

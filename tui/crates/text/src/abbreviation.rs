@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_types::ordered::Collect as _;
-
 use super::cells::{fit, width};
 
 /// Returns at most `cells` cells of a name. Each `mark` stands for characters that are left out.
@@ -15,8 +13,9 @@ pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: ch
     }
     let cut = fit(name, cells, false, mark).trim_end().to_owned();
     let others = others.iter().map(AsRef::as_ref).filter(|other| *other != name);
-    let differences =
-        others.map(|other| name.chars().zip(other.chars()).take_while(|(a, b)| a == b).count()).collect_set();
+    let differences = others
+        .map(|other| name.chars().zip(other.chars()).take_while(|(a, b)| a == b).count())
+        .collect::<BTreeSet<_>>();
     if differences.last().is_none_or(|last| last + 1 < cut.chars().count()) {
         return cut;
     }

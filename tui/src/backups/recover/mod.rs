@@ -36,7 +36,6 @@ use raftdeck_shared::{
     ids::GroupId,
 };
 use raftdeck_text::count;
-use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use self::export::Export;
@@ -307,7 +306,7 @@ fn report(
 ) -> Result<(), Failure> {
     let Survivor { identity, last, last_term, committed, members, damage, losses } = survivor;
     let name = &node.name;
-    let known = if members.is_empty() { file.founders().map(|node| node.id).collect_set() } else { members.clone() };
+    let known = if members.is_empty() { file.founders().map(|node| node.id).collect() } else { members.clone() };
     let lost: Vec<String> = known.iter().filter(|id| **id != node.id).map(|id| file.name_of(*id)).collect();
     let json = json!({
         "node": name, "cluster": identity.cluster_id, "last": last.0, "term": last_term.0, "committed": committed.0,

@@ -11,7 +11,6 @@ use raftdeck_shared::{
     wire::{BackupHeader, MB},
 };
 use raftdeck_text::{count, shell_line};
-use raftdeck_types::ordered::Collect as _;
 
 /// Returns the cluster file in a backup. One of format 1 has none.
 pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
@@ -88,7 +87,7 @@ impl fmt::Display for Loss {
 
 pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
     let mut losses = Vec::from_iter((old.tls.is_some() && new.tls.is_none()).then_some(Loss::Tls));
-    let queues: BTreeSet<&String> = old.jobs.queues.keys().chain(new.jobs.queues.keys()).collect_set();
+    let queues: BTreeSet<&String> = old.jobs.queues.keys().chain(new.jobs.queues.keys()).collect();
     for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
         for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
             let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
@@ -185,11 +184,11 @@ fn machine_settings(file: &ClusterFile) -> BTreeSet<&'static str> {
         ("tls.etcd_allow_1_2", tls.is_some_and(|tls| tls.etcd_allow_1_2)),
         ("tls.etcd_authorities", tls.is_some_and(|tls| tls.etcd_authorities.is_some())),
     ];
-    settings.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect_set()
+    settings.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
 }
 
 fn labels(file: &ClusterFile) -> BTreeSet<&String> {
-    file.nodes.iter().flat_map(|node| node.labels.keys()).collect_set()
+    file.nodes.iter().flat_map(|node| node.labels.keys()).collect()
 }
 
 fn action(handler: &Handler) -> String {

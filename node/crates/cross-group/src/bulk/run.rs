@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use futures_util::{future::BoxFuture, future::join_all};
+use futures_util::future::{BoxFuture, join_all};
 use raftdeck_jobs::{BulkChange, BulkStep, JobChange, JobId, Selection, limits::BULK_JOBS_MAX};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
@@ -13,7 +13,6 @@ use raftdeck_shared::{
     query::Query,
     wire::{self, BulkReply},
 };
-use raftdeck_types::ordered::Order as _;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -238,7 +237,7 @@ impl<H: Host> Run<H> {
             self.reply.refused = 0;
             self.reply.refusals.clear();
             let mut held_back = std::mem::take(&mut self.held_back);
-            held_back.order_by_key(|(_, selection)| selection.jobs[0]);
+            held_back.sort_by_key(|(_, selection)| selection.jobs[0]);
             for (group, selection) in held_back {
                 for job in &selection.jobs {
                     let done = self.retry(group, Selection { jobs: vec![*job], ..selection }).await?;

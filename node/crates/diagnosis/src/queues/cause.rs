@@ -2,7 +2,6 @@
 
 use raftdeck_jobs::{Activity, Backlog, FlowId, FlowSetbacks, Job, JobState, Presence, Rate, Series, Setback};
 use raftdeck_shared::wire::{Problem, problem::Fix};
-use raftdeck_types::ordered::Order as _;
 
 use super::{
     SEVERAL,
@@ -31,7 +30,7 @@ impl<'a> Cause<'a> {
         let inspection = work.inspection;
         let mut old = work.backlogs.clone();
         old.retain(|backlog| inspection.age_ms(backlog.oldest_ms) >= IDLE_MS);
-        old.order_by_key(|backlog| backlog.oldest_ms);
+        old.sort_by_key(|backlog| backlog.oldest_ms);
         let mut waiting = None;
         for backlog in old.into_iter().take(SEVERAL as usize) {
             let obstacle = inspection.obstacle(Demand::of(backlog, &backlog.labels()), backlog.oldest_ms);

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{FlowId, HistoryKind, Job, JobId, Name};
 use raftdeck_shared::wire::Problem;
-use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{lateness::STANDSTILL_DIVISOR, report::VISITED_MAX, work::Skipped};
 use crate::{
@@ -57,15 +56,16 @@ impl Runs {
         let next: Vec<JobId> = jobs.begun_after(JobId(self.last_job)).take(VISITED_MAX).collect();
         self.last_job = next.get(VISITED_MAX - 1).map_or(0, |id| id.0);
         let reported = known.iter().filter(|problem| Kind::of(problem) == Kind::JobStuck);
-        let reported = reported.map(|problem| (JobId(problem.job), problem.since_ms)).collect_map();
-        let visited = self.long.iter().take(VISITED_MAX).chain(reported.keys()).chain(&next).copied().collect_set();
+        let reported = reported.map(|problem| (JobId(problem.job), problem.since_ms)).collect::<BTreeMap<_, _>>();
+        let visited =
+            self.long.iter().take(VISITED_MAX).chain(reported.keys()).chain(&next).copied().collect::<BTreeSet<_>>();
 
         let mut found = Vec::new();
         for job in visited.into_iter().filter_map(|id| jobs.running(id)) {
             found.extend(self.examine(inspection, job, reported.get(&job.id).copied()));
         }
-        found.order_by_key(|run| run.since_ms);
-        self.long = found.iter().map(|run| run.job.id).collect_set();
+        found.sort_by_key(|run| run.since_ms);
+        self.long = found.iter().map(|run| run.job.id).collect();
         let mut by_flow = LongRuns::new();
         for run in found {
             by_flow.entry(run.job.flow()).or_default().push(run);

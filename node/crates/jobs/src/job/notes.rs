@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_types::{Name, ordered::Collect as _};
+use raftdeck_types::Name;
 use serde::{Deserialize, Serialize};
 
 use super::{HistoryEvent, HistoryKind, Job, options::JobOption};
@@ -137,7 +137,7 @@ impl Job {
             .enumerate()
             .filter(|(position, (number, _))| number.is_multiple_of(MILESTONE_EVERY) || self.is_read(*position));
         let bare = read.map(|(_, (number, event))| (number, HistoryEvent { note: Name::default(), ..*event }));
-        self.keep_events(bare.collect_map());
+        self.keep_events(bare.collect());
         self.options.log_mut().fill(String::new());
         let is_error_absent = self.end.error.is_some();
         if is_error_absent {

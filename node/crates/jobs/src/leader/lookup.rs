@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raftdeck_types::{JobId, JobState, ordered::Collect as _};
+use raftdeck_types::{JobId, JobState};
 
 use crate::{
     Retry,
@@ -142,7 +142,7 @@ impl<'a> FromIterator<&'a Lookup> for Parents {
     fn from_iter<I: IntoIterator<Item = &'a Lookup>>(lookups: I) -> Self {
         let read = |lookup: &Lookup| Parents {
             states: [(lookup.id, lookup.parent())].into(),
-            results: lookup.result().map(|result| (lookup.id, result.clone())).into_iter().collect_map(),
+            results: lookup.result().map(|result| (lookup.id, result.clone())).into_iter().collect(),
         };
         let mut parents = Parents::default();
         parents.extend(lookups.into_iter().map(read));

@@ -13,10 +13,7 @@ use std::{
 };
 
 use raftdeck_state_machine::digest;
-use raftdeck_types::{
-    Name,
-    ordered::{Collect as _, Order as _},
-};
+use raftdeck_types::Name;
 
 use crate::{
     index::ready::{Lane, Route},
@@ -97,7 +94,7 @@ impl WaitingClaims {
                 claims.flat_map(|(claim, _)| jobs.routes_of_handlers(claim)).map(|(route, _)| route).collect();
         }
         let of_queues = self.by_queue.keys().flat_map(|queue| jobs.ready.routes_of_queue(queue));
-        of_queues.chain(of_handlers).collect_set().into_iter().map(Name::as_str).collect()
+        of_queues.chain(of_handlers).collect::<BTreeSet<_>>().into_iter().map(Name::as_str).collect()
     }
 
     /// The claims for a handler in a queue, the oldest first.
@@ -213,7 +210,7 @@ impl Choice<'_> {
         // Only registered workers have labels, and they may be far fewer than the claims.
         let by_workers = (route != handler && workers.table.len() < waiting.claims.len()).then(|| {
             let able = workers.table.iter().filter(|(name, worker)| !worker.labels.is_empty() && can_run(name));
-            able.filter_map(|(name, _)| waiting.by_worker.get(name)).flatten().copied().collect_set()
+            able.filter_map(|(name, _)| waiting.by_worker.get(name)).flatten().copied().collect::<BTreeSet<_>>()
         });
         let candidates = by_workers.is_none().then_some(candidates).into_iter().flatten();
         for number in candidates.chain(by_workers.into_iter().flatten()) {
@@ -235,7 +232,7 @@ impl Choice<'_> {
         let mut chosen: Vec<_> = self.chosen.iter().map(|number| (*number, claims[number].0.clone())).collect();
         let mut sharing: Vec<_> = chosen.iter_mut().filter(|(number, _)| !claims[number].1).collect();
         // Those that want the fewest are first, so that none is left over.
-        sharing.order_by_key(|(_, claim)| claim.max_jobs);
+        sharing.sort_by_key(|(_, claim)| claim.max_jobs);
         for (others, (_, claim)) in (1..=sharing.len() as u64).rev().zip(sharing) {
             let part = self.left.div_ceil(others).min(u64::from(claim.max_jobs).saturating_sub(1));
             self.left -= part;

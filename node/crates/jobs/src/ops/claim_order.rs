@@ -6,7 +6,7 @@ use std::{
     ops::Bound::{Excluded, Unbounded},
 };
 
-use raftdeck_types::{JobId, Name, ordered::Collect as _};
+use raftdeck_types::{JobId, Name};
 
 use super::claim::Claim;
 use crate::{
@@ -32,7 +32,8 @@ impl Jobs {
         let routes = if !claim.takes_any_handler() {
             self.routes_of_handlers(claim).into_iter().map(|(_, route)| route).collect()
         } else {
-            let names = claim.queues.iter().flat_map(|queue| self.ready.routes_of_queue(queue)).collect_set();
+            let names =
+                claim.queues.iter().flat_map(|queue| self.ready.routes_of_queue(queue)).collect::<BTreeSet<_>>();
             let runnable =
                 names.into_iter().filter(|name| self.workers.can_run(&claim.worker, name.split(' ').skip(1)));
             runnable.filter_map(|name| self.ready.routes.get(name)).collect()
@@ -70,7 +71,7 @@ impl<'a> Offer<'a> {
     /// The most urgent job first.
     pub(super) fn by_urgency(&self) -> impl Iterator<Item = JobId> {
         let mut opened: BTreeMap<Place, Cursor<'a>> =
-            distinct(self.queues).filter_map(|queue| self.open(queue)).collect_map();
+            distinct(self.queues).filter_map(|queue| self.open(queue)).collect();
         let mut unopened = self.heads().peekable();
         let mut seen = BTreeSet::new();
         std::iter::from_fn(move || {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_state_machine::{At, Feature};
-use raftdeck_types::{JobId, Name, ordered::Collect as _, scoped};
+use raftdeck_types::{JobId, Name, scoped};
 
 use super::{Submit, SubmitRefusal};
 use crate::{
@@ -25,14 +25,14 @@ impl Submit {
             JobOption::Fence { lock, token } => Some((lock, *token)),
             _ => None,
         });
-        fences.collect_set()
+        fences.collect()
     }
 
     /// The jobs for which its jobs are to wait.
     pub fn parents(&self) -> BTreeSet<JobId> {
         self.options()
             .filter_map(|option| if let JobOption::After { job, .. } = option { Some(*job) } else { None })
-            .collect_set()
+            .collect()
     }
 
     /// Keeps the results of these parents from its jobs.

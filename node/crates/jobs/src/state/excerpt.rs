@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_types::{JobId, JobState, ordered::Collect as _};
+use raftdeck_types::{JobId, JobState};
 
 use super::{
     Jobs, has_begun,
@@ -62,9 +62,9 @@ impl Jobs {
         Excerpt {
             ids: cuts.into_iter().flatten().max().unwrap_or(JobId(0))..before,
             deleted: self.deleted.clone(),
-            withdrawn: withdrawn.into_iter().collect_set(),
-            warm: live.into_iter().chain(finished).map(shown).collect_map(),
-            pages: pages.into_iter().collect_map(),
+            withdrawn: withdrawn.into_iter().collect(),
+            warm: live.into_iter().chain(finished).map(shown).collect(),
+            pages: pages.into_iter().collect(),
         }
     }
 }

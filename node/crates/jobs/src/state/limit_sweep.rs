@@ -2,8 +2,10 @@
 //!
 //! A key that the sweep has not reached keeps its earlier limits. Those are persisted, so a node that restarts opens the same jobs.
 
+use std::collections::BTreeSet;
+
 use raftdeck_state_machine::{Feature, Table};
-use raftdeck_types::{Name, ordered::Collect as _, scoped};
+use raftdeck_types::{Name, scoped};
 
 use super::{
     Jobs,
@@ -90,6 +92,6 @@ impl Jobs {
         let is_own = |line: &&Name| line.starts_with(prefix.as_str());
         let with_jobs = self.lines.after(after).take_while(is_own).take(maximum);
         let with_starts = self.limited.starts.after(after).map(|(line, _)| line).take_while(is_own).take(maximum);
-        with_jobs.chain(with_starts).collect_set().into_iter().take(maximum).cloned().collect()
+        with_jobs.chain(with_starts).collect::<BTreeSet<_>>().into_iter().take(maximum).cloned().collect()
     }
 }

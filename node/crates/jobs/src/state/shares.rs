@@ -5,11 +5,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use raftdeck_state_machine::Table;
-use raftdeck_types::{
-    Name,
-    ordered::{Collect as _, Order as _},
-    size,
-};
+use raftdeck_types::{Name, size};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -49,7 +45,7 @@ impl Usage {
     /// Such as `user shop holds 9.1 MB of memory (idempotency keys: 35000, jobs: 12)`.
     pub(super) fn describe(&self, user: &str) -> String {
         let mut held = Vec::from_iter(Holding::ALL.into_iter().filter(|holding| self.of(*holding).count > 0));
-        held.order_by_key(|holding| Reverse(self.of(*holding).bytes));
+        held.sort_by_key(|holding| Reverse(self.of(*holding).bytes));
         let parts = held.into_iter().take(NAMED_MAX).map(|kind| format!("{}: {}", kind.as_str(), self.of(kind).count));
         format!("user {user} holds {} of memory ({})", size::format(self.bytes()), Vec::from_iter(parts).join(", "))
     }
@@ -93,7 +89,7 @@ impl Jobs {
     /// The users that have a share or hold anything.
     pub fn holders(&self) -> BTreeSet<&Name> {
         let with_share = self.ledger.shares.iter().map(|(user, _)| user);
-        with_share.chain(self.ledger.accounts.iter().map(|(user, _)| user)).collect_set()
+        with_share.chain(self.ledger.accounts.iter().map(|(user, _)| user)).collect()
     }
 
     /// Why an operation is beyond the share of the user that would pay for it.
@@ -147,7 +143,8 @@ impl Jobs {
         let share = self.share(user).memory_bytes?;
         let new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
         let parents = new.flat_map(|(_, options)| options).filter_map(JobOption::awaited_parent);
-        let unreserved = parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)).collect_set();
+        let unreserved =
+            parents.filter(|parent| !self.ledger.has_reserved_result(user, *parent)).collect::<BTreeSet<_>>();
         let needed = unreserved.len() as u64 * Holding::ResultRoom.price(0);
         let held = self.usage(user).bytes();
         (needed > 0 && held + needed > share).then(|| Limit::ShareForResults { user: user.into(), held, needed, share })

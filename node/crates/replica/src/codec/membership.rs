@@ -8,7 +8,6 @@ use bytes::Bytes;
 use prost::Message as _;
 use raftdeck_raft::{Learner, Membership, NodeId, StorageId};
 use raftdeck_shared::wire;
-use raftdeck_types::ordered::Collect as _;
 
 /// Encodes an address for the core.
 #[must_use]
@@ -56,11 +55,11 @@ pub fn from_wire(membership: &wire::Membership) -> Result<Membership, &'static s
     };
     let binding = |b: &wire::Binding| Ok::<_, &'static str>((NodeId(b.node), storage_id(&b.storage_id)?));
     Ok(Membership {
-        voters: voters.iter().copied().map(NodeId).collect_set(),
-        outgoing: outgoing.iter().copied().map(NodeId).collect_set(),
+        voters: voters.iter().copied().map(NodeId).collect(),
+        outgoing: outgoing.iter().copied().map(NodeId).collect(),
         learners: learners.iter().map(learner).collect::<Result<BTreeMap<_, _>, _>>()?,
         storages: bindings.iter().map(binding).collect::<Result<BTreeMap<_, _>, _>>()?,
-        addresses: addresses.iter().map(|a| (NodeId(a.node), address_bytes(a))).collect_map(),
+        addresses: addresses.iter().map(|a| (NodeId(a.node), address_bytes(a))).collect(),
     })
 }
 

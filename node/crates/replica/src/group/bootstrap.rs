@@ -6,7 +6,6 @@
 
 use raftdeck_placement::{Lineage, Placement, Table};
 use raftdeck_raft::{Body, Envelope, GroupId, Index, Learner, Membership, NodeId, Raft, StorageId};
-use raftdeck_types::ordered::Collect as _;
 
 use super::Replica;
 
@@ -42,7 +41,7 @@ pub fn founders(table: &Table, group: GroupId, node: NodeId) -> Membership {
     let mut membership = Membership::of(voters.iter().copied());
     if group == GroupId::FIRST {
         let others = table.nodes().keys().filter(|node| !voters.contains(node));
-        membership.learners = others.map(|node| (*node, Learner::default())).collect_map();
+        membership.learners = others.map(|node| (*node, Learner::default())).collect();
     }
     let is_here = group == GroupId::FIRST || table.groups()[&group].uses(node);
     if is_here && membership.contains(node) { membership } else { Membership::default() }

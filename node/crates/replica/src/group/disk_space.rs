@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use raftdeck_raft::{NodeId, Raft};
 use raftdeck_shared::wire::DiskSpace;
-use raftdeck_types::ordered::Collect as _;
 
 use super::effects::Refused;
 
@@ -39,7 +38,7 @@ impl DiskSpaces {
         let members = raft.membership();
         let has_less = |space: &DiskSpace| space.free_bytes < space.limit_bytes / 100 * percent;
         let low = self.low.iter().filter(|(node, space)| members.is_voter(**node) && has_less(space));
-        let low: BTreeMap<NodeId, DiskSpace> = low.map(|(node, space)| (*node, *space)).collect_map();
+        let low: BTreeMap<NodeId, DiskSpace> = low.map(|(node, space)| (*node, *space)).collect();
         if low.is_empty() {
             return None;
         }

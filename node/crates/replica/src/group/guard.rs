@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use raftdeck_jobs::Jobs;
 use raftdeck_keys::{CeleryUse, Keys};
 use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS, KeySettings};
-use raftdeck_types::ordered::Collect as _;
 
 use super::{Full, Refused};
 
@@ -32,7 +31,7 @@ impl Guard {
     /// For a cluster whose file declares these handlers, and has these settings of keys.
     pub fn new(declared: impl IntoIterator<Item = String>, keys: &KeySettings) -> Guard {
         Guard {
-            declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect_set(),
+            declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect(),
             is_unlisted: |name| name == BENCH_HANDLER,
             store_bytes: keys.store_bytes(),
             celery_percent: keys.celery_percent.into(),
@@ -68,7 +67,8 @@ impl Guard {
         let is_known = |name: &str| self.declares(name) || jobs.has_handler(name);
         let Some(name) = op.required_handlers().find(|name| !is_known(name)) else { return Ok(()) };
         let declared = self.declared.iter().map(String::as_str);
-        let known = Vec::from_iter(declared.chain(jobs.handlers().take(LISTED_MAX)).collect_set()).join(", ");
+        let known =
+            Vec::from_iter(declared.chain(jobs.handlers().take(LISTED_MAX)).collect::<BTreeSet<_>>()).join(", ");
         Err(Refused::UnknownHandler(format!(
             "there is no handler {name:?}; the cluster file and the workers have {known}"
         )))

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use raftdeck_jobs::{Claim, WaitingClaims};
 use raftdeck_raft::{Index, Raft, RoleKind};
 use raftdeck_state_machine::SessionCall;
-use raftdeck_types::ordered::Collect as _;
 
 use super::{
     Call, Op, Reply, State,
@@ -212,7 +211,7 @@ impl LongPolls {
             }
         };
         let ended = self.by_end.iter().take_while(|(until_tick, _)| refusal.is_some() || *until_tick <= now_tick);
-        for ticket in ended.take(AT_ONCE_MAX).map(|(_, ticket)| *ticket).collect_set() {
+        for ticket in ended.take(AT_ONCE_MAX).map(|(_, ticket)| *ticket).collect::<BTreeSet<_>>() {
             self.take(ticket);
             replies.push((ticket, refusal.clone().map_or(Ok(Applied { index, reply: Reply::NO_JOBS }), Err)));
         }

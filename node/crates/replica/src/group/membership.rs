@@ -8,7 +8,6 @@ use raftdeck_raft::{
     ChangeError, Entry, EntryKind, Index, Learner, Membership, NodeId, Raft, RoleKind, Term, TransferError,
     TransferOutcome,
 };
-use raftdeck_types::ordered::Collect as _;
 use raftdeck_users::audit::Note;
 
 use super::{
@@ -181,7 +180,7 @@ fn next_membership(raft: &Raft, change: Change) -> Result<Membership, Refused> {
                     None => return Err(Refused::NotNow(format!("{node} is no member: add it first"))),
                 }
             }
-            next.voters = voters.into_iter().collect_set();
+            next.voters = voters.into_iter().collect();
         }
     }
     next.outgoing.clear();

@@ -3,9 +3,10 @@
 //! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
 //! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
 
+use std::collections::BTreeSet;
+
 use raftdeck_placement::{Epoch, Group, Move, Op, Reconciler, State, Step, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership};
-use raftdeck_types::ordered::Collect as _;
 
 use super::{Call, Change, Command, Input, Replica, Ticket};
 
@@ -18,8 +19,12 @@ pub fn next_input(
     ticket: Ticket,
 ) -> Option<Input> {
     let (own, row) = (&replica.machine().service().placement, table.groups().get(&replica.group())?);
-    let removed =
-        table.nodes().iter().filter(|(_, node)| node.state == State::Leaving).map(|(id, _)| *id).collect_set();
+    let removed = table
+        .nodes()
+        .iter()
+        .filter(|(_, node)| node.state == State::Leaving)
+        .map(|(id, _)| *id)
+        .collect::<BTreeSet<_>>();
     Some(match reconciler.step(replica.raft(), own, row, &removed, now_ms)? {
         Step::Follow(row) => Input::Request(ticket, Call::of(Op::Follow(row))),
         Step::Change(membership) => Input::Change(ticket, Change::To(Box::new(membership))),

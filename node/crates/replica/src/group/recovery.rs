@@ -8,10 +8,8 @@
 
 use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
 use raftdeck_raft::{Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Write};
-use raftdeck_shared::cluster::ClusterSettings;
-use raftdeck_shared::identity::Role;
+use raftdeck_shared::{cluster::ClusterSettings, identity::Role};
 use raftdeck_state_machine::{Call, Feature};
-use raftdeck_types::ordered::Collect as _;
 use raftdeck_users::Users;
 
 use super::{Command, Machine, Refused, Replica, Support};
@@ -141,7 +139,7 @@ impl Order {
             // All nodes stay in the cluster. With a table, the reconciler gives them their votes.
             let old = &end.membership;
             let learner = |other| (other, Learner { promote: !has_table && old.is_voter(other), storage: None });
-            membership.learners = old.members().into_iter().filter(|other| *other != node).map(learner).collect_map();
+            membership.learners = old.members().into_iter().filter(|other| *other != node).map(learner).collect();
             membership.addresses.clone_from(&old.addresses);
         }
         Ok(LogStart {
@@ -161,7 +159,7 @@ pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
         ops.push(Op::Found(Origin { generation: own, id: 1 })); // The same on all nodes.
     }
     if group == GroupId::FIRST {
-        ops.push(Op::Resume(GroupId::all(indexes.len()).zip(indexes.iter().copied().map(generation)).collect_map()));
+        ops.push(Op::Resume(GroupId::all(indexes.len()).zip(indexes.iter().copied().map(generation)).collect()));
     }
     apply(machine, ops);
 }

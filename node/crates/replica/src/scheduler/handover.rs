@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::NodeId;
-use raftdeck_types::ordered::Collect as _;
 use tracing::warn;
 
 use super::{api_reach::ApiReach, context::Context, distance::Distance, message::Message};
@@ -52,7 +51,7 @@ impl Handover {
     pub(super) fn follow(&mut self, cx: &mut Context, unfitness: Option<&str>) {
         self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now_ms);
         let own = unfitness.map(|_| cx.raft().id());
-        cx.replica.raft_mut().set_unfit(self.unfit_peers.keys().copied().chain(own).collect_set());
+        cx.replica.raft_mut().set_unfit(self.unfit_peers.keys().copied().chain(own).collect());
         let (Some(why), Some(leader)) = (unfitness, cx.raft().leader()) else { return };
         if cx.leads() {
             self.step_aside(cx, why);

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raftdeck_jobs::{ClaimedJob, Lease, Op, Release};
 use raftdeck_raft::NodeId;
-use raftdeck_types::ordered::Order as _;
 use tracing::{info, warn};
 
 use super::{context::Context, message::Message, request::Answer};
@@ -110,7 +109,7 @@ impl Repairs {
         }
         let peers = Vec::from_iter(cx.raft().membership().members().into_iter().filter(|node| *node != cx.raft().id()));
         let mut due = Vec::from_iter(self.corrupt.iter_mut().filter(|(_, corrupt)| corrupt.ask_at_ms <= cx.now_ms));
-        due.order_by_key(|(_, corrupt)| (corrupt.waiters.is_empty(), corrupt.ask_at_ms));
+        due.sort_by_key(|(_, corrupt)| (corrupt.waiters.is_empty(), corrupt.ask_at_ms));
         // Half of the room stays free for the answers.
         let room = (TASKS_MAX / 2).saturating_sub(self.tasks.len());
         for (record, corrupt) in due.into_iter().take(room.min(REQUESTS_MAX)) {

@@ -1,7 +1,6 @@
 //! Locks and elections: each contender adds a key with its lease, and the owners of the oldest keys hold the lock.
 
 use raftdeck_keys::{KeyValue, LeaseId, Span, lock_value};
-use raftdeck_types::ordered::Order as _;
 
 use super::{Changes, Host, Process, Recipe};
 
@@ -14,7 +13,7 @@ impl<H: Host> Process<H> {
         let (own, value) = (format!("{}/{:x}", recipe.name(), lease.0), lock_value(&self.program.name, limit));
         loop {
             let (revision, mut queue) = self.list(&all).await;
-            queue.order_by_key(|key| key.created);
+            queue.sort_by_key(|key| key.created);
             let Some(ahead) = queue.iter().position(|key| key.key == own) else {
                 self.retry(|| self.host.put(&own, &value, lease, None)).await;
                 continue;

@@ -42,7 +42,6 @@ use raftdeck_replica::{
     storage::tasks::{LogTask, Task},
 };
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
-use raftdeck_types::ordered::Collect as _;
 use rand::{SeedableRng as _, rngs::StdRng};
 
 use self::{
@@ -565,7 +564,7 @@ impl Cluster {
                 None
             }
         });
-        names.collect_set()
+        names.collect()
     }
 
     /// A number that changes with each start of a node.

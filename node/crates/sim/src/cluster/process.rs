@@ -12,7 +12,6 @@ use raftdeck_replica::{
     storage::{StorageError, new_machine},
 };
 use raftdeck_shared::cluster::{ClusterFile, GroupSettings, KeySettings};
-use raftdeck_types::ordered::Collect as _;
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
@@ -95,7 +94,7 @@ impl Cluster {
             pacing.write_every_ms = GROUP_WRITE_EVERY_MS;
         }
         let (budget, disk) = (self.budget(), self.disk_space(id));
-        let witnesses = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect_set();
+        let witnesses = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect::<BTreeSet<_>>();
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let ticks = |ms: u64| u32::try_from(ms * 1000 / self.tick_us).unwrap_or(u32::MAX);
         let config = Config {
@@ -180,7 +179,7 @@ impl Cluster {
     /// data directory that the others know.
     fn bootstrap(&self, storage: StorageId) -> Membership {
         let founders = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.bootstrapped?)));
-        let storages: BTreeMap<NodeId, StorageId> = founders.collect_map();
+        let storages: BTreeMap<NodeId, StorageId> = founders.collect();
         let unbound = Membership::of(storages.keys().copied());
         let is_first = storages.values().any(|first| *first == storage);
         if self.options.bound && is_first { Membership { storages, ..unbound } } else { unbound }

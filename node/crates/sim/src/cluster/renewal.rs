@@ -16,7 +16,6 @@ use raftdeck_replica::{
     storage::Tail,
 };
 use raftdeck_shared::groups::job_id_offset;
-use raftdeck_types::ordered::Collect as _;
 
 use super::Cluster;
 use crate::violation::Violation;
@@ -126,7 +125,7 @@ impl Cluster {
     /// The jobs of this generation that were acknowledged up to an entry.
     pub(crate) fn expected_jobs(&self, up_to: Index) -> ExpectedJobs {
         let own = self.submitted_at.iter().filter(|(_, index)| self.base() < **index && **index <= up_to);
-        let mut ids = own.map(|(job, _)| *job).collect_set();
+        let mut ids = own.map(|(job, _)| *job).collect::<BTreeSet<_>>();
         let is_first_epoch = self.base() == Index(0);
         if is_first_epoch && up_to >= self.committed() {
             ids.extend(self.acknowledged());

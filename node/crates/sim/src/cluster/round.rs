@@ -11,7 +11,6 @@ use raftdeck_replica::{
     storage::StorageError,
 };
 use raftdeck_scenario::messages::Traffic;
-use raftdeck_types::ordered::Collect as _;
 
 use super::{Cluster, Node, Scheduled, event::ClusterEvent, network::traffic_of, tasks::Lane};
 use crate::violation::Violation;
@@ -217,7 +216,7 @@ impl Cluster {
         }
         let nodes = &self.nodes;
         let durable = |index: Index, term: Term| -> BTreeSet<NodeId> {
-            nodes.iter().filter(|(_, n)| n.disk.has(index, term)).map(|(id, _)| *id).collect_set()
+            nodes.iter().filter(|(_, n)| n.disk.has(index, term)).map(|(id, _)| *id).collect()
         };
         let rafts = || nodes.values().filter_map(|n| Some(n.up.as_ref()?.scheduler.replica().raft()));
         let memberships: Vec<&Membership> = rafts().map(|raft| raft.membership()).collect();

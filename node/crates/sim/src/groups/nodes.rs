@@ -3,10 +3,11 @@
 //! A node is up while its replica of group 1 is. If any of its replicas ends, all end within a step. An empty replica starts
 //! when it is first sent a message, because it does nothing before.
 
+use std::collections::BTreeMap;
+
 use raftdeck_placement::{Table, Zone};
 use raftdeck_raft::{GroupId, Membership, NodeId};
 use raftdeck_replica::group::bootstrap::founders;
-use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, rngs::StdRng};
 
 use crate::{
@@ -44,7 +45,7 @@ impl Nodes {
         (replicas, zones): (usize, u64),
         mut options: impl FnMut() -> Options,
     ) -> Nodes {
-        let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect_map();
+        let founders = (1..=count).map(|id| (NodeId(id), Zone(id % zones))).collect::<BTreeMap<_, _>>();
         let first_table = Table::new(&founders, groups, replicas).expect("there are at most 64 groups");
         let place = |group| {
             let table = Some(&first_table).filter(|_| groups > 1);

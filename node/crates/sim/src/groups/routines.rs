@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use raftdeck_placement::{Op, Readiness, RestartStep, next_restart};
 use raftdeck_raft::{Index, NodeId};
-use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::nodes::Nodes;
@@ -83,7 +82,8 @@ impl Routine {
                 }
             }
             Task::Restart { left, restarted } => {
-                let down = nodes.first().ids().into_iter().filter(|id| !nodes.first().is_up(*id)).collect_set();
+                let down =
+                    nodes.first().ids().into_iter().filter(|id| !nodes.first().is_up(*id)).collect::<BTreeSet<_>>();
                 if let Some(&node) = restarted.intersection(&down).next() {
                     return repair_node(&mut nodes.groups[0], node).map(|()| None);
                 }
@@ -129,7 +129,7 @@ fn readiness(group: &Cluster) -> Readiness {
         has_leader: group.leader().is_some_and(|leader| group.is_running(leader)),
         wanted: row.filter(|row| row.moving.is_none()).map_or(&members.voters, |row| &row.replicas).clone(),
         moving_to: row.and_then(|row| Some(row.moving?.to)),
-        ready: ready.map(|raft| raft.id()).collect_set(),
+        ready: ready.map(|raft| raft.id()).collect(),
         voters: members.voters.clone(),
         outgoing: members.outgoing.clone(),
     }

@@ -24,7 +24,6 @@ use raftdeck_jobs::{
 };
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Refused, Replica, Ticket};
-use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::bulk::BulkActions;
@@ -173,7 +172,7 @@ impl Operator {
             Fire::Submitted(job) => Some(*job),
             _ => None,
         });
-        let submitted: BTreeSet<JobId> = submitted.collect_set();
+        let submitted: BTreeSet<JobId> = submitted.collect();
         // The operator cancels some of these jobs, so not all of them are live.
         let surplus = jobs.live().filter(|job| job.handler == EACH_SECOND && !submitted.contains(&job.id)).count();
         match surplus {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use raftdeck_raft::NodeId;
-use raftdeck_types::ordered::Collect as _;
 
 use super::{Workload, operator::Operator};
 use crate::{
@@ -27,7 +26,7 @@ impl Cluster {
     pub(crate) fn members(&self) -> BTreeSet<NodeId> {
         let leader = self.leader().and_then(|id| self.replica(id));
         let members = leader.into_iter().flat_map(|replica| replica.raft().membership().members());
-        members.filter(|id| !self.is_off(*id)).collect_set()
+        members.filter(|id| !self.is_off(*id)).collect()
     }
 
     pub(crate) fn at_rest(&self) -> Result<(), String> {

@@ -13,7 +13,6 @@ use raftdeck_scenario::{
     world::{Answer, Nodes, Stop, World},
 };
 use raftdeck_shared::cluster::Timing;
-use raftdeck_types::ordered::Collect as _;
 
 use super::programs::{Executor, SimulatedHost};
 use crate::{
@@ -369,7 +368,7 @@ impl World for Simulated {
     }
 
     fn nodes(&mut self) -> Nodes {
-        self.cluster.ids().into_iter().map(|id| (id, self.cluster.status(id))).collect_map()
+        self.cluster.ids().into_iter().map(|id| (id, self.cluster.status(id))).collect()
     }
 
     fn answer(&mut self, client: u64) -> Option<Answer> {

@@ -7,8 +7,6 @@ use std::{
     thread,
 };
 
-use raftdeck_types::ordered::Order as _;
-
 use super::swarm::run_seed;
 use crate::outcome::{Outcome, SwarmOptions};
 
@@ -36,7 +34,7 @@ pub fn run_seeds(
         let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
         workers.into_iter().flat_map(|worker| worker.join().expect("a seed's panic is caught")).collect()
     });
-    outcomes.order_by_key(|outcome| outcome.seed);
+    outcomes.sort_by_key(|outcome| outcome.seed);
     outcomes
 }
 

@@ -3,8 +3,6 @@
 
 use std::{collections::BTreeSet, mem::discriminant};
 
-use raftdeck_types::ordered::Collect as _;
-
 use super::swarm::run_seed;
 use crate::outcome::{Outcome, SwarmOptions};
 
@@ -16,7 +14,7 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
     let mut tries = 0;
     let mut fails_with = |only: &[u32]| {
         tries += 1;
-        let only = Some(only.iter().copied().collect_set());
+        let only = Some(only.iter().copied().collect());
         let outcome = run_seed(failed.seed, &SwarmOptions { only, ..options.clone() });
         (tries <= tries_max).then(|| outcome.violation.as_ref().map(discriminant) == Some(invariant))
     };
@@ -31,7 +29,7 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
                 .map(|(_, n)| *n)
                 .collect();
             match fails_with(&rest) {
-                None => return needed.into_iter().collect_set(),
+                None => return needed.into_iter().collect(),
                 Some(true) => {
                     smaller = Some(rest);
                     break;
@@ -48,5 +46,5 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
             None => part = part.div_ceil(2),
         }
     }
-    needed.into_iter().collect_set()
+    needed.into_iter().collect()
 }

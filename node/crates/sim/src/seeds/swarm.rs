@@ -18,7 +18,6 @@ use raftdeck_jobs::{HistoryKind, JobState};
 use raftdeck_raft::{Index, Membership, NodeId, RoleKind, StorageId, Term};
 use raftdeck_replica::group::Event;
 use raftdeck_scenario::{action::ActionKind, messages::Traffic, observer::Observer};
-use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
@@ -303,7 +302,7 @@ impl Run<'_> {
         let outside: Vec<NodeId> = self.cluster.ids().into_iter().filter(|id| !core.contains(id)).collect();
         if let Some(node) = outside.into_iter().choose(&mut self.rng) {
             repair_node(&mut self.cluster, node)?;
-            self.cluster.heal_among(&core.iter().copied().chain([node]).collect_set());
+            self.cluster.heal_among(&core.iter().copied().chain([node]).collect::<BTreeSet<_>>());
             self.run_calmly()?;
             self.cluster.cut(leader, node);
         }
@@ -348,7 +347,7 @@ impl Run<'_> {
             .iter()
             .filter(|r| r.raft().is_whole() && r.raft().log().last().0 > Index(0))
             .map(|r| (r.raft().id(), r.raft().storage()))
-            .collect_map();
+            .collect();
         let directories = left.clone();
         let mut core: BTreeSet<NodeId> = BTreeSet::new();
         let enough = |core: &BTreeSet<NodeId>| {

@@ -8,7 +8,6 @@ use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
 use raftdeck_shared::groups::GroupSet;
 use raftdeck_state_machine::LogFormat;
-use raftdeck_types::ordered::Order as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
@@ -44,7 +43,7 @@ impl Forwarder {
         let request = ReadDepths(wanted.clone());
         let asks = Vec::from_iter(groups.iter().map(|group| ask(self, group, Some(caller), &request, LEADER_MAX)));
         let mut parts = try_join_all(asks).await?.concat();
-        parts.order_by(|a, b| a.name.cmp(&b.name));
+        parts.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(parts.chunk_by(|a, b| a.name == b.name).map(sum).collect())
     }
 }

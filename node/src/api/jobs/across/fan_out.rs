@@ -6,7 +6,11 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, future::BoxFuture, future::join_all, stream::FuturesUnordered};
+use futures_util::{
+    StreamExt as _,
+    future::{BoxFuture, join_all},
+    stream::FuturesUnordered,
+};
 use raftdeck_cross_group::{Host, OTHER_GROUP_MAX, PeerError, ask, claims, is_not_done, is_unknown};
 use raftdeck_jobs::{Op, SessionId};
 use raftdeck_raft::GroupId;
@@ -18,7 +22,6 @@ use raftdeck_shared::{
     wire::{self, answer::Outcome, call::Request},
 };
 use raftdeck_state_machine::SessionOwner;
-use raftdeck_types::ordered::Order as _;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -258,15 +261,15 @@ impl FanOut {
         let rest: GroupSet = groups.iter().filter(|group| outcomes.iter().all(|(sent, _)| sent != group)).collect();
         let sends = rest.iter().map(|group| self.forwarder.send(group, part(group), caller));
         outcomes.extend(rest.iter().zip(join_all(Vec::from_iter(sends)).await));
-        outcomes.order_by_key(|(group, _)| *group);
+        outcomes.sort_by_key(|(group, _)| *group);
         let made = all_done(outcomes, is_begun)?
             .into_iter()
             .filter_map(wire::SubmitBulkRequest::reply)
             .flat_map(|reply| reply.jobs);
         let mut places = Vec::from_iter(0..homes.len());
-        places.order_by_key(|place| homes[*place]);
+        places.sort_by_key(|place| homes[*place]);
         let mut jobs = Vec::from_iter(places.into_iter().zip(made));
-        jobs.order_by_key(|(place, _)| *place);
+        jobs.sort_by_key(|(place, _)| *place);
         Ok(Outcome::SubmitBulk(wire::SubmitBulkReply { jobs: jobs.into_iter().map(|(_, job)| job).collect() }))
     }
 }

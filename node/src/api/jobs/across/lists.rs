@@ -11,7 +11,6 @@ use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},
     wire::{self, ListReply, ListRequest, forward_request::Method},
 };
-use raftdeck_types::ordered::Order as _;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -73,7 +72,7 @@ impl FanOut {
                 page.scanned += reply.scanned;
                 page.jobs.extend(reply.jobs.into_iter().filter(|job| Some(position(job)) >= next));
             }
-            page.jobs.order_by_key(|job| Reverse(position(job)));
+            page.jobs.sort_by_key(|job| Reverse(position(job)));
             if let Some(last) = page::cut(&mut page.jobs, limit) {
                 next = Some(position(last));
                 break;

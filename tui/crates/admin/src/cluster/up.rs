@@ -4,7 +4,7 @@
 //! contradicts the cluster file is refused.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
@@ -17,7 +17,6 @@ use raftdeck_shared::{
     ids::NodeId,
 };
 use raftdeck_text::{count, duration, shell_line, shell_path};
-use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 
 use super::{status, tab_args::TabArgs};
@@ -282,7 +281,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
             );
         }
     }
-    let zones = file.nodes.iter().map(|node| &node.zone).collect_set().len();
+    let zones = file.nodes.iter().map(|node| &node.zone).collect::<BTreeSet<_>>().len();
     if let Some(wanted) = args.zones.filter(|wanted| usize::from(*wanted) != zones) {
         return Err(
             format!("this cluster has {}, not {wanted}; use `raftdeck add --zone`", count(zones, "zone")).into()

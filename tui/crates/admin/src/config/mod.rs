@@ -16,7 +16,6 @@ use raftdeck_shared::{
     wire::{ApplyConfigRequest, GetConfigReply, MemberAddress, SetAddressesRequest},
 };
 use raftdeck_text::count;
-use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 
 use self::size_bound::SizeBound;
@@ -82,7 +81,7 @@ impl Execute for Diff {
 async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
     let (config, settings) = read(context).await?;
     let files = config.members.iter().filter_map(|member| member.file.as_ref());
-    let handlers: BTreeSet<&String> = files.flat_map(|file| &file.handlers).collect_set();
+    let handlers: BTreeSet<&String> = files.flat_map(|file| &file.handlers).collect();
     let mut lines = Vec::new();
     let mut differences = Vec::new();
     for member in &config.members {

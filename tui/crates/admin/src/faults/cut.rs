@@ -4,7 +4,7 @@
 //! node in no side keeps its links to every node. Each link is cut at both ends, as far as they are reachable; a one-way cut
 //! is set where the messages are sent.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
 use raftdeck_cluster::{health::Disruption, snapshot::Snapshot};
@@ -13,7 +13,6 @@ use raftdeck_shared::{
     wire::{CutFault, OneWayCutFault, fault_spec::Fault},
 };
 use raftdeck_text::{count, format_duration, ms};
-use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use super::timed::{Faults, Set, SetFaults, Timed};
@@ -167,7 +166,7 @@ impl Sides {
                 });
                 return format!("{}: quorum in {}", cluster.names(side, ","), groups.as_deref().unwrap_or("no group"));
             }
-            let best = after.best_of(&side.iter().copied().collect_set());
+            let best = after.best_of(&side.iter().copied().collect::<BTreeSet<_>>());
             let share = best.map(|node| after.share_of(node)).unwrap_or_default();
             let verdict = if share.is_majority() { "quorum" } else { "no quorum" };
             format!("{}: {} of {} voters, {verdict}", cluster.names(side, ","), share.have, share.of)

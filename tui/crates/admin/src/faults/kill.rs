@@ -8,7 +8,6 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::{Node, Snapshot, Status};
 use raftdeck_shared::wire::{KillFault, fault_spec::Fault};
-use raftdeck_types::ordered::Order as _;
 use serde_json::json;
 use tonic::Code;
 
@@ -65,7 +64,7 @@ impl Change for Kill {
 
     fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let mut named = self.nodes.iter().map(|name| cluster.node(name)).collect::<Result<Vec<_>, _>>()?;
-        named.order_by_key(|node| node.id);
+        named.sort_by_key(|node| node.id);
         named.dedup_by(|a, b| a.name == b.name);
         let plan = Vec::from_iter(named.into_iter().map(|node| self.check(cluster, node).map(|()| node.clone())));
         let failures = Vec::from_iter(plan.iter().filter_map(|node| node.as_ref().err().cloned()));

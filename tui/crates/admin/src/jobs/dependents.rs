@@ -1,6 +1,9 @@
 //! Counts the jobs that depend on the selected ones, directly or through others.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use raftdeck_jobs::JobState;
 use raftdeck_shared::{
@@ -8,7 +11,6 @@ use raftdeck_shared::{
     query::Query,
     wire::{Job, ListRequest},
 };
-use raftdeck_types::ordered::Collect as _;
 
 use super::{
     by_id::{self, Found},
@@ -129,7 +131,7 @@ fn descendants<'a>(parents: &[Job], candidates: &'a [Job]) -> Vec<&'a Job> {
             children.entry(name).or_default().push(job);
         }
     }
-    let mut seen = parents.iter().map(|job| job.id).collect_set();
+    let mut seen = parents.iter().map(|job| job.id).collect::<BTreeSet<_>>();
     let mut found = Vec::new();
     let mut open = Vec::from_iter(parents);
     while let Some(job) = open.pop() {

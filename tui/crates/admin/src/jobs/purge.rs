@@ -1,5 +1,7 @@
 //! `purge`: deletes finished jobs.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
@@ -7,7 +9,6 @@ use raftdeck_shared::{
     wire::{DeleteRequest, ListRequest, PurgeRequest},
 };
 use raftdeck_text::count;
-use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -135,7 +136,7 @@ fn not_finished(ids: &[u64]) -> String {
 
 async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
     // The node takes a job that it does not have for a deleted one, so that a request can be repeated.
-    let ids = Vec::from_iter(ids.iter().copied().collect_set());
+    let ids = Vec::from_iter(ids.iter().copied().collect::<BTreeSet<_>>());
     let found = by_id::look_up(client, &ids).await?;
     let absent =
         Vec::from_iter(ids.iter().zip(found).filter(|(_, found)| matches!(found, Found::Absent(_))).map(|(id, _)| *id));

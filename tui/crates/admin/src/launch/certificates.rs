@@ -22,7 +22,6 @@ use raftdeck_shared::{
     identity::{Identity, Owner, Role},
 };
 use raftdeck_text::{ms, now_ms};
-use raftdeck_types::ordered::Collect as _;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
@@ -348,7 +347,7 @@ pub fn hosts_of_node(node: &NodeEntry) -> BTreeSet<String> {
         }
     }
     // The same address has one spelling.
-    hosts.into_iter().map(|host| host.parse::<IpAddr>().map_or(host, |address| address.to_string())).collect_set()
+    hosts.into_iter().map(|host| host.parse::<IpAddr>().map_or(host, |address| address.to_string())).collect()
 }
 
 /// The names and addresses in a certificate; none if it cannot be read.
@@ -367,7 +366,7 @@ pub fn hosts_in(certificate: &Path) -> BTreeSet<String> {
                 }
                 _ => None,
             });
-        Some(hosts.collect_set())
+        Some(hosts.collect())
     };
     read().unwrap_or_default()
 }

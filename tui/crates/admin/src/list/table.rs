@@ -2,7 +2,6 @@
 //! wider than the terminal.
 
 use raftdeck_text::{abbreviation::abbreviate, cells};
-use raftdeck_types::ordered::Order as _;
 
 use super::row::Row;
 
@@ -37,7 +36,7 @@ pub fn weighted(columns: Columns, room: Option<usize>, rows: &[Row]) -> String {
     let fields = Vec::from_iter(columns.iter().map(|(field, _)| *field));
     let heads = Vec::from_iter(fields.iter().map(|field| field.to_uppercase()));
     let mut optional = Vec::from_iter((0..columns.len()).filter(|at| columns[*at].1 > 0));
-    optional.order_by_key(|at| std::cmp::Reverse(columns[*at].1));
+    optional.sort_by_key(|at| std::cmp::Reverse(columns[*at].1));
     Layout { heads: &Vec::from_iter(heads.iter().map(String::as_str)), short: None, optional: &optional }
         .text(room, &fields, rows)
 }

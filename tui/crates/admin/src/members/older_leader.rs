@@ -1,6 +1,8 @@
 //! Stands in for a leader of release 0.5.0 or earlier, which checks no change of members. The rules for quorums and spare nodes are
 //! the node's own, applied to the statuses that this program has gathered.
 
+use std::collections::BTreeSet;
+
 use raftdeck_cluster::{
     health::{groups::Group, quorum::Nodes},
     snapshot::{Snapshot, Status},
@@ -14,7 +16,6 @@ use raftdeck_shared::{
     plain::plain,
     wire::{CheckMemberChangeReply, CheckPlaceReply, MemberRole, MembersReply, ReplicaMove, place_request::Change},
 };
-use raftdeck_types::ordered::Collect as _;
 use tonic::Code;
 
 use crate::{connect::CALL_TIMEOUT, failure::Failure};
@@ -27,7 +28,7 @@ pub(super) fn member_change(
     let health = snapshot.health.after(&[]);
     // The leader's own list is newer than what the nodes say.
     let voters = members.members.iter().filter(|member| member.role() == MemberRole::Voter);
-    let mut voters = voters.map(|member| NodeId(member.node)).collect_set();
+    let mut voters = voters.map(|member| NodeId(member.node)).collect::<BTreeSet<_>>();
     let removes_voter = leaving.is_some_and(|node| voters.remove(&NodeId(node)));
     if !removes_voter || health.has_several_groups() {
         return Ok(CheckMemberChangeReply::default());
@@ -36,7 +37,7 @@ pub(super) fn member_change(
         return Err("no voter would be left".into());
     }
     let damaged = members.members.iter().filter(|member| member.damaged).map(|member| NodeId(member.node));
-    let healthy = &healthy_nodes(health.first()) - &damaged.collect_set();
+    let healthy = &healthy_nodes(health.first()) - &damaged.collect::<BTreeSet<_>>();
     let connected = largest_reach(&(&voters & &healthy), &Vec::from_iter(snapshot.statuses().map(Status::message)));
     let shortfall = check_majority(&voters, &connected).err();
     let no_quorum = shortfall.map(|shortfall| shortfall.describe(|node| snapshot.name(node)));
@@ -71,9 +72,9 @@ fn roll_call(snapshot: &Snapshot) -> RollCall {
     });
     let running = health.first().network.up.iter().copied();
     RollCall {
-        responding: running.filter(|node| snapshot.is_in(GroupId::FIRST, Some(*node)) == Some(true)).collect_set(),
-        draining: snapshot.draining().iter().copied().map(NodeId).collect_set(),
-        groups: groups.collect_map(),
+        responding: running.filter(|node| snapshot.is_in(GroupId::FIRST, Some(*node)) == Some(true)).collect(),
+        draining: snapshot.draining().iter().copied().map(NodeId).collect(),
+        groups: groups.collect(),
     }
 }
 

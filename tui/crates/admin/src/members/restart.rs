@@ -2,7 +2,10 @@
 //!
 //! Invariant: a rolling restart takes no quorum away from a group of three or more voters. [`next_restart`] decides its order.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -21,7 +24,6 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
 };
 use raftdeck_text::{count, duration, format_duration};
-use raftdeck_types::ordered::Collect as _;
 use serde_json::json;
 
 use crate::{
@@ -235,10 +237,10 @@ async fn next<'a>(
     timeout: Duration,
 ) -> Result<Option<&'a NodeEntry>, Failure> {
     let own = || directory.file.nodes.iter();
-    let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect_set();
+    let left: Nodes = own().map(|node| node.id).filter(|id| !restarted.contains(id)).collect();
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
-        let down = own().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect_set();
+        let down = own().filter(|node| directory.process(node).is_none()).map(|node| node.id).collect::<BTreeSet<_>>();
         let snapshot = target.ask().await.snapshot();
         let health = &snapshot.health;
         let groups: Vec<Readiness> =
@@ -301,7 +303,7 @@ fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId,
         outgoing: group.network.voters.outgoing.clone(),
         wanted,
         moving_to: group.moving.map(|(_, to)| to),
-        ready: ready.map(|status| NodeId(status.node)).collect_set(),
+        ready: ready.map(|status| NodeId(status.node)).collect(),
     }
 }
 

@@ -9,7 +9,6 @@ use std::{io, path::PathBuf, time::Duration};
 use anyhow::Context as _;
 use clap::Args;
 use raftdeck_shared::plain::plain;
-use raftdeck_types::ordered::Order as _;
 use serde::Serialize;
 
 use crate::{
@@ -98,7 +97,7 @@ fn is_time(word: &str) -> bool {
 
 /// Sorts lines of several logs by time; those of one log keep their order.
 fn merge(mut lines: Vec<Line>) -> Vec<Line> {
-    lines.order_by(|a, b| a.time.cmp(&b.time));
+    lines.sort_by(|a, b| a.time.cmp(&b.time));
     lines
 }
 

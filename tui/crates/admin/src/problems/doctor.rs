@@ -13,7 +13,6 @@ use raftdeck_shared::{
     system, version,
 };
 use raftdeck_text::{clock, day, now_ms};
-use raftdeck_types::ordered::Collect as _;
 use serde::Serialize;
 use serde_json::json;
 
@@ -86,7 +85,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     ]);
     if is_printed {
         let sections = files.iter().map(|(name, text)| format!("==> {name} <==\n{text}"));
-        let contents: BTreeMap<&str, &String> = files.iter().map(|(name, text)| (*name, text)).collect_map();
+        let contents: BTreeMap<&str, &String> = files.iter().map(|(name, text)| (*name, text)).collect();
         let json = json!({ "contents": contents, "problems": diagnosis::to_json(&findings), "sqlite": builds });
         return out.print(&json, || Vec::from_iter(sections).join("\n"));
     }

@@ -10,7 +10,6 @@ use raftdeck_shared::{
     wire::{LimitsReply, QueueLimits, Rate, Wait},
 };
 use raftdeck_text::format_duration;
-use raftdeck_types::ordered::Order as _;
 use serde_json::{Value, json};
 
 use crate::{
@@ -66,7 +65,7 @@ async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Fai
     let mut read = reader.of_each_group(|client, timeout| async move { client.limits(timeout).await }, gather).await?;
     let group_count = reader.snapshot().await?.group_count();
     let have_all_answered = read.missing.is_empty();
-    read.found.queues.order_by(|a, b| a.queue.cmp(&b.queue));
+    read.found.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
     for parts in read.found.queues.chunk_by(|a, b| a.queue == b.queue) {
         let lacks_one =
             have_all_answered && parts.len() < GroupSet::of_queue(&parts[0].queue, group_count).iter().count();

@@ -29,7 +29,6 @@ use raftdeck_shared::{
     task,
     wire::{self, LinkFault, fault_spec::Fault},
 };
-use raftdeck_types::ordered::Collect as _;
 use tokio::{runtime::Handle, task::AbortHandle};
 
 use super::{
@@ -494,7 +493,7 @@ impl World for Real {
 
     fn nodes(&mut self) -> Nodes {
         let rows = self.snapshot().nodes.into_iter();
-        rows.filter_map(|row| Some((row.id?, row.status().map(Status::message).cloned()))).collect_map()
+        rows.filter_map(|row| Some((row.id?, row.status().map(Status::message).cloned()))).collect()
     }
 
     fn groups(&mut self) -> GroupRows {
@@ -508,11 +507,7 @@ impl World for Real {
             (id, GroupRow { leader, replicas, state: state.to_string() })
         };
         let health = self.snapshot().health;
-        if health.has_several_groups() {
-            health.groups().iter().cloned().map(row).collect_map()
-        } else {
-            GroupRows::new()
-        }
+        if health.has_several_groups() { health.groups().iter().cloned().map(row).collect() } else { GroupRows::new() }
     }
 
     fn answer(&mut self, client: u64) -> Option<Answer> {

@@ -15,7 +15,6 @@ use raftdeck_shared::{
     ids::{JobId, NodeId},
     wire::{self, Role, fault_spec::Fault},
 };
-use raftdeck_types::ordered::Collect as _;
 
 use super::{clients, real::Real};
 
@@ -59,7 +58,7 @@ impl State {
         let membership = leader.and_then(|(_, status)| status.membership.clone());
         State {
             leader: leader.map(|(id, _)| id),
-            up: up().map(|(id, _)| id).collect_set(),
+            up: up().map(|(id, _)| id).collect(),
             faults: faults.collect(),
             voters: membership.map(|membership| membership.voters).unwrap_or_default(),
             jobs: leader.map(|(_, status)| status.live_jobs).filter(|jobs| *jobs <= JOBS_MAX),

@@ -7,7 +7,6 @@ use raftdeck_shared::{
     wire::{self, change_user_request::Change},
 };
 use raftdeck_text::nearest::nearest;
-use raftdeck_types::ordered::Order as _;
 use serde_json::json;
 use tonic::Code;
 
@@ -170,7 +169,7 @@ fn in_typed_order(mut stored: wire::Grant, typed: &wire::Grant) -> wire::Grant {
         (&mut stored.key_prefixes, &typed.key_prefixes),
     ];
     for (list, order) in lists {
-        list.order_by_key(|item| order.iter().position(|named| named == item));
+        list.sort_by_key(|item| order.iter().position(|named| named == item));
     }
     stored
 }

@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{FreeShareRequest, Share, ShareUsage};
 use raftdeck_text::{count, nearest::unknown_name};
-use raftdeck_types::{ordered::Order as _, size};
+use raftdeck_types::size;
 use serde_json::{Value, json};
 
 use super::access::AccessList;
@@ -232,7 +232,7 @@ impl Execute for List {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let mut users = context.target()?.client_of_caller()?.shares(CALL_TIMEOUT).await?;
-        users.order_by_key(|usage| std::cmp::Reverse(usage.memory_bytes));
+        users.sort_by_key(|usage| std::cmp::Reverse(usage.memory_bytes));
         context.out.print(&json!({ "shares": Value::from_iter(users.iter().map(to_json)) }), || {
             if users.is_empty() {
                 return "no user has a share or holds anything".into();

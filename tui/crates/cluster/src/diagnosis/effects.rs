@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::user_of_worker;
 use raftdeck_shared::wire::ProblemCause;
-use raftdeck_types::ordered::Order as _;
 
 use super::Finding;
 
@@ -15,7 +14,7 @@ pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool)
     let repeated: Vec<bool> = all.iter().map(is_repeated).collect();
     let mut all: Vec<Finding> =
         all.into_iter().zip(repeated).filter(|(_, is_repeated)| !is_repeated).map(|(finding, _)| finding).collect();
-    all.order_by_key(|finding| finding.kind);
+    all.sort_by_key(|finding| finding.kind);
 
     let faults = all.iter().position(|finding| finding.kind == Kind::FaultInjected);
     let cause =

@@ -5,7 +5,6 @@ use std::{collections::BTreeSet, fmt};
 use raftdeck_diagnosis::{Command, Kind, Remedy, Severity};
 use raftdeck_shared::wire::{Problem, ProblemCause};
 use raftdeck_text::{cells::clean, span_ms};
-use raftdeck_types::ordered::Collect as _;
 use serde_json::{Value, json};
 
 /// What has a problem.
@@ -129,7 +128,7 @@ impl Finding {
             handler: clean(&problem.handler),
             worker: clean(&problem.worker),
             resource: clean(&problem.resource),
-            groups: (problem.group > 0).then_some(problem.group).into_iter().collect_set(),
+            groups: (problem.group > 0).then_some(problem.group).into_iter().collect(),
             detail: clean(&problem.detail),
             since_ms: (problem.since_ms > 0).then_some(problem.since_ms),
             seen_from: if is_own { Vec::new() } else { vec![witness.to_owned()] },

@@ -13,7 +13,6 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{Downtime, JournalRecord, Problem, ProblemCause},
 };
-use raftdeck_types::ordered::{Collect as _, Order as _};
 use serde_json::Value;
 
 use super::{effects, finding::Finding};
@@ -207,9 +206,9 @@ impl History {
             }
         }
         all.extend(self.leaderless(present));
-        all.order_by_key(Incident::since_ms);
+        all.sort_by_key(Incident::since_ms);
         let mut all = without_effects(joined(all));
-        all.order_by_key(|incident| Reverse(incident.since_ms()));
+        all.sort_by_key(|incident| Reverse(incident.since_ms()));
         all
     }
 
@@ -301,7 +300,7 @@ fn voters_by_group(health: &Health) -> BTreeMap<u64, BTreeSet<u64>> {
     let mut voters = BTreeMap::new();
     for group in health.groups() {
         let number = if health.has_several_groups() { group.id.0 } else { 0 };
-        voters.insert(number, group.replicas.iter().map(|node| node.0).collect_set());
+        voters.insert(number, group.replicas.iter().map(|node| node.0).collect());
     }
     voters
 }

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_shared::wire::fault_spec::Fault;
-use raftdeck_types::ordered::Order as _;
 
 use super::{Finding, Object};
 use crate::{faults, snapshot::Status};
@@ -66,7 +65,7 @@ fn bundles(links: &Links) -> Vec<(Nodes, Nodes)> {
         by_peers.entry(peers).or_default().insert(*node);
     }
     let mut bundles = Vec::from_iter(by_peers.into_iter().map(|(peers, nodes)| (nodes, peers.clone())));
-    bundles.order_by_key(|(nodes, _)| (nodes.len(), nodes.first().copied()));
+    bundles.sort_by_key(|(nodes, _)| (nodes.len(), nodes.first().copied()));
     bundles
 }
 

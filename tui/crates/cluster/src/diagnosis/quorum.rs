@@ -7,7 +7,6 @@ use raftdeck_shared::{
     ids::GroupId,
     wire::{LinkState, ProblemCause},
 };
-use raftdeck_types::ordered::Collect as _;
 
 use super::{Finding, merge};
 use crate::{
@@ -62,7 +61,7 @@ pub(super) fn add(
         if affected.is_empty() {
             continue;
         }
-        let ids: BTreeSet<u64> = affected.iter().copied().filter_map(shown_id).collect_set();
+        let ids: BTreeSet<u64> = affected.iter().copied().filter_map(shown_id).collect();
         // An election is a problem only if a majority has lacked a leader for some time.
         let reporters = findings.iter().filter(|finding| is_cut_off_in(finding, &ids)).count();
         let stalled_ms = affected.iter().filter_map(|group| group.stalled_ms).max();
@@ -80,7 +79,7 @@ pub(super) fn add(
         let missing: Nodes = &group.network.voters.all() - &group.network.strongest();
         if let Some(node) = missing.first() {
             let at_risk = finding(Kind::QuorumAtRisk, node.0, "one more failure loses the quorum");
-            merge(findings, Finding { groups: shown_id(group).into_iter().collect_set(), ..at_risk });
+            merge(findings, Finding { groups: shown_id(group).into_iter().collect(), ..at_risk });
         }
     }
 }

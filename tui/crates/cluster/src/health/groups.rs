@@ -9,7 +9,6 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::GroupStatus,
 };
-use raftdeck_types::ordered::Collect as _;
 
 use super::{
     leader,
@@ -183,7 +182,7 @@ impl Group {
 }
 
 fn nodes(ids: &[u64]) -> Nodes {
-    ids.iter().copied().map(NodeId).collect_set()
+    ids.iter().copied().map(NodeId).collect()
 }
 
 /// The replica that knows most about the members: a membership holds from the moment it is in the log.

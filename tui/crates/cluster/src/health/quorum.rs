@@ -17,7 +17,6 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
-use raftdeck_types::ordered::{Collect as _, Order as _};
 
 /// No client waits for so slow a write.
 const HANGING_WRITE_MS: u32 = 10_000;
@@ -61,7 +60,7 @@ impl VoteCount {
 impl Voters {
     /// The voters that a node names. Nodes of an early release name no membership, only its voters.
     pub fn of_status(status: &NodeStatus) -> Voters {
-        let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect_set();
+        let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         match &status.membership {
             Some(membership) => Voters { current: nodes(&membership.voters), outgoing: nodes(&membership.outgoing) },
             None => Voters { current: nodes(&status.voters), outgoing: Nodes::new() },
@@ -194,7 +193,7 @@ impl Network {
     pub fn strongest(&self) -> Nodes {
         let voters = self.voters.all();
         let best = self.best_of(&voters);
-        voters.into_iter().filter(|voter| best.is_some_and(|best| self.reaches(best, *voter))).collect_set()
+        voters.into_iter().filter(|voter| best.is_some_and(|best| self.reaches(best, *voter))).collect()
     }
 
     pub fn has_quorum(&self) -> bool {
@@ -212,9 +211,9 @@ impl Network {
                 |side: &Nodes| side.iter().any(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))));
             let (linked, apart): (Vec<Nodes>, _) = sides.into_iter().partition(is_linked);
             sides = apart;
-            sides.push(linked.into_iter().flatten().chain([node]).collect_set());
+            sides.push(linked.into_iter().flatten().chain([node]).collect());
         }
-        sides.order_by_key(|side| (std::cmp::Reverse(side.len()), side.first().copied()));
+        sides.sort_by_key(|side| (std::cmp::Reverse(side.len()), side.first().copied()));
         if sides.len() > 1 { sides } else { Vec::new() }
     }
 

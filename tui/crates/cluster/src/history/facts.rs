@@ -16,7 +16,6 @@
 use std::collections::VecDeque;
 
 use raftdeck_shared::wire::observation::What;
-use raftdeck_types::ordered::Order as _;
 
 use super::{
     mark::{Mark, mark},
@@ -375,7 +374,7 @@ impl History {
         // New facts are near the end of the history, so this ends early.
         let mut found: Vec<&Kept> =
             self.records.iter().rev().filter(|kept| kept.moment.arrivals > arrivals).take(new).collect();
-        found.order_by_key(|kept| kept.moment.arrivals);
+        found.sort_by_key(|kept| kept.moment.arrivals);
         found.into_iter().map(|kept| &kept.record).collect()
     }
 

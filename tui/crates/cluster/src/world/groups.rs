@@ -10,7 +10,6 @@ use raftdeck_shared::{
     wire::QueueStatus,
 };
 use raftdeck_text::{span_ms, tone::Tone};
-use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{World, node::Node};
 use crate::{health::groups::Group, snapshot::status::Status};
@@ -47,7 +46,7 @@ impl World {
 
     pub fn worst_groups_first(&self) -> Vec<Group> {
         let mut groups = self.listed_groups().to_vec();
-        groups.order_by_key(|group| Reverse(group.state));
+        groups.sort_by_key(|group| Reverse(group.state));
         groups
     }
 
@@ -84,7 +83,8 @@ impl World {
     /// Adds one event for the groups that have just lost the same leader, and one when all groups have a leader again.
     pub(super) fn track_group_leaders(&mut self) {
         let before = std::mem::take(&mut self.group_leaders.known);
-        let leaders = self.listed_groups().iter().filter_map(|group| Some((group.id, group.leader?))).collect_map();
+        let leaders =
+            self.listed_groups().iter().filter_map(|group| Some((group.id, group.leader?))).collect::<BTreeMap<_, _>>();
         let mut lost: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
         for (group, node) in before.iter().filter(|(group, _)| !leaders.contains_key(*group)) {
             lost.entry(*node).or_default().push(*group);

@@ -22,7 +22,7 @@ pub mod troubles;
 pub mod work;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
 };
 
@@ -32,7 +32,7 @@ use raftdeck_shared::{
     wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
 use raftdeck_text::{span_ms, tone::Tone};
-use raftdeck_types::{JobState, ordered::Collect as _};
+use raftdeck_types::JobState;
 
 use self::{
     checks::Checks,
@@ -214,7 +214,7 @@ impl World {
     /// The number of cut links and of other active faults. A link that is cut at both ends counts once.
     pub fn faults(&self) -> (usize, usize) {
         let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), faults::cut(fault))));
-        let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect_set();
+        let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect();
         (links.len(), all().filter(|(_, cut)| cut.is_none()).count())
     }
 
@@ -597,7 +597,8 @@ impl World {
         }
         let status = |id| self.by_id(id).and_then(Node::last_status);
         let silent = voters.into_iter().filter(|voter| *voter != candidate);
-        let silent = silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect_map();
+        let silent =
+            silent.map(|voter| (voter, on_the_way(status(candidate), status(voter)))).collect::<BTreeMap<_, _>>();
         self.losses.asked(request, silent, self.cluster_ms());
     }
 

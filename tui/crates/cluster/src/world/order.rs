@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use raftdeck_text::cells::natural;
-use raftdeck_types::ordered::Order as _;
 
 use super::{World, fact::Slot, node::Node, overview::Overview};
 use crate::faults;
@@ -60,12 +59,12 @@ impl Order {
                 slots.sort_by_cached_key(|(_, n)| (!votes(n), !world.has_replica(n)));
             }
             By::Listed => {}
-            By::Name => slots.order_by_key(|(_, n)| natural(&n.name)),
-            By::Role => slots.order_by_key(|(slot, n)| (follows(*slot), !n.live(), Reverse(role(n)))),
-            By::Term => slots.order_by_key(|(_, n)| Reverse(term(n))),
-            By::Last => slots.order_by_key(|(_, n)| Reverse(last(n))),
-            By::Lag => slots.order_by_key(|(_, n)| last(n)),
-            By::Fault => slots.order_by_key(|(_, n)| (n.live(), !faulty(n))),
+            By::Name => slots.sort_by_key(|(_, n)| natural(&n.name)),
+            By::Role => slots.sort_by_key(|(slot, n)| (follows(*slot), !n.live(), Reverse(role(n)))),
+            By::Term => slots.sort_by_key(|(_, n)| Reverse(term(n))),
+            By::Last => slots.sort_by_key(|(_, n)| Reverse(last(n))),
+            By::Lag => slots.sort_by_key(|(_, n)| last(n)),
+            By::Fault => slots.sort_by_key(|(_, n)| (n.live(), !faulty(n))),
         }
         if self.reversed {
             slots.reverse();

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raftdeck_shared::ids::Term;
 use raftdeck_text::span_ms;
-use raftdeck_types::ordered::Collect as _;
 
 const KEPT_MAX: usize = 100;
 
@@ -63,8 +62,7 @@ impl Outage {
         while let Some(peers) =
             cuts.values().rev().max_by_key(|peers| peers.len()).filter(|peers| !peers.is_empty()).cloned()
         {
-            let side: BTreeSet<String> =
-                cuts.extract_if(.., |_, own| *own == peers).map(|(node, _)| node).collect_set();
+            let side: BTreeSet<String> = cuts.extract_if(.., |_, own| *own == peers).map(|(node, _)| node).collect();
             cuts.values_mut().for_each(|own| own.retain(|peer| !side.contains(peer)));
             causes.push(format!("{} cut from {}", names(&side), names(&peers)));
         }

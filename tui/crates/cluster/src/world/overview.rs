@@ -6,7 +6,6 @@ use raftdeck_shared::{
     ids::{NodeId, Term},
     wire::{QueueStatus, Role},
 };
-use raftdeck_types::ordered::Collect as _;
 
 use super::{World, fact::Slot, node::Node};
 use crate::{
@@ -79,7 +78,7 @@ impl World {
             votes: group.votes(),
             leader: self.leader(),
             is_stalled: group.stalled_ms.is_some(),
-            stale: stale.map(|(slot, _)| slot).collect_set(),
+            stale: stale.map(|(slot, _)| slot).collect(),
             term: Term(group.term),
             sides: group.network.sides(),
             jobs: self.all_jobs().unwrap_or_default(),

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 
 use raftdeck_shared::ids::NodeId;
-use raftdeck_types::ordered::Order as _;
 
 use super::World;
 use crate::health::quorum::Nodes;
@@ -39,7 +38,7 @@ impl World {
 
     fn seated(&self, mut found: Vec<Nodes>) -> Sides {
         let network = &self.snapshot().selected_group().network;
-        found.order_by_key(|side| !side.iter().any(|node| network.can_lead(*node)));
+        found.sort_by_key(|side| !side.iter().any(|node| network.can_lead(*node)));
         let mut sides = Vec::from_iter(found.into_iter().map(Vec::from_iter));
 
         // A node that does not run stays on its side, or else joins one from which no fault separates it.

@@ -24,7 +24,6 @@ use raftdeck_cluster::{
     },
 };
 use raftdeck_text::cells::clean;
-use raftdeck_types::ordered::Collect as _;
 use ratatui::{buffer::Buffer, layout::Rect};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -145,7 +144,7 @@ pub(crate) fn in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec
         Body::Node(slot, NodeMsg::Snapshot(_)) => Some(*slot),
         _ => None,
     };
-    let begun: BTreeSet<Slot> = queue.iter().filter_map(begun).collect_set();
+    let begun: BTreeSet<Slot> = queue.iter().filter_map(begun).collect();
     let is_open = |slot: &Slot| !begun.contains(slot) && live.node(*slot).is_some_and(Node::connected);
     let is_before = |msg: &Msg| matches!(&msg.body, Body::Node(slot, _) if is_open(slot));
     let (before, behind): (Vec<Msg>, Vec<Msg>) = statuses.into_iter().partition(is_before);

@@ -7,12 +7,11 @@
 
 use std::collections::BTreeSet;
 
+use raftdeck_cluster::world::fact::{Fact, Record};
 use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::Part, statement::Statement};
 use raftdeck_shared::ids::NodeId;
-use raftdeck_types::ordered::Collect as _;
 
 use super::view::{Pane, View};
-use raftdeck_cluster::world::fact::{Fact, Record};
 
 /// What the reader wants of the runner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -265,7 +264,7 @@ impl LessonState {
             Part::Look { view, pane, nodes } => {
                 let view = View::ALL.into_iter().find(|known| known.name() == view).unwrap_or_default();
                 let pane = Pane::ALL.into_iter().find(|known| Some(known.title().to_lowercase()) == pane);
-                self.look = Some((view, pane, nodes.into_iter().collect_set()));
+                self.look = Some((view, pane, nodes.into_iter().collect()));
                 return;
             }
             Part::Choice(letter, choice) => {

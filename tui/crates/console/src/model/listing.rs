@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use raftdeck_cluster::world::fact::Slot;
 use raftdeck_shared::ids::GroupId;
-use raftdeck_types::{JobState, Role, ordered::Order as _};
+use raftdeck_types::{JobState, Role};
 
 use super::{Model, Source, view::View};
 use crate::lists::{
@@ -12,7 +13,6 @@ use crate::lists::{
     row::{self, Row, Table, Value},
     source::{Known, Query},
 };
-use raftdeck_cluster::world::fact::Slot;
 
 /// Data that is older says so.
 pub(crate) const FRESH_MS: u64 = 2_000;
@@ -194,7 +194,7 @@ impl Model {
         let is_whole = table.next.is_none() && listing.pages.is_empty();
         if is_whole && let Some((column, _)) = listing.sort.map(|at| list.columns[at]) {
             let value = |at: &usize| table.rows[*at].get(column).map(|(value, _)| value);
-            order.order_by(|a, b| Value::order(value(a), value(b)));
+            order.sort_by(|a, b| Value::order(value(a), value(b)));
         }
         if is_whole && listing.is_reversed {
             order.reverse();

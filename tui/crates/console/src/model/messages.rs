@@ -8,7 +8,6 @@ use raftdeck_cluster::world::{
     messages::trace::{self, Row, with_acks},
 };
 use raftdeck_shared::{describe::kind, ids::NodeId};
-use raftdeck_types::ordered::Order as _;
 
 use super::Model;
 
@@ -21,7 +20,7 @@ pub(crate) fn rows(model: &Model) -> Vec<Row<'_>> {
     let hidden = &model.browse.hidden;
     let lost = world.losses.kept.iter().filter(|lost| !hidden.contains(&lost.group())).map(Row::Lost);
     let mut rows: Vec<Row<'_>> = world.trace().rows(hidden).flat_map(with_acks).chain(lost).collect();
-    rows.order_by_key(|row| row.stamp());
+    rows.sort_by_key(|row| row.stamp());
     if let Some(filter) = model.filter() {
         let name = |id| world.name(id);
         rows.retain(|row| match row {

@@ -9,7 +9,6 @@ use raftdeck_cluster::{
 };
 use raftdeck_placement::{Zone, compare_running};
 use raftdeck_shared::ids::{GroupId, NodeId};
-use raftdeck_types::ordered::Collect as _;
 
 /// Three columns of this width fit into a frame of 80 cells.
 const COLUMN: usize = 20;
@@ -25,7 +24,7 @@ impl Placement {
     /// Returns a new text, unless this one is still right.
     pub fn renewed(&self, world: &World) -> Option<Placement> {
         let groups: BTreeMap<_, _> =
-            world.listed_groups().iter().map(|group| (group.id, group.replicas.clone())).collect_map();
+            world.listed_groups().iter().map(|group| (group.id, group.replicas.clone())).collect();
         if groups.is_empty() {
             let text = if world.live() == 0 { "no node answers" } else { ONE_GROUP };
             return Some(Placement { text: text.into(), ..Placement::default() });
@@ -51,9 +50,9 @@ fn usable_nodes(world: &World) -> BTreeMap<NodeId, Zone> {
     let newest = world.live_statuses().max_by_key(|status| status.groups.first().map(|first| first.commit));
     let is_out = |id: &NodeId| newest.is_some_and(|s| s.draining.contains(&id.0) || s.dead.contains(&id.0));
     let zone = |node: &Node| node.last_status().map(|status| status.zone.clone()).unwrap_or_default();
-    let zones: BTreeSet<String> = world.nodes.iter().map(zone).collect_set();
+    let zones: BTreeSet<String> = world.nodes.iter().map(zone).collect();
     let members = world.nodes.iter().filter(|node| !world.removed(node));
     members
         .filter_map(|node| Some((node.id.filter(|id| !is_out(id))?, Zone(zones.range(..zone(node)).count() as u64))))
-        .collect_map()
+        .collect()
 }

@@ -3,7 +3,6 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use raftdeck_admin::command::Runs;
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     lists::commands::Output,
@@ -36,7 +35,7 @@ pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
 /// Notes which changes run now, so that their ends are reported.
 pub(crate) fn begin(model: &mut Model) {
     if !matches!(model.dialog, Some(Dialog::Leaving(_))) {
-        model.dialog = Some(Dialog::Leaving(unfinished(model).map(|output| output.act).collect_set()));
+        model.dialog = Some(Dialog::Leaving(unfinished(model).map(|output| output.act).collect()));
     }
 }
 

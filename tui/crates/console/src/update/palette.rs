@@ -7,7 +7,6 @@
 //! the typed letters is shown and not run: it may be one that changes the cluster.
 
 use crossterm::event::{KeyCode, KeyEvent};
-use raftdeck_types::ordered::Order as _;
 
 use super::{actions, command_line, commands, fuzzy};
 use crate::model::{Dialog, Model, Palette, bindings::When, keymap::Row, msg::Effect, text_field::Field};
@@ -81,7 +80,7 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
     let (typed, place) = (palette.field.text(), model.place());
     let mut rows = Vec::from_iter(model.keys.rows.iter().filter(|row| model.allows(row.binding.action)));
     rows.retain(|row| palette.help || !VERBS_FIRST.contains(&row.binding.name));
-    rows.order_by_key(|row| (!row.binding.when.holds(place), row.binding.when == When::Always));
+    rows.sort_by_key(|row| (!row.binding.when.holds(place), row.binding.when == When::Always));
     let mut all = Vec::from_iter(rows.into_iter().map(|row| Entry {
         name: row.binding.name,
         help: row.binding.help.into(),

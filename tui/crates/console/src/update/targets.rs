@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raftdeck_admin::list::object::ObjectId;
 use raftdeck_cluster::world::{fact::Slot, node::Node};
 use raftdeck_text::tone::Tone;
-use raftdeck_types::{JobState, ordered::Collect as _};
+use raftdeck_types::JobState;
 
 use crate::{
     lists::{
@@ -96,7 +96,7 @@ pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
     if is_by_query {
         model.listing_mut(list).is_all_marked = true;
     } else if has_all {
-        model.listing_mut(list).marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect_map();
+        model.listing_mut(list).marks = listed.rows().map(|row| (row.id.clone(), row.clone())).collect();
     } else if list.read.is_some() && model.is_live() {
         model.listing_mut(list).marking = Some(String::new());
     } else {

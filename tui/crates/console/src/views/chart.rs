@@ -27,7 +27,6 @@ use raftdeck_text::{
     cells::{clean, width},
     tone::Tone,
 };
-use raftdeck_types::ordered::{Collect as _, Order as _};
 
 use super::{
     node_state::mark,
@@ -67,12 +66,12 @@ impl<'a> Chart<'a> {
         let mut nodes: Vec<(usize, &Node)> = world.nodes.iter().enumerate().collect();
         let lanes = (room / LANE_MIN).max(1 + clients) - clients;
         if nodes.len() > lanes {
-            let mentioned: BTreeSet<NodeId> = rows.iter().flat_map(ends).flatten().collect_set();
-            nodes.order_by_key(|(at, n)| {
+            let mentioned: BTreeSet<NodeId> = rows.iter().flat_map(ends).flatten().collect();
+            nodes.sort_by_key(|(at, n)| {
                 (overview.leader != Some(Slot(*at)), n.live(), !n.id.is_some_and(|id| mentioned.contains(&id)), *at)
             });
             nodes.truncate(lanes);
-            nodes.order_by_key(|(at, _)| *at);
+            nodes.sort_by_key(|(at, _)| *at);
         }
         let nodes: Vec<&Node> = nodes.into_iter().map(|(_, node)| node).collect();
         Chart { wide: room / (nodes.len() + clients).max(1), nodes, clients, voters: &overview.network.voters }
@@ -250,7 +249,7 @@ impl<'a> Chart<'a> {
         let mut from: Vec<usize> =
             on_disk.iter().filter_map(|node| self.of(NodeId(*node))).map(|lane| self.middle(lane)).collect();
         // An arrow passes over the lanes of nearer nodes, which are drawn after it.
-        from.order_by_key(|from| std::cmp::Reverse(from.abs_diff(to)));
+        from.sort_by_key(|from| std::cmp::Reverse(from.abs_diff(to)));
         for from in from {
             let (left, room) = (from.min(to) + 1, from.abs_diff(to).saturating_sub(1));
             canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(room));

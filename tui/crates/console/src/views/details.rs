@@ -4,7 +4,6 @@ use raftdeck_text::{
     cells::{clean, width},
     tone::Tone,
 };
-use raftdeck_types::ordered::Order as _;
 
 use super::widgets::canvas::{Canvas, Line};
 use crate::{
@@ -96,7 +95,7 @@ fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> 
         let lines = whole.iter().flat_map(|line| fold(line, room)).take(2 * height).map(str::to_owned).collect();
         fields.push(Field { label, tone: *tone, lines, is_leading: list.details.contains(label), shown: 0 });
     }
-    fields.order_by_key(|field| list.details.iter().position(|label| *label == field.label).unwrap_or(usize::MAX));
+    fields.sort_by_key(|field| list.details.iter().position(|label| *label == field.label).unwrap_or(usize::MAX));
     fields
 }
 

@@ -8,7 +8,6 @@ use raftdeck_cluster::world::{
 };
 use raftdeck_shared::wire::{Role, VoteRefusal, observation::What};
 use raftdeck_text::{span_ms, tone::Tone};
-use raftdeck_types::ordered::Order as _;
 
 use super::{
     chart::Chart,
@@ -151,7 +150,7 @@ fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas:
     };
     let lost = world.losses.kept.iter().filter(|lost| lost.stamp >= election.begun());
     rows.extend(lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if is_of(request))).map(Row::Lost));
-    rows.order_by_key(|row| row.stamp());
+    rows.sort_by_key(|row| row.stamp());
     if rows.len() > room && !election.pre {
         let is_pre_vote = |row: &Row<'_>| match row {
             Row::Heard(o) => match &o.what {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use raftdeck_cluster::world::{messages::votes::Election, node::Node};
 use raftdeck_shared::{describe::refusal, ids::NodeId, wire::VoteRefusal};
 use raftdeck_text::{cells::natural, tone::Tone};
-use raftdeck_types::ordered::Order as _;
 
 use super::widgets::canvas::{Line, Span, labelled};
 use crate::{
@@ -62,7 +61,7 @@ pub(super) fn refusals(model: &Model, election: &Election, width: usize) -> Vec<
         }
     }
     let line = |(why, mut voters): (String, Vec<String>)| {
-        voters.order_by_key(|name| natural(name));
+        voters.sort_by_key(|name| natural(name));
         let text = model.skin.span(Tone::Warn, format!("no from {}: {why}", voters.join(" ")));
         labelled(" ".into(), &text, width.saturating_sub(1))
     };

@@ -2,7 +2,6 @@
 
 use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
 use raftdeck_state_machine::{Feature, LogFormat, Operation as _, Service};
-use raftdeck_types::ordered::Collect as _;
 use raftdeck_users::audit;
 
 use super::{
@@ -113,7 +112,7 @@ impl Replica {
     }
 
     pub(in crate::group) fn set_cluster(&mut self, nodes: impl Iterator<Item = NodeId>) {
-        self.formats.nodes = nodes.collect_set();
+        self.formats.nodes = nodes.collect();
     }
 
     /// Records the origin of the log with the first operation of a client, as soon as all members can read that.

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::Queues;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
-use raftdeck_types::ordered::Collect as _;
 use tokio_rusqlite::{params, rusqlite};
 
 use crate::storage::transaction::{Database, Transaction};
@@ -59,7 +58,7 @@ impl Rule<'_> {
 /// The queues without a rule of their own.
 #[must_use]
 pub fn general_queues(settings: &JobSettings) -> Queues {
-    Queues::AllBut(settings.queues.keys().map(Into::into).collect_set())
+    Queues::AllBut(settings.queues.keys().map(Into::into).collect())
 }
 
 /// Lets the table count the jobs of the queues that have their own rules in these settings.

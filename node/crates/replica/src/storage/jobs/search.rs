@@ -10,7 +10,6 @@ use std::{
 
 use raftdeck_jobs::{Block, Excerpt, FinishedJobs, Job, JobId, JobState};
 use raftdeck_shared::query::Query;
-use raftdeck_types::ordered::Collect as _;
 use tokio_rusqlite::rusqlite::{Connection, Row, types::Value};
 
 use super::{
@@ -194,7 +193,7 @@ impl Step<'_> {
             let sql = "select record, crc, id from live where id >= ? and id < ? and length(record) <= 4096";
             let bounds = [ids.start, ids.end].map(|id| Value::Integer(id.cast_signed())).into();
             let rows = read_with(self.conn, sql, bounds, |row| self.lacks_text(row).then(|| id_of(row)).transpose())?;
-            self.without_text = rows.into_iter().flatten().collect_set();
+            self.without_text = rows.into_iter().flatten().collect();
             self.screened = ids;
         }
         Ok(self.without_text.contains(&id))

@@ -16,7 +16,6 @@ use std::{io::Write, ops::Range};
 
 use bytes::Bytes;
 use raftdeck_raft::{Chunk, SnapshotId};
-use raftdeck_types::ordered::Order as _;
 use tokio_rusqlite::rusqlite::Connection;
 
 use crate::storage::{
@@ -182,7 +181,7 @@ fn unused_bytes(files: &dyn Files, name: &str) -> Result<Vec<Range<u64>>, Storag
         unused.push(own.start + list_end..own.end);
         trunk = number_at(&page, 0)?;
     }
-    unused.order_by_key(|bytes| bytes.end);
+    unused.sort_by_key(|bytes| bytes.end);
     Ok(unused)
 }
 

@@ -47,7 +47,6 @@ use std::{
 };
 
 use raftdeck_replica::storage::MarkFile;
-use raftdeck_types::ordered::Collect as _;
 use tokio_rusqlite::rusqlite::{self, Connection};
 
 use self::{
@@ -245,7 +244,7 @@ impl Drive {
     /// All files as a reader sees them.
     #[must_use]
     pub fn save(&self) -> Image {
-        self.shared().files.iter().map(|(name, file)| (name.clone(), file.bytes().to_vec())).collect_map()
+        self.shared().files.iter().map(|(name, file)| (name.clone(), file.bytes().to_vec())).collect()
     }
 
     /// The size of a file, if it exists.
@@ -257,7 +256,7 @@ impl Drive {
     /// Replaces all files by an image, durably.
     pub fn restore(&self, image: &Image) {
         let mut shared = self.shared();
-        shared.files = image.iter().map(|(name, bytes)| (name.clone(), File::new(bytes.clone()))).collect_map();
+        shared.files = image.iter().map(|(name, bytes)| (name.clone(), File::new(bytes.clone()))).collect();
         shared.unnamed.clear();
         shared.deleted.clear();
         // Open handles must not write into the new files.

@@ -7,7 +7,7 @@ use raftdeck_jobs::{Cancel, IfFailed, Job, JobId, JobOption, JobState, NewJob, O
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group;
 use raftdeck_shared::{groups::GroupSet, wire};
-use raftdeck_types::{Role, ordered::Collect as _};
+use raftdeck_types::Role;
 use raftdeck_users::{Change, Grant, Token};
 use rand::RngExt as _;
 use tonic::Status;
@@ -36,7 +36,7 @@ pub(super) fn check(holds: bool, invariant: &'static str, evidence: impl std::fm
 }
 
 pub(super) fn grant(queues: &[String]) -> Change {
-    Change::set(Grant { queues: queues.iter().map(Into::into).collect_set(), ..Grant::of(Role::Admin) })
+    Change::set(Grant { queues: queues.iter().map(Into::into).collect(), ..Grant::of(Role::Admin) })
 }
 
 /// A claim of one job, whose lease outlasts the run.

@@ -20,7 +20,6 @@ use raftdeck_replica::{
     scheduler::Proposal,
 };
 use raftdeck_shared::cluster::{ClusterSettings, JobSettings};
-use raftdeck_types::ordered::Collect as _;
 use raftdeck_users::audit::{Note, Trail};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
@@ -67,7 +66,7 @@ impl<'a> Run<'a> {
     fn new(options: &'a SwarmOptions, outcome: &'a mut Outcome) -> Result<Run<'a>, Violation> {
         let mut rng = StdRng::seed_from_u64(!outcome.seed);
         let count = rng.random_range(3..=5);
-        let voters = (1..=count).map(NodeId).collect_set();
+        let voters = (1..=count).map(NodeId).collect::<BTreeSet<_>>();
         let mut nodes = Nodes::new(count, 1, (voters.len(), 1), || Options::calm(count, rng.random()));
         voters.iter().try_for_each(|node| nodes.add(*node))?;
         Ok(Run { world: World::new(nodes, rng), voters, answers: BTreeMap::new(), options, outcome })
@@ -206,7 +205,7 @@ impl<'a> Run<'a> {
     }
 
     fn draw_voters(&mut self, count: usize) -> BTreeSet<NodeId> {
-        self.voters.iter().copied().sample(&mut self.world.rng, count).into_iter().collect_set()
+        self.voters.iter().copied().sample(&mut self.world.rng, count).into_iter().collect()
     }
 
     fn cluster(&mut self) -> &mut Cluster {

@@ -1,12 +1,14 @@
 //! The nodes under the requests, with their cluster files and their faults.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use raftdeck_placement::RecordedFiles;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{config::ConfigSources, group::Ticket};
 use raftdeck_shared::cluster::{ClusterFile, JobSettings, RetentionScope};
-use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{cluster::Cluster, groups::nodes::Nodes, violation::Violation};
@@ -44,7 +46,7 @@ struct Basis {
 impl World {
     pub(super) fn new(nodes: Nodes, rng: StdRng) -> World {
         World {
-            files: nodes.first().ids().into_iter().map(|node| (node, Arc::default())).collect_map(),
+            files: nodes.first().ids().into_iter().map(|node| (node, Arc::default())).collect(),
             finished_bytes_max: 0,
             nodes,
             rng,
@@ -162,7 +164,7 @@ impl World {
             config.set_stored(placement);
             configs.insert(node, config);
         }
-        let reachable = configs.keys().copied().filter(|node| self.is_reachable(*node)).collect_set();
+        let reachable = configs.keys().copied().filter(|node| self.is_reachable(*node)).collect::<BTreeSet<_>>();
         let reports = Vec::from_iter(reachable.iter().map(|node| (*node, configs[node].report())));
         for (node, mut config) in configs {
             if reachable.contains(&node) {

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 
 use raftdeck_keys::{Interest, Keys, Taken, WatchId, Watches};
 use raftdeck_raft::NodeId;
-use raftdeck_types::ordered::Collect as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use self::{invariants::Received, truth::Truth, writes::draw_span};
@@ -83,7 +82,7 @@ impl Watchers {
         }
         let keys_of =
             |node: &NodeId| Some(((*node, cluster.starts(*node)), &cluster.replica(*node)?.machine().service().keys));
-        let up: BTreeMap<Process, &Keys> = nodes.iter().filter_map(keys_of).collect_map();
+        let up: BTreeMap<Process, &Keys> = nodes.iter().filter_map(keys_of).collect();
         self.processes.retain(|process, _| up.contains_key(process));
         for (process, keys) in &up {
             self.truth.check_atomic(keys, |key| cluster.add_value(process.0, key))?;

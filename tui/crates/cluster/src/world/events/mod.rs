@@ -27,7 +27,6 @@ use raftdeck_text::{
     cells::{clean, natural},
     tone::Tone,
 };
-use raftdeck_types::ordered::Order as _;
 
 use self::{
     event_text::{CUT_TEMPLATES, Event, Weight, fill, peer},
@@ -320,14 +319,14 @@ impl<'a> Run<'a> {
             work.line(names)
         });
         let mut lines: Vec<Line> = echoes.into_iter().map(|echo| echo.line(names)).chain(work).collect();
-        lines.order_by_key(|line| line.stamp);
+        lines.sort_by_key(|line| line.stamp);
         lines
     }
 }
 
 fn add(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
     names.extend(more);
-    names.order_by_key(|name| natural(name));
+    names.sort_by_key(|name| natural(name));
     names.dedup();
 }
 

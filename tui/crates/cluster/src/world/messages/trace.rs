@@ -16,7 +16,6 @@ use raftdeck_shared::{
     },
 };
 use raftdeck_text::cells::clean;
-use raftdeck_types::ordered::Collect as _;
 
 use super::{lost::Lost, votes::Election};
 use crate::world::events::{Events, Stamp, hidden::Hidden};
@@ -152,7 +151,7 @@ impl<'a> Trace<'a> {
     pub fn voted(self, request: &Observation) -> BTreeSet<NodeId> {
         let pre = request.new_role() == Some(Role::PreCandidate);
         let later = self.events.observations().skip_while(|o| Stamp::of(o) <= Stamp::of(request));
-        later.filter(|o| is_vote(o, request.node, pre)).map(|o| NodeId(o.node)).collect_set()
+        later.filter(|o| is_vote(o, request.node, pre)).map(|o| NodeId(o.node)).collect()
     }
 
     /// The client or worker that the leader answers when a job changes.

@@ -11,7 +11,6 @@ use raftdeck_shared::{
     ids::{NodeId, Term},
     wire::{Observation, Role, VoteCast, VoteRefusal, observation::What},
 };
-use raftdeck_types::ordered::Collect as _;
 
 use crate::world::events::Stamp;
 
@@ -112,7 +111,7 @@ impl Election {
     pub fn granted(&self, candidate: NodeId) -> BTreeSet<NodeId> {
         let granted = |vote: &VoteCast| vote.candidate == candidate.0 && vote.refusal() == VoteRefusal::None;
         let voters = self.cast.iter().filter(|(_, vote)| granted(vote)).map(|(at, _)| NodeId(at.node));
-        voters.chain([candidate]).filter(|voter| !self.is_late(candidate, *voter)).collect_set()
+        voters.chain([candidate]).filter(|voter| !self.is_late(candidate, *voter)).collect()
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use raftdeck_shared::{groups::group_of_queue, wire::QueueStatus};
-use raftdeck_types::{JobState, ordered::Order as _};
+use raftdeck_types::JobState;
 
 use super::throughput::Work;
 use crate::{
@@ -158,7 +158,7 @@ impl World {
             let recently_completed = known.map(Known::recently_completed).unwrap_or_default();
             queues.push(Queue { name, status, group, problem, condition, recently_completed });
         }
-        queues.order_by_key(|queue| (queue.condition, queue.name));
+        queues.sort_by_key(|queue| (queue.condition, queue.name));
         queues
     }
 
@@ -203,7 +203,7 @@ impl World {
         if parts.is_empty() {
             return self.queues().to_vec();
         }
-        parts.order_by(|a, b| a.name.cmp(&b.name));
+        parts.sort_by(|a, b| a.name.cmp(&b.name));
         parts.chunk_by(|a, b| a.name == b.name).map(sum).collect()
     }
 }

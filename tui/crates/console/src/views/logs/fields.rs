@@ -12,7 +12,6 @@ use raftdeck_cluster::world::{
     overview::Overview,
 };
 use raftdeck_shared::ids::Index;
-use raftdeck_types::ordered::Collect as _;
 
 use super::columns::{Column, folded, newest, with_pinned};
 use crate::model::Model;
@@ -61,7 +60,7 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
     if model.is_stage() && model.log_held.is_none() {
         let is_in_a_log = |job: &EntryId| nodes.iter().any(|node| node.log.term_at(job.index) == Some(job.term));
         let jobs = world.entries.with_jobs().rev().filter(is_in_a_log).take(PINNED_JOBS);
-        columns = with_pinned(columns, &jobs.map(|job| job.index).collect_set());
+        columns = with_pinned(columns, &jobs.map(|job| job.index).collect());
     }
     columns.dedup_by(|next, column| matches!((column, next), (Column::Fold(_), Column::Fold(_))));
 

@@ -25,7 +25,6 @@ use raftdeck_shared::{
     wire::Role,
 };
 use raftdeck_text::{cells::width, tone::Tone};
-use raftdeck_types::ordered::Order as _;
 use ratatui::layout::{Margin, Rect};
 
 use self::{columns::Column, fields::Field};
@@ -303,12 +302,12 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<Row<'a>> 
     let all = listed(model, overview, usize::MAX, |node| world.has_replica(node));
     let mut all = Vec::from_iter(all.map(|(slot, node)| Row { slot, node, same: vec![node] }));
     let seated: Vec<NodeId> = world.seating.sides.concat();
-    all.order_by_key(|row| seated.iter().position(|id| Some(*id) == row.node.id));
+    all.sort_by_key(|row| seated.iter().position(|id| Some(*id) == row.node.id));
     if all.len() <= room {
         return all;
     }
     all.retain(|row| !world.gone(row.node));
-    all.order_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
+    all.sort_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
     // Under load, the logs of a leader and its followers always differ by what is in flight.
     let end = |node: &Node| {
         let keeps_up = !model.is_stage() && keeps_up(world, overview, node);
@@ -323,7 +322,7 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<Row<'a>> 
         let is_pointed_at =
             |node: &&Node| is_lit(model, node) || world.nodes.get(model.cursor).is_some_and(|at| at.id == node.id);
         if others.len() >= room {
-            others.order_by_key(|row| !row.same.iter().any(is_pointed_at));
+            others.sort_by_key(|row| !row.same.iter().any(is_pointed_at));
         }
     }
     rows.truncate(room);

@@ -22,7 +22,7 @@ use raftdeck_text::{
     tone::Tone,
     values,
 };
-use raftdeck_types::{JobState, ordered::Order as _};
+use raftdeck_types::JobState;
 use ratatui::layout::Margin;
 
 use super::groups;
@@ -465,7 +465,7 @@ impl Row<'_> {
                         (None, None) => faults::describe(fault),
                     })
                     .collect();
-                faults.order_by_key(|name| natural(name));
+                faults.sort_by_key(|name| natural(name));
                 if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
                     faults = vec!["all".into()];
                 }

@@ -12,7 +12,6 @@ use raftdeck_shared::{
     wire::{MessageKind, Role, SentMessage, VoteRefusal},
 };
 use raftdeck_text::tone::Tone;
-use raftdeck_types::ordered::Order as _;
 use ratatui::layout::{Position, Rect};
 
 use super::{
@@ -83,7 +82,7 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     let mut travelling = Vec::from_iter(travelling.flatten());
     travelling.iter().for_each(|message| message.add_trail(picture, &mut wires));
     canvas.drawn.flights.extend(travelling.iter().map(|message| message.flight));
-    travelling.order_by_key(|message| {
+    travelling.sort_by_key(|message| {
         (!message.is_granted_vote(), is_heartbeat(&message.flight.message), message.flight.is_lost)
     });
     for (state, route) in states.iter().zip(&routes) {
@@ -126,7 +125,7 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
     let is_hub =
         |at: &usize| statuses[*at].is_some_and(|status| matches!(status.role(), Role::Leader | Role::Candidate));
     let mut hubs = Vec::from_iter((0..cards.len()).filter(is_hub));
-    hubs.order_by_key(|at| Some(picture.nodes[*at].0) != picture.overview.leader);
+    hubs.sort_by_key(|at| Some(picture.nodes[*at].0) != picture.overview.leader);
 
     let candidates = statuses.iter().flatten().filter(|status| status.role() == Role::Candidate).count();
     let mut pairs = Vec::new();
@@ -138,7 +137,7 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
             let votes = picture.model.shown().votes(rival.id());
             others.retain(|to| picture.nodes[*to].1.id.is_some_and(|id| votes.contains(&id)));
         }
-        others.order_by_key(|to| cards[from].x.abs_diff(cards[*to].x) + 4 * cards[from].y.abs_diff(cards[*to].y));
+        others.sort_by_key(|to| cards[from].x.abs_diff(cards[*to].x) + 4 * cards[from].y.abs_diff(cards[*to].y));
         pairs.extend(others.into_iter().map(|to| (from, to)));
     }
     for (from, status) in statuses.iter().enumerate() {
@@ -220,7 +219,7 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
     let world = picture.model.shown();
     let mut flights: Vec<(Flight, Link)> = Vec::new();
     let mut all = picture.model.flights();
-    all.order_by_key(|flight| is_heartbeat(&flight.message));
+    all.sort_by_key(|flight| is_heartbeat(&flight.message));
     for flight in all {
         let SentMessage { from, to, .. } = flight.message;
         let Some((from, to)) = picture.card_of(NodeId(from)).zip(picture.card_of(NodeId(to))) else { continue };
@@ -232,7 +231,7 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
             flights.push((flight, link));
         }
     }
-    flights.order_by_key(|(flight, _)| (flight.message.from, flight.message.to));
+    flights.sort_by_key(|(flight, _)| (flight.message.from, flight.message.to));
     flights
 }
 

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{Job, JobId, Meta, Payload};
 use raftdeck_raft::EntryKind;
-use raftdeck_types::ordered::Collect as _;
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
 use super::transcript::{Gap, Transcript, insert_job, insert_row};
@@ -136,7 +135,7 @@ impl Donors<'_> {
                 "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1";
             heads.extend(read_with(conn, sql, vec![id.0.cast_signed().into()], jobs::rows::read_job)?);
         }
-        let logged = logged_payloads(logs, &heads.iter().map(|head| head.payload_digest).collect_set());
+        let logged = logged_payloads(logs, &heads.iter().map(|head| head.payload_digest).collect());
         for head in heads {
             let donors = || self.all.iter().map(|donor| &donor.conn);
             let whole = donors().filter_map(|donor| jobs::store::find_all(donor, &[head.id]).ok()?.pop());

@@ -20,7 +20,6 @@ mod transcript;
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use raftdeck_raft::{GroupId, Index, LogStart, Origin};
-use raftdeck_types::ordered::Order as _;
 
 pub use self::losses::Losses;
 use self::{
@@ -275,7 +274,7 @@ impl Salvage {
         let with_tail = |base: Option<_>| Some(Candidate { base, tail: self.tail_of(base, goal)? });
         let mut candidates = Vec::from_iter(states.map(Some).chain([None]).filter_map(with_tail));
         candidates.retain(|candidate| candidate.tail.end().1 > Index(0));
-        candidates.order_by_key(|candidate| Reverse((candidate.tail.end(), candidate.tail.start.index)));
+        candidates.sort_by_key(|candidate| Reverse((candidate.tail.end(), candidate.tail.start.index)));
         candidates
     }
 
@@ -347,7 +346,7 @@ impl Salvage {
                 .filter(|other| other.name != base.name && may_share_history(other.origin, self.origin())),
         );
         others
-            .order_by_key(|other| other.applied.zip(base.applied).map_or(u64::MAX, |(its, own)| its.0.abs_diff(own.0)));
+            .sort_by_key(|other| other.applied.zip(base.applied).map_or(u64::MAX, |(its, own)| its.0.abs_diff(own.0)));
         let connect = |transcript: &'a Transcript| Ok(Donor { conn: scratch.connect(&transcript.name)?, transcript });
         Ok(Donors { base, all: others.into_iter().map(connect).collect::<Result<_, StorageError>>()? })
     }

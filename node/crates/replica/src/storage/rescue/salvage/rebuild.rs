@@ -7,7 +7,6 @@ use raftdeck_keys::{CHANGE_TABLE, VALUE_TABLE};
 use raftdeck_raft::{EntryKind, GroupId, LogStart};
 use raftdeck_shared::groups::job_id_offset;
 use raftdeck_state_machine::{LogFormat, Persisted, SessionId};
-use raftdeck_types::ordered::Collect as _;
 use tokio_rusqlite::rusqlite::{self, Connection};
 
 use super::{
@@ -166,7 +165,7 @@ impl Rebuild<'_> {
     fn suspects(&self) -> rusqlite::Result<BTreeSet<JobId>> {
         let base = self.donors.base;
         let orphans = orphans(&self.conn)?.into_iter().map(|id| JobId(id.cast_unsigned()));
-        Ok(orphans.chain(base.corrupt_live.iter().copied()).filter(|job| base.may_lack("live", *job)).collect_set())
+        Ok(orphans.chain(base.corrupt_live.iter().copied()).filter(|job| base.may_lack("live", *job)).collect())
     }
 
     /// Fills either the tables that the state hash covers, or the others.

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{Job, JobId, Meta};
 use raftdeck_raft::{Index, LogStart, Origin};
-use raftdeck_types::ordered::Collect as _;
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Connection, params_from_iter, types::Value},
@@ -167,7 +166,7 @@ impl Schema {
             let root = self.roots.get(&table).copied();
             (root.is_some() || self.has_gap).then(|| (table, root.or(has_same_roots.then_some(own_root))))
         };
-        let mut tables = own.into_iter().filter_map(with_root).collect_map();
+        let mut tables = own.into_iter().filter_map(with_root).collect::<BTreeMap<_, _>>();
         if let Some(root) = self.roots.get(expiries::TABLE) {
             expiries::make_table(tx)?;
             tables.insert(expiries::TABLE.to_owned(), Some(*root));

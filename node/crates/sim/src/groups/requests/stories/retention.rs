@@ -1,10 +1,11 @@
 //! The cluster files differ, and are edited. All replicas keep exactly the finished jobs that the settings in the log keep.
 
+use std::collections::BTreeSet;
+
 use raftdeck_cross_group::retention::trim;
 use raftdeck_jobs::JobId;
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_shared::cluster::{JobSettings, QueueSettings, RetentionScope};
-use raftdeck_types::ordered::Collect as _;
 
 use crate::{
     groups::requests::{
@@ -27,7 +28,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     let own_rule = QueueSettings { keep_finished: Some(1_000), keep_finished_days: None };
     let many = JobSettings {
         keep_finished_per: Some(scope),
-        queues: archives.iter().map(|queue| (queue.clone(), own_rule)).collect_map(),
+        queues: archives.iter().map(|queue| (queue.clone(), own_rule)).collect(),
         ..JobSettings::default()
     };
     let few = JobSettings { keep_finished: KEEP_FEW as u64, ..many.clone() };
@@ -97,12 +98,12 @@ pub(super) async fn expect(
     invariant: &'static str,
 ) -> Result<(), Violation> {
     let jobs = jobs.to_vec();
-    let kept = kept.iter().copied().collect_set();
+    let kept = kept.iter().copied().collect::<BTreeSet<_>>();
     let compare = move |world: &mut World| {
         for node in world.nodes.first().ids() {
             let is_stored =
                 |job: &JobId| matches!(world.group(GroupId(job.group())).stored_job(node, *job), Ok(Some(_)));
-            let stored = jobs.iter().copied().filter(is_stored).collect_set();
+            let stored = jobs.iter().copied().filter(is_stored).collect::<BTreeSet<_>>();
             check(stored == kept, invariant, format_args!("{node} has {stored:?}, expected {kept:?}"))?;
         }
         Ok(())

@@ -1,10 +1,11 @@
 //! The disks are too small for the finished jobs. The default bound deletes only completed jobs of queues without their own retention,
 //! and nothing while the cluster is held.
 
+use std::collections::BTreeMap;
+
 use raftdeck_jobs::{Ack, Acks, Claim, JobId, JobState, Op};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
-use raftdeck_types::ordered::Collect as _;
 
 use super::retention::{edit, expect, finish, let_delete};
 use crate::{
@@ -18,7 +19,7 @@ const TINY_BOUND_BYTES: u64 = 60;
 pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     let queues = client.queues("bounded");
     let archives = client.queues("bounded-archive");
-    let own_rules = archives.iter().map(|queue| (queue.clone(), QueueSettings::default())).collect_map();
+    let own_rules = archives.iter().map(|queue| (queue.clone(), QueueSettings::default())).collect::<BTreeMap<_, _>>();
     edit(client, &JobSettings { queues: own_rules, ..JobSettings::default() }, |_| true).await;
     client.runtime.sleep(REST_MS).await;
     let completed = complete(client, &queues).await;
