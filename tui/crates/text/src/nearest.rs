@@ -17,46 +17,25 @@ pub fn unknown_name(kind: &str, name: &str, known: impl IntoIterator<Item = impl
 
 /// Returns the known name that differs least from `name`, if typos can explain the difference. Case is no difference.
 pub fn nearest(name: &str, known: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
-    let wanted = Vec::from_iter(name.to_lowercase().chars());
-    let typos_max = wanted.len().div_ceil(CHARS_PER_TYPO);
+    let wanted = name.to_lowercase();
+    let length = wanted.chars().count();
+    let typos_max = length.div_ceil(CHARS_PER_TYPO);
     let mut best: Option<(usize, String)> = None;
     for candidate in known {
         let candidate = candidate.as_ref();
         if candidate == name {
             return Some(name.to_owned());
         }
-        let letters = Vec::from_iter(candidate.to_lowercase().chars());
-        if wanted.len() > NAME_CHARS_MAX || letters.len().abs_diff(wanted.len()) > typos_max {
+        let letters = candidate.to_lowercase();
+        if length > NAME_CHARS_MAX || letters.chars().count().abs_diff(length) > typos_max {
             continue;
         }
-        let typos = edit_distance(&wanted, &letters);
+        let typos = strsim::osa_distance(&wanted, &letters);
         if typos <= typos_max && best.as_ref().is_none_or(|(fewest, _)| typos < *fewest) {
             best = Some((typos, candidate.to_owned()));
         }
     }
     best.map(|(_, name)| name)
-}
-
-/// Counts insertions, deletions, replacements and swaps of neighbours: the optimal string alignment distance.
-fn edit_distance(from: &[char], to: &[char]) -> usize {
-    // A row holds the distances from one prefix of `from` to each prefix of `to`.
-    let mut second_last = vec![0; to.len() + 1];
-    let mut last = Vec::from_iter(0..=to.len());
-    let mut row = vec![0; to.len() + 1];
-    for (i, old) in from.iter().enumerate() {
-        row[0] = i + 1;
-        for (j, new) in to.iter().enumerate() {
-            let replaced = last[j] + usize::from(old != new);
-            let mut distance = replaced.min(last[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *old == to[j - 1] && from[i - 1] == *new {
-                distance = distance.min(second_last[j - 1] + 1);
-            }
-            row[j + 1] = distance;
-        }
-        std::mem::swap(&mut second_last, &mut last);
-        std::mem::swap(&mut last, &mut row);
-    }
-    last[to.len()]
 }
 
 #[cfg(test)]

@@ -68,13 +68,16 @@ pub fn format_duration(duration: Duration) -> String {
     format!("{ms}ms")
 }
 
+/// Joins words to a command line for a shell.
 pub fn shell_line(words: &[String]) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
-    let quoted = words.iter().map(|word| match !word.is_empty() && word.chars().all(plain) {
-        true => word.clone(),
-        false => format!("'{}'", word.replace('\'', "'\\''")),
-    });
-    quoted.collect::<Vec<_>>().join(" ")
+    let quoter = shlex::Quoter::new().allow_nul(true);
+    let mut line = Vec::new();
+    for word in words {
+        // shlex would also quote `n1,n2` and `--loss=5%`, which no shell needs.
+        let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c));
+        line.push(if is_plain { word.into() } else { quoter.quote(word).expect("only a NUL is an error") });
+    }
+    line.join(" ")
 }
 
 /// Parses a name or an IP address.
