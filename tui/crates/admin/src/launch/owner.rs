@@ -9,6 +9,7 @@ use std::{
 };
 
 use raftdeck_shared::system;
+use tempfile::NamedTempFile;
 
 use super::process::Process;
 
@@ -23,7 +24,11 @@ pub struct Owner {
 impl Owner {
     pub fn take(dir: &Path) -> Result<Owner, String> {
         let path = dir.join(LOCK_FILE);
-        let lock = File::create(&path).and_then(|file| file.lock().map(|()| file));
+        // The file gets its name only once it is locked, so that nobody takes a new directory for an abandoned one.
+        let lock = NamedTempFile::new_in(dir).and_then(|file| {
+            file.as_file().lock()?;
+            Ok(file.persist(&path)?)
+        });
         Ok(Owner { _lock: lock.map_err(|error| format!("cannot lock {}: {error}", path.display()))? })
     }
 }
@@ -33,6 +38,11 @@ pub fn held_lock(dir: &Path) -> Option<PathBuf> {
     let path = dir.join(LOCK_FILE);
     let attempt = File::open(&path).ok()?.try_lock_shared();
     matches!(attempt, Err(TryLockError::WouldBlock)).then_some(path)
+}
+
+/// Whether a directory had an owner that no longer runs.
+pub fn has_ended(dir: &Path) -> bool {
+    File::open(dir.join(LOCK_FILE)).is_ok_and(|file| file.try_lock_shared().is_ok())
 }
 
 /// Sends SIGTERM to this process when the owner of a directory ends. Does nothing if the directory has no owner.

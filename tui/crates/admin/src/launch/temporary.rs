@@ -51,6 +51,9 @@ impl Temporary {
 
     /// Creates the folder of a demo, in memory if possible. Its data is deleted at the end, so it need not wait for a disk.
     pub fn create_demo(file: &ClusterFile) -> Result<Temporary, String> {
+        if let Some(memory) = memory_directory() {
+            remove_abandoned_demos(memory);
+        }
         let parent = memory_directory().filter(|directory| has_room(directory, DEMO_BYTES_MIN));
         Temporary::create("demo", parent, file)
     }
@@ -108,6 +111,23 @@ fn memory_directory() -> Option<&'static Path> {
     (env::var_os("TMPDIR").is_none() && system::is_in_memory(directory)).then_some(directory)
 }
 
+/// Returns this user's demo directories in `parent`.
+fn own_demos(parent: &Path) -> impl Iterator<Item = PathBuf> {
+    let user = rustix::process::geteuid().as_raw();
+    let is_own_demo = move |entry: &fs::DirEntry| {
+        entry.file_name().to_string_lossy().starts_with(&prefix("demo"))
+            && entry.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)
+    };
+    fs::read_dir(parent).into_iter().flatten().flatten().filter(is_own_demo).map(|entry| entry.path())
+}
+
+/// Removes the data of demos that were killed. It would otherwise take up memory until the machine restarts.
+fn remove_abandoned_demos(parent: &Path) {
+    for directory in own_demos(parent).filter(|directory| owner::has_ended(directory)) {
+        let _ = fs::remove_dir_all(directory); // The new demo works anyway.
+    }
+}
+
 fn has_room(directory: &Path, bytes: u64) -> bool {
     let is_writable = access(directory, Access::WRITE_OK).is_ok();
     is_writable && statvfs(directory).is_ok_and(|space| space.f_bavail * space.f_frsize >= bytes)
@@ -115,16 +135,9 @@ fn has_room(directory: &Path, bytes: u64) -> bool {
 
 /// Returns the folder of the one demo that this user is running.
 pub fn running_demo() -> Result<PathBuf, String> {
-    let user = rustix::process::geteuid().as_raw();
-    let is_running_demo = |entry: &fs::DirEntry| {
-        entry.file_name().to_string_lossy().starts_with(&prefix("demo"))
-            && entry.metadata().is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == user)
-            && owner::held_lock(&entry.path()).is_some()
-    };
     let on_disk = env::temp_dir();
-    let parents = memory_directory().into_iter().chain([on_disk.as_path()]);
-    let entries = parents.flat_map(fs::read_dir).flatten().flatten();
-    let mut demos = Vec::from_iter(entries.filter(is_running_demo).map(|entry| entry.path()));
+    let mut demos = Vec::from_iter(memory_directory().into_iter().chain([on_disk.as_path()]).flat_map(own_demos));
+    demos.retain(|directory| owner::held_lock(directory).is_some());
     demos.sort();
     match &demos[..] {
         [] => Err("no demo is running; start one with `raftdeck demo`".into()),
@@ -152,6 +165,8 @@ fn cause(error: &std::io::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
+
     use super::*;
 
     #[test]
@@ -160,5 +175,23 @@ mod tests {
         assert!(has_room(directory.path(), 1));
         assert!(!has_room(directory.path(), u64::MAX));
         assert!(!has_room(&directory.path().join("missing"), 1));
+    }
+
+    #[test]
+    fn only_demos_whose_owner_has_ended_are_removed() {
+        let parent = tempfile::tempdir().unwrap();
+        let names = ["demo-killed", "demo-running", "demo-starting", "chaos-kept"];
+        let [killed, running, starting, kept] = names.map(|name| parent.path().join(format!("raftdeck-{name}")));
+        for directory in [&killed, &running, &starting, &kept] {
+            fs::create_dir(directory).unwrap();
+        }
+        let _owner = Owner::take(&running).unwrap();
+        drop((Owner::take(&killed).unwrap(), Owner::take(&kept).unwrap()));
+        // A process that another test is starting may hold a copy of the lock for a moment.
+        block_for("the removal of the killed demo", TIMEOUT, || {
+            remove_abandoned_demos(parent.path());
+            wanted(killed.exists(), |exists| !exists)
+        });
+        assert!(running.exists() && starting.exists() && kept.exists());
     }
 }
