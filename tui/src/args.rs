@@ -96,7 +96,7 @@ static FIRST: &[Verb] = &[
     ),
     Verb::on_rows::<schedules::Resume>("schedule resume", "Resume a paused schedule"),
     Verb::on_rows::<schedules::Remove>("schedule remove", "Remove a schedule and its history; its jobs stay"),
-    Verb::on_rows::<schedules::Run>("schedule run", "Run a schedule now, even if it is paused"),
+    Verb::on_rows::<schedules::RunNow>("schedule run", "Run a schedule now, even if it is paused"),
     Verb::change::<schedules::Backfill>("schedule backfill", "Submit up to 1000 past runs with no job in the history"),
     Verb::of::<list::ListArgs>("jobs", "List jobs, newest first"),
     Verb::of::<list::ShowArgs>("job", "Show a job and its history"),
@@ -197,7 +197,7 @@ static LATER: &[Verb] = &[
     Verb::of::<faults::list::Faults>("faults", "List active and past faults, with their effect"),
     Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
     Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),
-    Verb::change::<WithConsole<scenario::Run>>(
+    Verb::change::<WithConsole<scenario::RunScenario>>(
         "scenario",
         "Run a scenario on the running cluster and check its expectations",
     ),

@@ -60,7 +60,7 @@ enum Tool {
 }
 
 #[derive(Debug, Args)]
-struct Run {
+struct RunArgs {
     #[command(flatten)]
     which: Which,
     /// Data directory
@@ -83,7 +83,7 @@ struct Which {
 /// Returns the parser of the command line.
 #[must_use]
 pub fn parser() -> clap::Command {
-    Run::augment_args(Arguments::command()).args(options())
+    RunArgs::augment_args(Arguments::command()).args(options())
 }
 
 /// The options of the cluster file, for this node.
@@ -146,7 +146,7 @@ pub async fn main() {
         Some(Tool::Reload(reload)) => reload.run().await,
         Some(Tool::Worker(worker)) => run_daemon(&worker.log, worker.run()).await,
         None => {
-            let run = Run::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+            let run = RunArgs::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
             run_daemon(&run.log, run_node(&run, &given)).await
         }
     };
@@ -208,7 +208,7 @@ fn start_again() -> io::Error {
     binary.map_or_else(|error| error, |binary| Command::new(binary).args(env::args_os().skip(1)).exec())
 }
 
-async fn run_node(run: &Run, given: &[Given]) -> anyhow::Result<()> {
+async fn run_node(run: &RunArgs, given: &[Given]) -> anyhow::Result<()> {
     if let Some(lock) = env::var_os(system::OWNER_LOCK_VARIABLE) {
         // The data of a temporary cluster is of no use without its owner, so there is nothing to hand over.
         system::when_unlocked(lock.into(), || std::process::exit(1));

@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_platform::{faults::Faults, telemetry::latency::Latencies};
 use raftdeck_raft::{Entry, GroupId, HardState, Index, Write};
-use raftdeck_replica::storage::{LOG, LogStore, MARK_SYNCED_AFTER_MS, Mark, StorageError};
+use raftdeck_replica::storage::{DurableWatermark, LOG, LogStore, MARK_SYNCED_AFTER_MS, StorageError};
 use raftdeck_shared::task;
 use tokio::{
     sync::{Notify, oneshot, watch},
@@ -33,7 +33,7 @@ pub(crate) struct LogWriter {
     /// Only that thread uses it. `None` after a failure: no group may take its write for durable then.
     store: Mutex<Option<LogStore>>,
     /// The mark is synced on another thread, beside the next writes.
-    mark: Arc<Mark>,
+    mark: Arc<DurableWatermark>,
     mark_written: Notify,
     /// The writes for the next transaction; `None` while no task writes them.
     waiting: Mutex<Option<Vec<Waiting>>>,
@@ -168,13 +168,13 @@ fn earlier_failure() -> StorageError {
 #[cfg(test)]
 mod tests {
     use futures_util::future::try_join_all;
+    use raftdeck_platform::{address_book::AddressBook, telemetry::observer::Observer};
     use raftdeck_raft::{Entry, EntryKind, Index, NodeId, Term, WriteSeq};
+    use raftdeck_replica::storage::{Directory, Identity, open_groups};
     use raftdeck_shared::cluster::ClusterFile;
     use raftdeck_test_support::wait::{wait_for, wanted};
 
     use super::*;
-    use raftdeck_platform::{address_book::AddressBook, telemetry::observer::Observer};
-    use raftdeck_replica::storage::{Directory, Identity, open_groups};
 
     const GROUPS: usize = 3;
 

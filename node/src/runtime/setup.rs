@@ -43,7 +43,11 @@ impl Setup {
             election_ticks_max: self.ticks(timing.election_max_ms),
             always_wait: timing.always_wait,
             spreads_timeouts: timing.is_slow_motion(),
-            witnesses: nodes.iter().filter(|node| node.joins && group == GroupId::FIRST).map(|node| node.id).collect(),
+            bootstrap_peers: nodes
+                .iter()
+                .filter(|node| node.joins && group == GroupId::FIRST)
+                .map(|node| node.id)
+                .collect(),
             ..Config::new(self.node, self.storage, bootstrap, seed)
         };
         config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());

@@ -4,7 +4,7 @@ use std::fs;
 
 use raftdeck_raft::{Index, Membership, NodeId, Term};
 use raftdeck_replica::storage::{
-    Directory, Identity, Opened, Outlook, StorageError,
+    Directory, Identity, Opened, RestoreForecast, StorageError,
     rescue::restore::{self, SKIPPED, Start, recover, survey},
     snapshot::backup::{self, BackupError},
 };
@@ -208,11 +208,11 @@ fn a_restore_tells_what_will_run_and_expire_and_a_hold_prevents_it() {
         let mut start = Start { is_held, now_ms: days * 86_400_000, finished_bytes_max, ..Start::default() };
         start.keep.keep_finished_mb = Some(1);
         let directory = Directory::open(&new.data()).unwrap();
-        let outlooks =
+        let forecasts =
             restore::restore(&directory, &in_cluster("new", 1), &[Membership::of([NodeId(1)])], &file[..], &start);
         assert_eq!(
-            Vec::from_iter(outlooks.unwrap().into_values()),
-            [Outlook { due_jobs: 5, deleted_jobs, ..Outlook::default() }]
+            Vec::from_iter(forecasts.unwrap().into_values()),
+            [RestoreForecast { due_jobs: 5, deleted_jobs, ..RestoreForecast::default() }]
         );
         assert_eq!(open(&new, "new", 1).unwrap().machine.service().placement.is_held(), is_held);
     }

@@ -31,7 +31,7 @@ use raftdeck_admin::{
 };
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_replica::storage::{
-    BACKUP, Directory, Files as _, Identity, Outlook, StorageError,
+    BACKUP, Directory, Files as _, Identity, RestoreForecast, StorageError,
     rescue::restore,
     snapshot::backup::{self, BackupError},
 };
@@ -169,23 +169,23 @@ async fn write(checked: &Checked, is_held: bool, out: &Out) -> Result<(), Failur
     let header = &headers[0];
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let (cluster, cluster_dir) = (plan.file.cluster_id.clone(), plan.cluster_dir.clone());
-    let outlooks = blocking("the state is written for each node", move || plan.execute(&backup, is_held)).await?;
-    let outlook = outlooks.values().copied().fold(Outlook::default(), Outlook::plus);
+    let forecasts = blocking("the state is written for each node", move || plan.execute(&backup, is_held)).await?;
+    let forecast = forecasts.values().copied().fold(RestoreForecast::default(), RestoreForecast::plus);
     let (index, jobs) = (super::backup::source_index(header), headers.iter().map(|header| header.jobs).sum::<u64>());
     let (gaps, mut lines) = gaps(headers);
     lines.extend(notes.iter().map(|note| format!("\n{note}")));
     if is_held {
         lines += "\nheld: nothing is claimed, scheduled or deleted until you run `raftdeck release`";
     }
-    if outlook != Outlook::default() {
-        lines += &outlook_line(outlook, is_held, outlooks.len() == headers.len());
+    if forecast != RestoreForecast::default() {
+        lines += &forecast_line(forecast, is_held, forecasts.len() == headers.len());
     }
     let took_ms = ms(start.elapsed());
     let json = json!({
         "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms,
         "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes, "etcd": of_etcd.as_ref().map(etcd::Converted::json),
-        "held": is_held, "due_jobs": outlook.due_jobs, "schedules": outlook.schedules,
-        "expired_jobs": outlook.expired_jobs, "deleted_jobs": outlook.deleted_jobs,
+        "held": is_held, "due_jobs": forecast.due_jobs, "schedules": forecast.schedules,
+        "expired_jobs": forecast.expired_jobs, "deleted_jobs": forecast.deleted_jobs,
     });
     out.print(&json, || {
         let nodes = count(names.len(), "node");
@@ -198,12 +198,12 @@ async fn write(checked: &Checked, is_held: bool, out: &Out) -> Result<(), Failur
     })
 }
 
-fn outlook_line(outlook: Outlook, is_held: bool, has_all_groups: bool) -> String {
+fn forecast_line(forecast: RestoreForecast, is_held: bool, has_all_groups: bool) -> String {
     let effects = [
-        ("run", outlook.due_jobs, "job"),
-        ("follow", outlook.schedules, "schedule"),
-        ("discard", outlook.expired_jobs, "expired job"),
-        ("delete", outlook.deleted_jobs, "finished job"),
+        ("run", forecast.due_jobs, "job"),
+        ("follow", forecast.schedules, "schedule"),
+        ("discard", forecast.expired_jobs, "expired job"),
+        ("delete", forecast.deleted_jobs, "finished job"),
     ];
     let effects = effects.into_iter().filter(|(_, number, _)| *number > 0);
     let effects =
@@ -357,8 +357,8 @@ impl Plan {
     }
 
     /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
-    fn execute(&self, backup: &Path, is_held: bool) -> Result<BTreeMap<GroupId, Outlook>, String> {
-        let mut outlooks = BTreeMap::new();
+    fn execute(&self, backup: &Path, is_held: bool) -> Result<BTreeMap<GroupId, RestoreForecast>, String> {
+        let mut forecasts = BTreeMap::new();
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
         let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
@@ -371,7 +371,7 @@ impl Plan {
                 .map_err(Into::into)
                 .and_then(|file| restore::restore(&directories[place], &identity, &founders[place], file, &start));
             match restored {
-                Ok(of_node) => outlooks.extend(of_node),
+                Ok(of_node) => forecasts.extend(of_node),
                 Err(error) => {
                     directories[..place].iter().for_each(Directory::clear);
                     return Err(failed(data, &error));
@@ -384,10 +384,10 @@ impl Plan {
         match &self.cluster_dir {
             Some(dir) if ClusterDirectory::open(dir).map_or(true, |cluster_dir| cluster_dir.file != self.file) => {
                 ClusterDirectory::create(dir, &self.file)
-                    .map(|_| outlooks)
+                    .map(|_| forecasts)
                     .map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
             }
-            Some(_) | None => Ok(outlooks),
+            Some(_) | None => Ok(forecasts),
         }
     }
 }

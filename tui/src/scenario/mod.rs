@@ -28,7 +28,7 @@ use serde_json::json;
 use crate::with_console::WithConsole;
 
 #[derive(Clone, Debug, Args)]
-pub struct Run {
+pub struct RunScenario {
     /// Scenario file, or the name of a built-in scenario; without one, lists those
     #[arg(value_name = "FILE|NAME")]
     scenario: Option<String>,
@@ -43,7 +43,7 @@ pub struct Loaded {
     quorum: String,
 }
 
-impl Change for WithConsole<Run> {
+impl Change for WithConsole<RunScenario> {
     const ROLES: Roles = roles::ADMINS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const RUNS: Runs = Runs::InChild;

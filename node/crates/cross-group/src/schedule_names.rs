@@ -47,19 +47,19 @@ impl PeerRequest for UseOfName {
     }
 }
 
-struct Mark<H: Host> {
+struct Reservation<H: Host> {
     host: H,
     name: (GroupId, Name),
 }
 
-impl<H: Host> Mark<H> {
-    fn set(host: &H, group: GroupId, name: &Name) -> Mark<H> {
+impl<H: Host> Reservation<H> {
+    fn set(host: &H, group: GroupId, name: &Name) -> Reservation<H> {
         host.volatile_state().marked_names().push((group, name.clone()));
-        Mark { host: host.clone(), name: (group, name.clone()) }
+        Reservation { host: host.clone(), name: (group, name.clone()) }
     }
 }
 
-impl<H: Host> Drop for Mark<H> {
+impl<H: Host> Drop for Reservation<H> {
     fn drop(&mut self) {
         let mut marks = self.host.volatile_state().marked_names();
         if let Some(place) = marks.iter().position(|mark| *mark == self.name) {
@@ -76,7 +76,7 @@ pub async fn set_unique<H: Host>(
     proposal: &Proposal,
 ) -> Result<Applied, Status> {
     let id = group.id();
-    let mut mark = Some(Mark::set(host, id, name));
+    let mut mark = Some(Reservation::set(host, id, name));
     group.read_barrier(0).await?;
     let term = group.led_term();
     let session = proposal.session;
@@ -86,7 +86,7 @@ pub async fn set_unique<H: Host>(
         match first_rival(host, id, &question).await? {
             None if mark.is_some() => break,
             Some(rival) if rival < id => mark = None,
-            _ => mark = mark.or_else(|| Some(Mark::set(host, id, name))),
+            _ => mark = mark.or_else(|| Some(Reservation::set(host, id, name))),
         }
         host.sleep(PAUSE).await;
     }

@@ -19,7 +19,7 @@ use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use self::{
     SnapshotError::Corrupt,
-    bolt::read::{File, Row},
+    bolt::read::{File, Pair},
 };
 
 pub use self::bolt::write::EMPTY_BYTES;
@@ -98,7 +98,7 @@ pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
     let changes = changes.into_iter().map(change).collect::<Result<Vec<_>, _>>()?;
     let mut compactions = meta.iter().filter(|(name, _)| COMPACTIONS.iter().any(|known| name == known));
     let compacted = compactions.try_fold(-1, |last, (_, position)| revision(position).map(|own| own.max(last)))?;
-    let lease = |(_, value): Row| decode(value).map(|StoredLease { id, ttl_s }| (LeaseId(id), ttl_s));
+    let lease = |(_, value): Pair| decode(value).map(|StoredLease { id, ttl_s }| (LeaseId(id), ttl_s));
     let leases = file.bucket("lease")?.into_iter().flatten().map(lease).collect::<Result<_, _>>()?;
     let revision = changes.last().map_or(1, |last| last.modified).max(compacted);
     Ok(Contents { revision, compacted, changes, leases, auth: users::read(&mut file)? })
@@ -138,7 +138,7 @@ fn revision(position: &[u8]) -> Result<i64, SnapshotError> {
         .ok_or(Corrupt("a revision is out of range"))
 }
 
-fn change((position, value): Row) -> Result<KeyValue, SnapshotError> {
+fn change((position, value): Pair) -> Result<KeyValue, SnapshotError> {
     let (revision, StoredKey { key, created, modified, version, value, lease }) =
         (revision(&position)?, decode(value)?);
     match &position[17..] {

@@ -11,7 +11,7 @@ use raftdeck_keys::{Access, Auth, Password, Span, User};
 
 use crate::{
     SnapshotError::{self, Corrupt},
-    bolt::{read::File, write::Row},
+    bolt::{read::File, write::OwnedPair},
     decode,
 };
 
@@ -118,7 +118,7 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
     if auth.lacks_root() { Err(Corrupt("authentication is enabled, and there is no root")) } else { Ok(auth) }
 }
 
-pub(crate) fn buckets(Auth { is_enabled, revision, users, roles }: Auth) -> [(&'static str, Vec<Row>); 3] {
+pub(crate) fn buckets(Auth { is_enabled, revision, users, roles }: Auth) -> [(&'static str, Vec<OwnedPair>); 3] {
     let user = |(name, User { password, roles }): (String, User)| {
         let options = Some(StoredOptions { no_password: password.is_none() });
         let user = StoredUser {

@@ -95,8 +95,8 @@ pub use self::{
         unique::{IfExists, Unique, Until},
     },
     leader::{
-        courier::{Arrival, Courier, Parcel, REMIND_EVERY_MS},
         lookup::Lookup,
+        outbox_sender::{Arrival, OutboxBatch, OutboxSender, REMIND_EVERY_MS},
         waiting::WaitingClaims,
     },
     ops::*,

@@ -35,7 +35,7 @@ pub(crate) struct UnderWay {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Row {
+pub(crate) struct PiecesRecord {
     piece_work: usize,
     in_flight: Option<UnderWay>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct PieceTable;
 impl Table for PieceTable {
     const NAME: &'static str = "key_pieces";
     type Key = u64;
-    type Value = Row;
+    type Value = PiecesRecord;
 }
 
 /// The only row of the table. It exists from [`Op::Pieces`] on.
@@ -78,7 +78,7 @@ impl Pieces {
     }
 
     pub(crate) fn turn_on(&mut self, piece_work: usize) {
-        self.table.insert(ROW, Row { piece_work: piece_work.max(1), in_flight: None });
+        self.table.insert(ROW, PiecesRecord { piece_work: piece_work.max(1), in_flight: None });
     }
 
     fn in_flight(&self) -> Option<&UnderWay> {

@@ -24,7 +24,7 @@ pub enum AlarmKind {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Row {
+pub(crate) struct RestrictionsRecord {
     pub(crate) auth: Auth,
     pub(crate) alarms: BTreeSet<Alarm>,
 }
@@ -35,7 +35,7 @@ pub(crate) struct RestrictionTable;
 impl Table for RestrictionTable {
     const NAME: &'static str = "key_restrictions";
     type Key = u64;
-    type Value = Row;
+    type Value = RestrictionsRecord;
 }
 
 /// The key of the only row. It exists from the first change on.
@@ -47,13 +47,13 @@ pub(crate) struct Restrictions {
 }
 
 impl Restrictions {
-    pub(crate) fn get(&self) -> &Row {
-        static NONE: Row = Row { auth: Auth::NEW, alarms: BTreeSet::new() };
+    pub(crate) fn get(&self) -> &RestrictionsRecord {
+        static NONE: RestrictionsRecord = RestrictionsRecord { auth: Auth::NEW, alarms: BTreeSet::new() };
         self.table.get(&ROW).unwrap_or(&NONE)
     }
 
     pub(crate) fn set_auth(&mut self, auth: Auth) {
-        self.table.insert(ROW, Row { auth, alarms: self.get().alarms.clone() });
+        self.table.insert(ROW, RestrictionsRecord { auth, alarms: self.get().alarms.clone() });
     }
 
     pub(crate) fn change_auth(&mut self, change: &AuthChange) -> Result<(), Refusal> {
@@ -70,7 +70,7 @@ impl Restrictions {
 
     /// Checks that the sender may execute an operation, and that no alarm forbids it.
     pub(crate) fn check(&self, sender: &Sender, op: &Op, leases: &Leases) -> Result<(), Refusal> {
-        let Row { auth, alarms } = self.get();
+        let RestrictionsRecord { auth, alarms } = self.get();
         match auth.rights(sender)? {
             Rights::All => {}
             rights => check_rights(&rights, op, leases)?,

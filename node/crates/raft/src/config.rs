@@ -14,7 +14,7 @@ pub struct Config {
     /// The members as long as the log holds no membership: empty on a node that is to join an existing group.
     pub bootstrap: Membership,
     /// Nodes that may have joined the group later. They are asked before the first election, in case they have its log.
-    pub witnesses: BTreeSet<NodeId>,
+    pub bootstrap_peers: BTreeSet<NodeId>,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u32,
     /// The shortest election timeout.
@@ -50,7 +50,7 @@ impl Config {
             id,
             storage,
             bootstrap,
-            witnesses: BTreeSet::new(),
+            bootstrap_peers: BTreeSet::new(),
             heartbeat_ticks: 5,
             election_ticks_min: 30,
             election_ticks_max: 60,

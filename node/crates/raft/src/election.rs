@@ -13,7 +13,7 @@
 //! - a candidate's vote for itself counts only when it is on disk;
 //! - a node with an empty log campaigns only if every member would vote for it, and so has an empty log, too. Otherwise
 //!   members that all lost their disks would begin a second log beside the one that the others still have. The first
-//!   entry answers this question for good. A witness ([`Config::witnesses`](crate::Config)) can prevent it as well, but
+//!   entry answers this question for good. A witness ([`Config::bootstrap_peers`](crate::Config)) can prevent it as well, but
 //!   is not awaited for ever: it may never have run.
 
 #[cfg(test)]
@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The first election waits for a silent witness for so many of the longest election timeouts.
-const WITNESS_TIMEOUTS: u64 = 10;
+const BOOTSTRAP_WAIT_TIMEOUTS: u64 = 10;
 
 impl Node {
     /// Whether this node may ask for votes: it is a voter, with this data directory, and its disk is whole. It may
@@ -47,21 +47,27 @@ impl Node {
         if self.log.last().0 > Index(0) {
             return BTreeSet::new();
         }
-        self.membership().members().iter().chain(&self.config.witnesses).chain(&self.objectors).copied().collect()
+        self.membership()
+            .members()
+            .iter()
+            .chain(&self.config.bootstrap_peers)
+            .chain(&self.peers_with_log)
+            .copied()
+            .collect()
     }
 
     /// The first node that must still grant its pre-vote, although a majority has: see the last invariant above.
     fn missing_founder(&self, votes: &BTreeMap<NodeId, bool>) -> Option<NodeId> {
-        let awaits_all = self.now < WITNESS_TIMEOUTS * u64::from(self.config.election_ticks_max);
-        let is_needed = |node| awaits_all || self.membership().contains(node) || self.objectors.contains(&node);
+        let awaits_all = self.now < BOOTSTRAP_WAIT_TIMEOUTS * u64::from(self.config.election_ticks_max);
+        let is_needed = |node| awaits_all || self.membership().contains(node) || self.peers_with_log.contains(&node);
         self.asked_first().into_iter().find(|node| is_needed(*node) && votes.get(node) != Some(&true))
     }
 
     /// A node has shown that it has a log. Its silence no longer counts as consent to a first election.
-    pub(crate) fn note_objector(&mut self, node: NodeId) {
+    pub(crate) fn note_peer_with_log(&mut self, node: NodeId) {
         let membership = self.membership();
         if self.log.last().0 == Index(0) && membership.is_voter(self.id()) && !membership.contains(node) {
-            self.objectors.insert(node);
+            self.peers_with_log.insert(node);
         }
     }
 
@@ -213,11 +219,12 @@ impl Raft {
         asked: Term,
         refused: Option<VoteRefusal>,
     ) {
-        let is_witness = pre && !self.node.membership().is_voter(voter) && self.node.asked_first().contains(&voter);
-        if is_witness && refused.is_some() {
-            self.node.note_objector(voter);
+        let is_bootstrap_peer =
+            pre && !self.node.membership().is_voter(voter) && self.node.asked_first().contains(&voter);
+        if is_bootstrap_peer && refused.is_some() {
+            self.node.note_peer_with_log(voter);
         }
-        if !is_witness && !self.node.membership().counts(voter, storage) {
+        if !is_bootstrap_peer && !self.node.membership().counts(voter, storage) {
             return; // The sender is no voter, or not with this data directory.
         }
         let term = self.term();

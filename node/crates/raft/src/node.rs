@@ -53,7 +53,7 @@ pub(crate) struct Node {
     pub(crate) newest_generation: u32,
     pub(crate) is_second_copy: bool,
     /// Nodes outside the first membership that have shown a log while this one was empty.
-    pub(crate) objectors: BTreeSet<NodeId>,
+    pub(crate) peers_with_log: BTreeSet<NodeId>,
     /// Term, vote and damage as of the newest write that holds a change of them, and the number of that write.
     written: (HardState, WriteSeq),
     last_write: WriteSeq,
@@ -126,7 +126,7 @@ impl Node {
             origin: Origin::default(),
             newest_generation: 0,
             is_second_copy: false,
-            objectors: BTreeSet::new(),
+            peers_with_log: BTreeSet::new(),
             written: (hard, WriteSeq(0)),
             last_write: WriteSeq(0),
             persisted: WriteSeq(0),

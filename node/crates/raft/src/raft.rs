@@ -305,7 +305,7 @@ impl Raft {
             self.become_follower(Some(leader), Cause::OtherLeads { leader, message });
             self.node.observe(Observation::LeaderFound { leader, message });
             self.node.end_transfer_to(leader);
-            self.node.note_objector(leader);
+            self.node.note_peer_with_log(leader);
         }
         (self.node.last_leader_contact_at, self.node.leader_seen_at) = (Some(self.node.now), self.node.now);
         self.node.restart_election_timer();

@@ -32,7 +32,7 @@ pub struct Player<W> {
 
 /// How far a [`Player`] is, to run some lines again.
 #[derive(Clone, Debug, Default)]
-pub struct Mark {
+pub struct Checkpoint {
     programs: Vec<Program>,
     names: Names,
     clients: u64,
@@ -45,15 +45,15 @@ impl<W: World> Player<W> {
     }
 
     #[must_use]
-    pub fn mark(&self) -> Mark {
-        Mark { programs: self.programs.all(), names: self.names.clone(), clients: self.clients }
+    pub fn mark(&self) -> Checkpoint {
+        Checkpoint { programs: self.programs.all(), names: self.names.clone(), clients: self.clients }
     }
 
     /// Gives names and requests the meaning that they had at a mark, and starts the programs of that time again.
     ///
     /// # Errors
     /// A program does not start.
-    pub fn go_back(&mut self, mark: &Mark) -> Result<(), Stop> {
+    pub fn go_back(&mut self, mark: &Checkpoint) -> Result<(), Stop> {
         self.names.clone_from(&mark.names);
         self.clients = mark.clients;
         self.programs.all().iter().try_for_each(|program| self.end(&program.name, true))?;

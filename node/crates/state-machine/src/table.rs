@@ -111,7 +111,7 @@ pub trait Persisted {
 /// The rows of a table, and which of them changed.
 #[derive(Clone, Debug)]
 pub struct Tracked<T: Table> {
-    rows: BTreeMap<T::Key, Row<T::Value>>,
+    rows: BTreeMap<T::Key, TrackedValue<T::Value>>,
     /// The sum of the digests of all rows except those in `changed`. So a row that changes often before storage takes
     /// the changes is digested once.
     digest: u64,
@@ -124,7 +124,7 @@ pub struct Tracked<T: Table> {
 }
 
 #[derive(Clone, Debug)]
-struct Row<V> {
+struct TrackedValue<V> {
     value: V,
     /// `None` while the row is in `changed`.
     digest: Option<u64>,
@@ -138,7 +138,8 @@ impl<T: Table> Default for Tracked<T> {
 
 impl<T: Table> Footprint for Tracked<T> {
     fn heap_bytes(&self) -> u64 {
-        let trees = tree_bytes::<(T::Key, Row<T::Value>)>(self.rows.len()) + tree_bytes::<T::Key>(self.changed.len());
+        let trees =
+            tree_bytes::<(T::Key, TrackedValue<T::Value>)>(self.rows.len()) + tree_bytes::<T::Key>(self.changed.len());
         trees + self.owned_bytes + self.lent_bytes()
     }
 }
@@ -154,7 +155,7 @@ impl<T: Table> Tracked<T> {
     }
 
     /// Adds or replaces a row, and counts it.
-    fn put(&mut self, key: T::Key, row: Row<T::Value>) -> Option<Row<T::Value>> {
+    fn put(&mut self, key: T::Key, row: TrackedValue<T::Value>) -> Option<TrackedValue<T::Value>> {
         self.end_loan();
         let key_bytes = key.owned_bytes();
         self.owned_bytes += key_bytes + T::heap_bytes(&row.value);
@@ -215,7 +216,9 @@ impl<T: Table> Tracked<T> {
 
     pub fn insert(&mut self, key: T::Key, value: T::Value) {
         // The row gets the clone, which has no spare capacity.
-        if let Some(Row { digest: Some(digest), .. }) = self.put(key.clone(), Row { value, digest: None }) {
+        if let Some(TrackedValue { digest: Some(digest), .. }) =
+            self.put(key.clone(), TrackedValue { value, digest: None })
+        {
             self.digest = self.digest.wrapping_sub(digest);
         }
         self.changed.insert(key);
@@ -226,7 +229,7 @@ impl<T: Table> Tracked<T> {
         T::Key: Borrow<Q>,
     {
         self.end_loan();
-        let (key, Row { value, digest }) = self.rows.remove_entry(key)?;
+        let (key, TrackedValue { value, digest }) = self.rows.remove_entry(key)?;
         self.owned_bytes -= key.owned_bytes() + T::heap_bytes(&value);
         if let Some(digest) = digest {
             self.digest = self.digest.wrapping_sub(digest);
@@ -273,7 +276,7 @@ impl<T: Table> Persisted for Tracked<T> {
         let value = codec::decode_record(record)?;
         let digest = T::digest(&key, &value);
         self.digest = self.digest.wrapping_add(digest);
-        self.put(key, Row { value, digest: Some(digest) });
+        self.put(key, TrackedValue { value, digest: Some(digest) });
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use raftdeck_cross_group::{
-    bulk::{Counts, Run},
+    bulk::{BulkRun, Counts},
     dependents,
 };
 use raftdeck_jobs::JobId;
@@ -55,8 +55,12 @@ impl BulkActions for BulkService {
     }
 }
 
-pub(super) fn prepare(forwarder: &Forwarder, caller: &Caller, request: &BulkRequest) -> Result<Run<Forwarder>, Status> {
-    Run::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request))
+pub(super) fn prepare(
+    forwarder: &Forwarder,
+    caller: &Caller,
+    request: &BulkRequest,
+) -> Result<BulkRun<Forwarder>, Status> {
+    BulkRun::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request))
 }
 
 pub(super) fn retry_dependents<'a>(

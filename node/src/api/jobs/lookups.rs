@@ -9,7 +9,7 @@ use raftdeck_cross_group::{
     lookups::{self, LOOKUPS_MAX},
     schedule_names,
 };
-use raftdeck_jobs::{JobId, Op, Parcel, Parent, Reply, Submit};
+use raftdeck_jobs::{JobId, Op, OutboxBatch, Parent, Reply, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
 use tonic::Status;
@@ -107,16 +107,16 @@ impl Leader {
         let watches =
             self.group.read_jobs(move |jobs, _| Vec::from_iter(parents.iter().filter_map(|id| jobs.watch(*id)))).await;
         let watches = watches.unwrap_or_default();
-        let parcels = watches.chunk_by(|a, b| a.to() == b.to()).flat_map(|same| same.chunks(LOOKUPS_MAX));
+        let batches = watches.chunk_by(|a, b| a.to() == b.to()).flat_map(|same| same.chunks(LOOKUPS_MAX));
         let send = async |watches: &[raftdeck_jobs::Message]| {
-            outbox::send_parcel(
+            outbox::send_batch(
                 &self.forwarder,
                 GroupId(watches[0].to()),
-                &Parcel::Reminders(watches.to_vec()),
+                &OutboxBatch::Reminders(watches.to_vec()),
                 OTHER_GROUP_MAX / 2,
             )
             .await
         };
-        join_all(Vec::from_iter(parcels.map(send))).await;
+        join_all(Vec::from_iter(batches.map(send))).await;
     }
 }

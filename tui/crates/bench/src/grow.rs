@@ -110,7 +110,7 @@ impl Table {
         let mut memory = Vec::new();
         for (case, result) in self.cases.iter().zip(results) {
             match (case.row, result) {
-                (Some((_, point)), Measured::Load(report)) => rows.push(Row::new(point, report)),
+                (Some((_, point)), Measured::Load(report)) => rows.push(Measurement::new(point, report)),
                 (_, result) => memory.push(result.to_string()),
             }
         }
@@ -119,7 +119,7 @@ impl Table {
 }
 
 #[derive(Debug)]
-struct Row {
+struct Measurement {
     point: u64,
     rate: f64,
     p50_us: u64,
@@ -129,19 +129,19 @@ struct Row {
     node_mib: u64,
 }
 
-impl Row {
-    fn new(point: u64, report: &Report) -> Row {
+impl Measurement {
+    fn new(point: u64, report: &Report) -> Measurement {
         let nodes = report.rss_bytes.iter().filter(|(name, _)| *name != OWN).map(|(_, bytes)| *bytes);
         let Report { rate, p50_us, p99_us, errors, .. } = *report;
-        Row { point, rate, p50_us, p99_us, errors, node_mib: median(nodes) >> 20 }
+        Measurement { point, rate, p50_us, p99_us, errors, node_mib: median(nodes) >> 20 }
     }
 }
 
-fn format_rows(growth: Growth, rows: &[Row]) -> String {
+fn format_rows(growth: Growth, rows: &[Measurement]) -> String {
     let maximum = rows.iter().map(|row| row.rate).fold(1.0, f64::max);
     let head = [growth.name(), "jobs/s", "p50", "p99", "errors", "MiB/node"];
     let mut lines = vec![head.map(|word| format!("{word:>10}")).join(" ")];
-    lines.extend(rows.iter().map(|Row { point, rate, p50_us, p99_us, errors, node_mib }| {
+    lines.extend(rows.iter().map(|Measurement { point, rate, p50_us, p99_us, errors, node_mib }| {
         let bar = "#".repeat((rate / maximum * BAR as f64).round() as usize);
         let (p50, p99) = (time(*p50_us), time(*p99_us));
         let line = format!("{point:>10} {rate:>10.0} {p50:>10} {p99:>10} {errors:>10} {node_mib:>10}  {bar}");
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_table_has_a_row_and_a_bar_for_each_point() {
-        let row = |point, rate| Row { point, rate, p50_us: 900, p99_us: 12_340, errors: 0, node_mib: 31 };
+        let row = |point, rate| Measurement { point, rate, p50_us: 900, p99_us: 12_340, errors: 0, node_mib: 31 };
         let text = format_rows(Growth::Nodes, &[row(1, 8000.4), row(3, 2000.0), row(5, 0.0)]);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "     nodes     jobs/s        p50        p99     errors   MiB/node");

@@ -66,7 +66,7 @@ impl Export {
 }
 
 /// What was read of one group, as JSON and as text.
-struct Row {
+struct GroupExport {
     json: Value,
     text: String,
 }
@@ -88,7 +88,7 @@ pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), F
                 (sealed, BackupHeader { node: name.to_owned(), source: BackupSource::Replica.into(), ..header })
             }
             nothing => {
-                rows.extend(nothing.err().map(|why| Row {
+                rows.extend(nothing.err().map(|why| GroupExport {
                     json: json!({ "group": group.0, "error": why.to_string() }),
                     text: format!("group {}: cannot be read: {why}", group.0),
                 }));
@@ -132,7 +132,7 @@ fn describe(
     group: GroupId,
     copy: &Directory,
     file: &mut ClusterFile,
-) -> anyhow::Result<Option<(Row, Sealed, BackupHeader)>> {
+) -> anyhow::Result<Option<(GroupExport, Sealed, BackupHeader)>> {
     let directories = Vec::from_iter(export.directories.iter().map(|directory| directory as &dyn Files));
     let Some(Exported { machine, end, losses }) = backup::export(&directories, export.scope, group, copy)? else {
         return Ok(None);
@@ -174,7 +174,7 @@ fn describe(
         json["acknowledged"] = acknowledged.0.into();
         lines.push(format!("INCOMPLETE: {} had acknowledged entries up to index {}", export.name, acknowledged.0));
     }
-    Ok(Some((Row { json, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
+    Ok(Some((GroupExport { json, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
 }
 
 fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {

@@ -5,4 +5,4 @@ pub(crate) mod action;
 mod run;
 pub mod steps;
 
-pub use self::{action::Counts, run::Run};
+pub use self::{action::Counts, run::BulkRun};

@@ -26,7 +26,7 @@ use crate::{AsOf, Caller as _, Host, PeerError, dependents, search};
 const RETRY_RATE: u32 = 100;
 
 /// A bulk action that has passed its checks.
-pub struct Run<H: Host> {
+pub struct BulkRun<H: Host> {
     steps: Action<H>,
     request: wire::BulkRequest,
     action: BulkAction,
@@ -44,20 +44,20 @@ pub struct Run<H: Host> {
     held_back: Vec<(GroupId, Selection)>,
 }
 
-impl<H: Host> std::fmt::Debug for Run<H> {
+impl<H: Host> std::fmt::Debug for BulkRun<H> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Run").field("action", &self.action).finish_non_exhaustive()
     }
 }
 
-impl<H: Host> Run<H> {
+impl<H: Host> BulkRun<H> {
     /// `arguments` are for the audit log.
     pub fn new(
         host: H,
         caller: H::Caller,
         request: &wire::BulkRequest,
         arguments: Vec<String>,
-    ) -> Result<Run<H>, Status> {
+    ) -> Result<BulkRun<H>, Status> {
         let invalid = |error: raftdeck_shared::client::BulkError| Status::invalid_argument(error.to_string());
         let action: BulkAction = request.action.parse().map_err(invalid)?;
         if action != BulkAction::Retry && (request.rate > 0 || request.force || request.dependents) {
@@ -68,7 +68,7 @@ impl<H: Host> Run<H> {
         let query = action.selection(search::parse(&request.query)?).map_err(invalid)?;
         let query = caller.confine(query)?;
         let bulk = wire::BulkAction { action: action.to_string(), query: query.to_logged(), ..Default::default() };
-        Ok(Run {
+        Ok(BulkRun {
             steps: Action::new(host, caller, bulk, arguments),
             query,
             as_of: AsOf::parse_finished(&request.as_of)?,

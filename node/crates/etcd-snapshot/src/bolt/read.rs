@@ -18,7 +18,7 @@ const IS_BUCKET: usize = 1;
 const OUTSIDE: SnapshotError = Corrupt("an element lies outside of its page");
 
 /// A key with its value.
-pub(crate) type Row = (Bytes, Bytes);
+pub(crate) type Pair = (Bytes, Bytes);
 
 pub(crate) struct File {
     bytes: Bytes,
@@ -26,7 +26,7 @@ pub(crate) struct File {
     visited: BTreeSet<usize>,
     /// The bytes of the file that no row has taken so far.
     left: usize,
-    buckets: Vec<Row>,
+    buckets: Vec<Pair>,
 }
 
 /// Reads a number of up to eight bytes.
@@ -72,7 +72,7 @@ impl File {
     }
 
     /// Returns the rows of a bucket, in their order; `None` if there is no such bucket.
-    pub(crate) fn bucket(&mut self, name: &str) -> Result<Option<Vec<Row>>, SnapshotError> {
+    pub(crate) fn bucket(&mut self, name: &str) -> Result<Option<Vec<Pair>>, SnapshotError> {
         let Some((_, bucket)) = self.buckets.iter().find(|(own, _)| own == name).cloned() else { return Ok(None) };
         let root = match size(&bucket, 0, 8)? {
             0 => part(&bucket, HEADER_BYTES, bucket.len().saturating_sub(HEADER_BYTES)).ok_or(OUTSIDE)?,
@@ -93,8 +93,8 @@ impl File {
     }
 
     /// Returns the rows of a tree, all of which must have these flags.
-    fn rows(&mut self, root: Bytes, flags: usize) -> Result<Vec<Row>, SnapshotError> {
-        let (mut rows, mut pages) = (Vec::<Row>::new(), vec![root]);
+    fn rows(&mut self, root: Bytes, flags: usize) -> Result<Vec<Pair>, SnapshotError> {
+        let (mut rows, mut pages) = (Vec::<Pair>::new(), vec![root]);
         while let Some(page) = pages.pop() {
             let elements = (1..=size(&page, 10, 2)?).map(|place| place * HEADER_BYTES);
             match size(&page, 8, 2)? as u16 {

@@ -13,10 +13,10 @@ const ELEMENTS_MAX: usize = 32;
 const FREELIST_PAGE: u64 = 2;
 
 /// A key with its value.
-pub(crate) type Row = (Vec<u8>, Vec<u8>);
+pub(crate) type OwnedPair = (Vec<u8>, Vec<u8>);
 
 /// Returns a file with these buckets.
-pub(crate) fn file(buckets: Vec<(&str, Vec<Row>)>) -> Vec<u8> {
+pub(crate) fn file(buckets: Vec<(&str, Vec<OwnedPair>)>) -> Vec<u8> {
     let mut file = vec![0; 2 * PAGE_BYTES];
     add_page(&mut file, FREELIST, 0, &[]);
     // A bucket is the page of its root, and a counter that etcd does not use.
@@ -37,7 +37,7 @@ pub(crate) fn file(buckets: Vec<(&str, Vec<Row>)>) -> Vec<u8> {
 }
 
 /// Appends a tree, level by level from its leaves, and returns the page of its root.
-fn add_tree(file: &mut Vec<u8>, mut rows: Vec<Row>, has_buckets: bool) -> u64 {
+fn add_tree(file: &mut Vec<u8>, mut rows: Vec<OwnedPair>, has_buckets: bool) -> u64 {
     rows.sort();
     let mut kind = LEAF;
     while rows.len() > ELEMENTS_MAX {
@@ -53,7 +53,7 @@ fn add_tree(file: &mut Vec<u8>, mut rows: Vec<Row>, has_buckets: bool) -> u64 {
 }
 
 /// Appends the headers of the elements, and then their data. In a branch, the value of a row is the page of a child.
-fn add_node(file: &mut Vec<u8>, kind: u16, rows: &[Row], has_buckets: bool) -> u64 {
+fn add_node(file: &mut Vec<u8>, kind: u16, rows: &[OwnedPair], has_buckets: bool) -> u64 {
     let (mut headers, mut data) = (Vec::new(), Vec::new());
     for (at, (key, value)) in rows.iter().enumerate() {
         let offset_from_header = ((rows.len() - at) * HEADER_BYTES + data.len()) as u32;

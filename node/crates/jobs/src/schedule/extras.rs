@@ -62,8 +62,8 @@ impl Serialize for Stored {
 impl<'de> Deserialize<'de> for Stored {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        struct Row(Schedule, #[serde(deserialize_with = "Extras::read_last")] Extras);
-        let Row(schedule, extras) = Row::deserialize(deserializer)?;
+        struct StoredParts(Schedule, #[serde(deserialize_with = "Extras::read_last")] Extras);
+        let StoredParts(schedule, extras) = StoredParts::deserialize(deserializer)?;
         Ok(Stored(Schedule { extras, ..schedule }))
     }
 }

@@ -3,7 +3,7 @@
 //! The log entry that causes a command also puts it into the outbox. Each leader sends what it finds there, until the receiver
 //! has committed it and the sender has recorded that (`ops/deliver.rs`). So a command may arrive twice, or late. It takes effect
 //! once, because it names the last job that it is for, and that job waits again only if it is retried. For this case, the retry of a
-//! parent takes back the answers that are not confirmed. `courier.rs` decides what is sent when.
+//! parent takes back the answers that are not confirmed. `outbox_sender.rs` decides what is sent when.
 
 use raftdeck_state_machine::{Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState, Name};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    model::{Model, Row},
+    model::{Model, ModelJob},
     *,
 };
 
@@ -27,11 +27,11 @@ impl LimitsModel {
     }
 }
 
-fn key(row: &Row) -> Option<&Name> {
+fn key(row: &ModelJob) -> Option<&Name> {
     row.options.iter().find_map(|option| if let JobOption::Key(key) = option { Some(key) } else { None })
 }
 
-impl Row {
+impl ModelJob {
     pub(super) fn turn(&self) -> u64 {
         self.options.iter().map(|option| if let JobOption::Weight { turn, .. } = option { *turn } else { 0 }).sum()
     }
@@ -48,7 +48,8 @@ impl Model {
             *started = row.turn().max(*started);
         } else if row.state == JobState::Available {
             let before = queue().rfind(|other| other.id < job && other.state == row.state && key(other) == key(&row));
-            let from = before.filter(|other| other.new.priority == row.new.priority).map_or(0, Row::turn).max(*started);
+            let from =
+                before.filter(|other| other.new.priority == row.new.priority).map_or(0, ModelJob::turn).max(*started);
             for option in &mut self.row(job).expect("found above").options {
                 if let JobOption::Weight { weight, turn } = option {
                     *turn = from + 720_720 / u64::from(*weight);
@@ -79,7 +80,8 @@ impl Model {
     }
 
     pub(super) fn refuse_beyond_limit(&self, queue: &Name) -> Result<(), SubmitRefusal> {
-        let waits = |row: &&Row| row.new.queue == *queue && !row.state.is_final() && row.state != JobState::Running;
+        let waits =
+            |row: &&ModelJob| row.new.queue == *queue && !row.state.is_final() && row.state != JobState::Running;
         let waiting = self.jobs.iter().filter(waits).count() as u64;
         match self.limits_of(queue).waiting.map(u64::from) {
             Some(limit) if waiting >= limit => Err(SubmitRefusal::QueueFull { queue: queue.clone(), waiting, limit }),
@@ -88,13 +90,14 @@ impl Model {
     }
 
     /// Whether the limits allow a job that is available to start.
-    pub(super) fn may_start(&self, row: &Row) -> bool {
+    pub(super) fn may_start(&self, row: &ModelJob) -> bool {
         self.room(&row.new.queue) > 0 && self.is_in_front(row)
     }
 
     /// How many available jobs of a queue the limits allow to start.
     pub(super) fn can_start(&self, queue: &Name) -> u64 {
-        let starts = |row: &&Row| row.new.queue == *queue && row.state == JobState::Available && self.is_in_front(row);
+        let starts =
+            |row: &&ModelJob| row.new.queue == *queue && row.state == JobState::Available && self.is_in_front(row);
         self.jobs.iter().filter(starts).count().min(self.room(queue)) as u64
     }
 
@@ -105,14 +108,14 @@ impl Model {
         by_number.min(self.limits_set.rate_left(queue, rate))
     }
 
-    fn is_in_front(&self, row: &Row) -> bool {
+    fn is_in_front(&self, row: &ModelJob) -> bool {
         let Some(own) = key(row) else { return true };
         let limits = self.limits_of(&row.new.queue);
         let at_a_time = limits.running_per_key.unwrap_or(1);
         let line = || self.jobs.iter().filter(|other| other.new.queue == row.new.queue && key(other) == Some(own));
         let has_begun =
-            |row: &Row| row.state == JobState::Retryable || row.state == JobState::Scheduled && row.was_snoozed;
-        let is_busy = |other: &&Row| other.state == JobState::Running || at_a_time == 1 && has_begun(other);
+            |row: &ModelJob| row.state == JobState::Retryable || row.state == JobState::Scheduled && row.was_snoozed;
+        let is_busy = |other: &&ModelJob| other.state == JobState::Running || at_a_time == 1 && has_begun(other);
         let room = (at_a_time as usize).saturating_sub(line().filter(is_busy).count());
         let room = room.min(self.limits_set.rate_left(&format!("{} {own}", row.new.queue), limits.rate_per_key));
         let before = line().filter(|other| other.state == JobState::Available && other.id < row.id).count();

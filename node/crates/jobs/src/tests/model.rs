@@ -12,7 +12,7 @@ pub(crate) struct Model {
     finished: u64,
     /// The last purge.
     deleted_at: u64,
-    pub(crate) jobs: Vec<Row>,
+    pub(crate) jobs: Vec<ModelJob>,
     keys: Vec<Key>,
     sessions: Vec<Session>,
     pub(crate) paused: Vec<Name>,
@@ -39,7 +39,7 @@ struct Call {
 }
 
 #[derive(Clone)]
-pub(crate) struct Row {
+pub(crate) struct ModelJob {
     pub(crate) id: JobId,
     pub(crate) new: NewJob,
     pub(crate) state: JobState,
@@ -79,7 +79,7 @@ enum Ending {
     Fail(String, Option<u64>, bool),
 }
 
-impl Row {
+impl ModelJob {
     pub(crate) fn due_ms(&self) -> Option<u64> {
         let waits = matches!(self.state, JobState::Scheduled | JobState::Retryable).then_some(self.run_at_ms);
         let runs = self.lease.as_ref().map(|lease| lease.deadline_ms.min(lease.timeout_at_ms.unwrap_or(u64::MAX)));
@@ -394,7 +394,7 @@ impl Model {
         let waits = options.iter().any(JobOption::is_condition);
         let state = if waits { JobState::Blocked } else { state };
         let id = JobId(self.jobs.len() as u64 + 1);
-        self.jobs.push(Row {
+        self.jobs.push(ModelJob {
             id,
             new: new.clone(),
             state,
@@ -420,11 +420,11 @@ impl Model {
     ) -> Vec<ClaimedJob> {
         let (mut claimed, mut bytes) = (Vec::new(), 0);
         while claimed.len() < *max_jobs as usize {
-            let fits = |row: &&Row| {
+            let fits = |row: &&ModelJob| {
                 row.is_claimable(queues, handlers, &self.paused) && self.may_start(row) && self.can_run(worker, row)
             };
-            let fitting: Vec<&Row> = self.jobs.iter().filter(fits).collect();
-            let first_of_queue = |of: &&Row| {
+            let fitting: Vec<&ModelJob> = self.jobs.iter().filter(fits).collect();
+            let first_of_queue = |of: &&ModelJob| {
                 let queue = fitting.iter().filter(|row| row.new.queue == of.new.queue);
                 queue.min_by_key(|row| (row.new.priority, row.turn(), row.run_at_ms, row.id))
             };
@@ -623,7 +623,7 @@ impl Model {
         row.and_then(|row| row.finish_seq).is_some_and(|seq| seq + recent_max <= finished)
     }
 
-    pub(super) fn row(&mut self, job: JobId) -> Option<&mut Row> {
+    pub(super) fn row(&mut self, job: JobId) -> Option<&mut ModelJob> {
         self.jobs.iter_mut().find(|row| row.id == job)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    model::{Model, Row},
+    model::{Model, ModelJob},
     *,
 };
 
@@ -37,7 +37,7 @@ fn forbids(option: &JobOption, state: JobState) -> bool {
     *if_failed == if state == JobState::Completed { IfFailed::Only } else { IfFailed::Cancel }
 }
 
-impl Row {
+impl ModelJob {
     fn waits_for_start(&self) -> bool {
         self.attempt == 0
             && matches!(self.state, JobState::Scheduled | JobState::Available | JobState::Blocked | JobState::Suspended)
@@ -167,7 +167,8 @@ impl Model {
     }
 
     fn states_of(&self, queue: &Name, batch: &Name) -> Vec<JobState> {
-        let belongs = |row: &&Row| row.new.queue == queue && row.options.contains(&JobOption::Batch(batch.clone()));
+        let belongs =
+            |row: &&ModelJob| row.new.queue == queue && row.options.contains(&JobOption::Batch(batch.clone()));
         self.jobs.iter().filter(belongs).map(|row| row.state).collect()
     }
 

@@ -1,7 +1,9 @@
 //! Retries of jobs that depend on others, and the results of parents.
 
 use super::*;
-use crate::{ANY_HANDLER, Condition, FinishedParent, Message, Parcel, Parents, Resume, state::outbox::MessageKind};
+use crate::{
+    ANY_HANDLER, Condition, FinishedParent, Message, OutboxBatch, Parents, Resume, state::outbox::MessageKind,
+};
 
 fn after(job: JobId) -> JobOption {
     JobOption::After { job, if_failed: IfFailed::Cancel }
@@ -181,14 +183,14 @@ fn a_job_gets_no_result_that_its_sender_may_not_read() {
 }
 
 /// Group 2 with a running job, and the watch of a job of group 3 for it.
-fn watched_parent() -> (TestLog, Lease, Parcel) {
+fn watched_parent() -> (TestLog, Lease, OutboxBatch) {
     let mut log = TestLog::new();
     log.machine = Machine::with_id_offset(2 * JobId::PER_GROUP);
     log.upgrade();
     let lease = log.running(job());
     let watch =
         Message { kind: MessageKind::Watch, parent: lease.job, child: JobId(3 * JobId::PER_GROUP + 1), state: None };
-    (log, lease, Parcel::Commands(vec![watch]))
+    (log, lease, OutboxBatch::Commands(vec![watch]))
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use proptest::{collection::vec, option, prelude::*, sample::select};
 
 use super::{
-    model::{Model, Row},
+    model::{Model, ModelJob},
     tables::Tables,
     *,
 };
@@ -483,7 +483,7 @@ impl Bench {
 
         let rows = &self.model.jobs;
         let schedules = &self.model.schedules;
-        let due = rows.iter().filter_map(Row::due_ms).chain(schedules.iter().filter_map(|known| known.next_ms));
+        let due = rows.iter().filter_map(ModelJob::due_ms).chain(schedules.iter().filter_map(|known| known.next_ms));
         let due = due.chain(self.model.workers.iter().map(|(.., until_ms)| *until_ms));
         let signals = (!self.model.options.signals.is_empty()).then_some(0);
         assert_eq!(steady.next_due_ms(), due.chain(signals).chain(self.model.limits_set.due_ms()).min());
@@ -494,7 +494,7 @@ impl Bench {
         }
         let mut paused = self.model.paused.clone();
         let (queues, handlers) = ([Name::from("a")], [Name::from("f")]);
-        let is_claimable = |row: &Row| {
+        let is_claimable = |row: &ModelJob| {
             row.is_claimable(&queues, &handlers, &paused) && self.model.may_start(row) && self.model.can_run("w1", row)
         };
         assert_eq!(steady.claimable(&claim_of(&queues, &handlers)), rows.iter().any(is_claimable));
@@ -575,7 +575,7 @@ impl Bench {
     }
 }
 
-fn check_job(job: &Job, row: &Row) {
+fn check_job(job: &Job, row: &ModelJob) {
     assert_eq!((job.state, job.attempt, job.run_at_ms), (row.state, row.attempt, row.run_at_ms), "job {}", job.id);
     assert_eq!((job.cancel_requested, job.end.finish_seq), (row.cancel_requested, row.finish_seq));
     let lease = job.lease.as_ref().map(|lease| (lease.token, lease.deadline_ms, lease.timeout_at_ms));

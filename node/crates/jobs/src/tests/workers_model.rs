@@ -1,11 +1,11 @@
 //! The part of the reference model that knows workers, and what they report.
 
 use super::{
-    model::{Model, Row},
+    model::{Model, ModelJob},
     *,
 };
 
-impl Row {
+impl ModelJob {
     pub(super) fn progress(&self) -> Progress {
         if let Some(JobOption::Progress(progress)) = self.options.last() {
             (**progress).clone()
@@ -38,7 +38,7 @@ impl Model {
         workers.any(|worker| self.workers.iter().any(|(known, quiet, _)| known.worker == worker && *quiet))
     }
 
-    pub(super) fn can_run(&self, worker: &str, row: &Row) -> bool {
+    pub(super) fn can_run(&self, worker: &str, row: &ModelJob) -> bool {
         let (known, quiet, _) =
             self.workers.iter().find(|(known, _, _)| known.worker == worker).cloned().unwrap_or_default();
         let is_met = |option: &JobOption| {

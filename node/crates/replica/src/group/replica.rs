@@ -56,7 +56,7 @@ const STEP_EXPANDED_BYTES_MAX: usize = 16 << 20;
 
 /// Messages that may leave when write `after` is on disk.
 #[derive(Clone, Debug)]
-struct Held {
+struct AwaitingFsync {
     after: WriteSeq,
     messages: Vec<Envelope>,
 }
@@ -89,7 +89,7 @@ pub struct Replica {
     is_state_usable: bool,
     /// The state that a snapshot or another replica has replaced.
     replaced: Option<Box<Machine>>,
-    held: VecDeque<Held>,
+    held: VecDeque<AwaitingFsync>,
     durable: WriteSeq,
     log_time: LogTime,
     /// A tick entry of this leader that is not applied yet.
@@ -484,7 +484,7 @@ impl Replica {
         }
         effects.events = output.observations.into_iter().map(|observed| self.core_event(observed)).collect();
         if !output.send_durable.is_empty() {
-            self.held.push_back(Held { after: output.after, messages: output.send_durable });
+            self.held.push_back(AwaitingFsync { after: output.after, messages: output.send_durable });
         }
         while let Some(ready) = self.held.pop_front_if(|held| held.after <= self.durable) {
             effects.send.extend(ready.messages);

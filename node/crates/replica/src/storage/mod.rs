@@ -49,11 +49,11 @@ pub use self::{
     group_files::GroupFiles,
     jobs::{expiries::Expired, retention::general_queues},
     log::{
-        mark::{FileMark, MARK_SYNCED_AFTER_MS, Mark, MarkFile, acknowledged_in_mark},
+        mark::{DurableWatermark, FileMark, MARK_SYNCED_AFTER_MS, MarkFile, acknowledged_in_mark},
         store::{Found, LogStore},
         tail::Tail,
     },
-    rescue::outlook::Outlook,
+    rescue::forecast::RestoreForecast,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     startup::{
         Opened, OpenedGroup, OpenedNode, generation::advance_generation, give_up, new_machine, open, open_groups,

@@ -94,7 +94,7 @@ impl Cluster {
             pacing.write_every_ms = GROUP_WRITE_EVERY_MS;
         }
         let (budget, disk) = (self.budget(), self.disk_space(id));
-        let witnesses = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect::<BTreeSet<_>>();
+        let bootstrap_peers = self.later_nodes().filter(|_| self.group == GroupId::FIRST).collect::<BTreeSet<_>>();
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let ticks = |ms: u64| u32::try_from(ms * 1000 / self.tick_us).unwrap_or(u32::MAX);
         let config = Config {
@@ -104,7 +104,7 @@ impl Cluster {
             always_wait: timing.always_wait,
             spreads_timeouts: timing.is_slow_motion(),
             batch_entries_max,
-            witnesses,
+            bootstrap_peers,
             ..Config::new(id, started.storage, bootstrap, seed)
         };
         let mut guard = Guard::new([], &KeySettings::default());

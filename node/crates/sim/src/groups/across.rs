@@ -1,6 +1,6 @@
 //! What crosses groups: jobs that wait for jobs of other groups, events for groups that were down, and sessions of all groups.
-//! Parents are completed, cancelled, retried and deleted. The leaders decide with the code of the server: `Courier`, `Arrival`
-//! and `Lookup`. Parcels and their answers are lost, late and repeated.
+//! Parents are completed, cancelled, retried and deleted. The leaders decide with the code of the server: `OutboxSender`, `Arrival`
+//! and `Lookup`. OutboxBatches and their answers are lost, late and repeated.
 //!
 //! # The invariants
 //!
@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raftdeck_jobs::{
-    ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Courier, Expiry, HistoryKind, IfFailed, JobEvent, JobId,
-    JobOption, JobState, Jobs, LockReading, Lookup, NewJob, Op, Parcel, Parent, Parents, Queues, Readings, Relay,
-    Reply, Resume, Retry, RetryOutcome, SessionCall, SessionId, Submit, Trim,
+    ANY_HANDLER, Ack, Acks, Cancel, Claim, Condition, Expiry, HistoryKind, IfFailed, JobEvent, JobId, JobOption,
+    JobState, Jobs, LockReading, Lookup, NewJob, Op, OutboxBatch, OutboxSender, Parent, Parents, Queues, Readings,
+    Relay, Reply, Resume, Retry, RetryOutcome, SessionCall, SessionId, Submit, Trim,
 };
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::{Applied, Event, Machine, Ticket};
@@ -46,7 +46,7 @@ type Leader = (usize, NodeId, Term);
 struct Delivery {
     from: Leader,
     to: u64,
-    parcel: Parcel,
+    batch: OutboxBatch,
 }
 
 /// Why a request was sent.
@@ -65,23 +65,23 @@ enum Purpose {
     Retry(JobId),
     /// A claim of parents, or a new session.
     Other,
-    /// The receiver of a parcel confirms that it leads.
+    /// The receiver of a batch confirms that it leads.
     Read(NodeId, Delivery),
     /// With the watches that are received once more.
-    Arrival(Delivery, Option<Parcel>),
+    Arrival(Delivery, Option<OutboxBatch>),
 }
 
 /// What happens after a delay.
 #[derive(Clone, Debug)]
 enum Later {
     Request(usize, Op, Option<SessionCall>, Purpose),
-    Parcel(Delivery),
+    OutboxBatch(Delivery),
     GiveUp(Leader, u64),
 }
 
 pub(super) struct Across {
     rng: StdRng,
-    couriers: BTreeMap<Leader, Courier>,
+    senders: BTreeMap<Leader, OutboxSender>,
     later: Vec<(u64, Later)>,
     asked: BTreeMap<(usize, Ticket), Purpose>,
     /// Each parent with the ways in which a replica has seen it end. `None`: it was lost or deleted.
@@ -109,7 +109,7 @@ pub(super) struct Across {
 impl Across {
     pub(super) fn new(seed: u64) -> Across {
         let (
-            couriers,
+            senders,
             later,
             asked,
             parents,
@@ -127,7 +127,7 @@ impl Across {
             rng,
             made_ms: BTreeMap::new(),
             supplied: BTreeSet::new(),
-            couriers,
+            senders,
             later,
             asked,
             parents,
@@ -249,7 +249,7 @@ impl Across {
     pub(super) fn step(&mut self, groups: &mut [Cluster]) -> Result<Vec<&'static str>, Violation> {
         self.watch_parents(groups);
         self.check_children(groups)?;
-        self.send_parcels(groups);
+        self.send_batches(groups);
         let now_ms = now_ms(groups);
         for (_, later) in Vec::from_iter(self.later.extract_if(.., |(due_ms, _)| *due_ms <= now_ms)) {
             match later {
@@ -257,39 +257,39 @@ impl Across {
                     let Some(node) = groups[at].leaders().into_iter().choose(&mut self.rng) else { continue };
                     self.asked.insert((at, groups[at].call(node, op, call)?), purpose);
                 }
-                Later::Parcel(delivery) => {
+                Later::OutboxBatch(delivery) => {
                     let at = GroupId(delivery.to).position();
                     let Some(node) = groups[at].leaders().into_iter().choose(&mut self.rng) else { continue };
                     self.asked.insert((at, groups[at].steer(node, Steer::Read)?), Purpose::Read(node, delivery));
                 }
                 Later::GiveUp(from, to) => {
-                    self.couriers.get_mut(&from).into_iter().for_each(|courier| courier.ended(to));
+                    self.senders.get_mut(&from).into_iter().for_each(|sender| sender.ended(to));
                 }
             }
         }
         Ok(std::mem::take(&mut self.reached))
     }
 
-    fn send_parcels(&mut self, groups: &[Cluster]) {
-        let (mut couriers, count) = (BTreeMap::new(), groups.len() as u64);
+    fn send_batches(&mut self, groups: &[Cluster]) {
+        let (mut senders, count) = (BTreeMap::new(), groups.len() as u64);
         for (at, group) in groups.iter().enumerate().skip(1) {
             for (node, replica) in group.leaders().into_iter().filter_map(|node| Some((node, group.replica(node)?))) {
                 let from = (at, node, replica.raft().term());
-                let mut courier = self.couriers.remove(&from).unwrap_or_default();
-                for (to, parcel) in courier.take(&replica.machine().service().jobs, count, now_ms(groups)) {
-                    assert_eq!(parcel.to(count), Some(to), "a receiver would refuse {parcel:?}");
-                    if let Parcel::Events(events) = &parcel {
+                let mut sender = self.senders.remove(&from).unwrap_or_default();
+                for (to, batch) in sender.take(&replica.machine().service().jobs, count, now_ms(groups)) {
+                    assert_eq!(batch.to(count), Some(to), "a receiver would refuse {batch:?}");
+                    if let OutboxBatch::Events(events) = &batch {
                         self.happened_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms)));
                     }
                     self.later.push((now_ms(groups) + DELIVERY_MS, Later::GiveUp(from, to)));
                     for _ in 0..[0, 1, 1, 1, 1, 1, 1, 2][self.rng.random_range(0..8)] {
-                        self.delay(groups, Later::Parcel(Delivery { from, to, parcel: parcel.clone() }));
+                        self.delay(groups, Later::OutboxBatch(Delivery { from, to, batch: batch.clone() }));
                     }
                 }
-                couriers.insert(from, courier);
+                senders.insert(from, sender);
             }
         }
-        self.couriers = couriers;
+        self.senders = senders;
     }
 
     /// Takes an event of the group at a place.
@@ -307,7 +307,7 @@ impl Across {
         let (ClusterEvent::Answered(ticket, _) | ClusterEvent::Steered(ticket, _)) = event else { return Ok(()) };
         match (self.asked.remove(&(at, *ticket)), event) {
             (Some(Purpose::Read(node, delivery)), ClusterEvent::Steered(_, Some(Ok(_)))) => {
-                self.receive(groups, node, delivery.parcel.clone(), delivery);
+                self.receive(groups, node, delivery.batch.clone(), delivery);
             }
             (Some(purpose), ClusterEvent::Answered(_, Some(Ok(applied)))) => {
                 return self.answered(groups, at, purpose, applied);
@@ -317,10 +317,10 @@ impl Across {
         Ok(())
     }
 
-    fn receive(&mut self, groups: &[Cluster], node: NodeId, parcel: Parcel, delivery: Delivery) {
+    fn receive(&mut self, groups: &[Cluster], node: NodeId, batch: OutboxBatch, delivery: Delivery) {
         let at = GroupId(delivery.to).position();
         let Some(machine) = groups[at].replica(node).map(|replica| replica.machine()) else { return };
-        let mut arrival = machine.service().jobs.arrival(parcel, machine.applied());
+        let mut arrival = machine.service().jobs.arrival(batch, machine.applied());
         let lookups = arrival.lookups.drain(..).map(|lookup| completed(&groups[at], node, lookup)).collect();
         let Some(lookups) = lookups else { return };
         arrival.lookups = lookups;
@@ -330,13 +330,13 @@ impl Across {
         }
     }
 
-    fn confirm(&mut self, groups: &[Cluster], Delivery { from, to, parcel }: Delivery) {
-        self.reached.push(if matches!(parcel, Parcel::Reminders(_)) {
+    fn confirm(&mut self, groups: &[Cluster], Delivery { from, to, batch }: Delivery) {
+        self.reached.push(if matches!(batch, OutboxBatch::Reminders(_)) {
             "reminder-delivered"
         } else {
             "parcel-delivered"
         });
-        if let Some(receipt) = parcel.receipt().filter(|_| self.rng.random_bool(0.9)) {
+        if let Some(receipt) = batch.receipt().filter(|_| self.rng.random_bool(0.9)) {
             self.delay(groups, Later::Request(from.0, receipt, None, Purpose::Other));
         }
         self.later

@@ -55,7 +55,7 @@ const FOR_CONTROLLER: [(Kind, &str); 3] = [
 ];
 
 pub(crate) fn run(seed: u64, options: &SwarmOptions) -> Outcome {
-    let mut run = Run::new(seed, options);
+    let mut run = GroupsRun::new(seed, options);
     let ended = catch_unwind(AssertUnwindSafe(|| run.live().and_then(|()| run.rest())));
     let ended = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic)));
     let violation = ended.and(run.take_events()).err();
@@ -63,7 +63,7 @@ pub(crate) fn run(seed: u64, options: &SwarmOptions) -> Outcome {
     Outcome { seed, counts: run.counts, violation, transcript: run.transcript }
 }
 
-struct Run<'a> {
+struct GroupsRun<'a> {
     seed: u64,
     options: &'a SwarmOptions,
     rng: StdRng,
@@ -87,8 +87,8 @@ struct Run<'a> {
     transcript: Vec<String>,
 }
 
-impl Run<'_> {
-    fn new(seed: u64, options: &SwarmOptions) -> Run<'_> {
+impl GroupsRun<'_> {
+    fn new(seed: u64, options: &SwarmOptions) -> GroupsRun<'_> {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut plan = Plan::draw(&mut rng, seed);
         let groups = match options.groups {
@@ -105,7 +105,7 @@ impl Run<'_> {
         let count = options.nodes.unwrap_or(rng.random_range(3..=maximum));
         let nodes = Nodes::draw(count, groups, &plan, &mut rng);
         let silent_after_ms = 2 * Timing::default().election_max_ms;
-        Run {
+        GroupsRun {
             timeouts: Timeouts { tick_ms: STEP_MS, silent_after_ms, dead_after_ms: 1000 * rng.random_range(1..=4) },
             controllers: BTreeMap::new(),
             frozen: Vec::new(),

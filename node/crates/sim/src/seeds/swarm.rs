@@ -71,7 +71,7 @@ pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
 
 /// Like [`run_seed`], with an observer. When the observer leaves, this panics with [`ObserverLeft`].
 pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Observer>) -> Outcome {
-    let mut run = match Run::new(seed, options) {
+    let mut run = match SeedRun::new(seed, options) {
         Ok(run) => run,
         Err(violation) => {
             let (counts, transcript) = (Counts::default(), Vec::new());
@@ -100,7 +100,7 @@ pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Ob
     Outcome { seed, counts, violation, transcript }
 }
 
-struct Run<'a> {
+struct SeedRun<'a> {
     seed: u64,
     options: &'a SwarmOptions,
     rng: StdRng,
@@ -114,8 +114,8 @@ struct Run<'a> {
     transcript: Vec<String>,
 }
 
-impl Run<'_> {
-    fn new(seed: u64, options: &SwarmOptions) -> Result<Run<'_>, Violation> {
+impl SeedRun<'_> {
+    fn new(seed: u64, options: &SwarmOptions) -> Result<SeedRun<'_>, Violation> {
         let mut rng = StdRng::seed_from_u64(seed);
         let plan = Plan::draw(&mut rng, seed);
         let nodes = options.nodes.unwrap_or_else(|| rng.random_range(3..=7));
@@ -124,7 +124,7 @@ impl Run<'_> {
         let (counts, transcript) = (Counts::default(), Vec::new());
         let watchers = Watchers::of(seed);
         let workload = Workload::new(seed, watchers.is_none());
-        Ok(Run { seed, options, rng, schedule, plan, cluster, workload, watchers, counts, transcript })
+        Ok(SeedRun { seed, options, rng, schedule, plan, cluster, workload, watchers, counts, transcript })
     }
 
     fn phases(&mut self) -> Result<(), Violation> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use raftdeck_cross_group::{Host as _, Kind, PeerError, serve};
-use raftdeck_jobs::{JobId, Parcel};
+use raftdeck_jobs::{JobId, OutboxBatch};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::{ClientError, Revived},
@@ -54,15 +54,17 @@ pub(super) fn prediction(
     forwarder.request(group, Some(caller), Method::Inquiry, &pack(&(Kind::WrappedPrediction, call.encode_to_vec())))
 }
 
-/// Sends a parcel in the form of release 0.2.0, which keeps no results and no events.
+/// Sends a batch in the form of release 0.2.0, which keeps no results and no events.
 pub(super) async fn deliver(
     forwarder: &Forwarder,
     to: GroupId,
-    parcel: &Parcel,
+    batch: &OutboxBatch,
     refusal: Status,
     timeout: Duration,
 ) -> Result<(), Status> {
-    let (Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _)) = parcel else {
+    let (OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) | OutboxBatch::Results(messages, _)) =
+        batch
+    else {
         return Err(refusal);
     };
     let request = wire::DeliverRequest { messages: pack(messages).into() };
@@ -72,9 +74,9 @@ pub(super) async fn deliver(
 /// The other end of [`deliver`].
 pub(crate) async fn receive(forwarder: &Forwarder, request: &wire::DeliverRequest) -> Result<(), Status> {
     let messages = decode(&request.messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let parcel = Parcel::Commands(messages);
-    let to = parcel.to(forwarder.router.count() as u64).ok_or_else(misaddressed)?;
-    serve(forwarder, GroupId(to), None, Receive(parcel)).await
+    let batch = OutboxBatch::Commands(messages);
+    let to = batch.to(forwarder.router.count() as u64).ok_or_else(misaddressed)?;
+    serve(forwarder, GroupId(to), None, Receive(batch)).await
 }
 
 /// Finds the dependents as the client of such a release does.

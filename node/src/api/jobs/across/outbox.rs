@@ -1,10 +1,10 @@
-//! Carries parcels from the outbox of one group to the log of another. `node/crates/jobs/src/leader/courier.rs` decides what is sent.
+//! Carries batches from the outbox of one group to the log of another. `node/crates/jobs/src/leader/outbox_sender.rs` decides what is sent.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use raftdeck_cross_group::{LocalGroup as _, PeerError, ask};
-use raftdeck_jobs::{Courier, Parcel, REMIND_EVERY_MS};
+use raftdeck_jobs::{OutboxBatch, OutboxSender, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -19,28 +19,28 @@ const LOOK_AFTER: Duration = Duration::from_millis(20);
 /// Pause after a delivery has failed.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The sender of the parcels of one group.
+/// The sender of the batches of one group.
 pub(crate) struct Outbox {
     pub(crate) group: Arc<Group>,
     pub(crate) forwarder: Forwarder,
 }
 
 impl Outbox {
-    /// Sends the parcels of this group whenever this node leads it. Ends with the node.
+    /// Sends the batches of this group whenever this node leads it. Ends with the node.
     pub(crate) async fn send_forever(self) {
         let mut replica_state = self.group.handle().replica_state();
         let mut leadership = self.group.handle().leadership();
         let started = Instant::now();
         let groups = self.group.group_count() as u64;
         let mut deliveries = FuturesUnordered::new();
-        let mut courier = Courier::default();
+        let mut sender = OutboxSender::default();
         loop {
             if replica_state.borrow_and_update().leads {
                 let now_ms = started.elapsed().as_millis() as u64;
-                let query = self.group.read_jobs(move |jobs, _| (courier.take(jobs, groups, now_ms), courier));
-                let Ok((parcels, changed)) = query.await else { return };
-                courier = changed;
-                deliveries.extend(parcels.into_iter().map(|(to, parcel)| self.deliver(GroupId(to), parcel)));
+                let query = self.group.read_jobs(move |jobs, _| (sender.take(jobs, groups, now_ms), sender));
+                let Ok((batches, changed)) = query.await else { return };
+                sender = changed;
+                deliveries.extend(batches.into_iter().map(|(to, batch)| self.deliver(GroupId(to), batch)));
             }
             let changed = async {
                 let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), replica_state.changed()).await;
@@ -50,7 +50,7 @@ impl Outbox {
                 leads
             };
             tokio::select! {
-                Some(to) = deliveries.next() => courier.ended(to),
+                Some(to) = deliveries.next() => sender.ended(to),
                 changed = changed => if changed.is_err() {
                     return;
                 },
@@ -58,10 +58,10 @@ impl Outbox {
         }
     }
 
-    async fn deliver(&self, to: GroupId, parcel: Parcel) -> u64 {
+    async fn deliver(&self, to: GroupId, batch: OutboxBatch) -> u64 {
         let delivery = async {
-            send_parcel(&self.forwarder, to, &parcel, CHANGE_MAX).await?;
-            match parcel.receipt() {
+            send_batch(&self.forwarder, to, &batch, CHANGE_MAX).await?;
+            match batch.receipt() {
                 Some(receipt) => self.group.propose_own(receipt).await.map(drop),
                 None => Ok(()),
             }
@@ -74,15 +74,15 @@ impl Outbox {
     }
 }
 
-/// Returns when the receiver has committed the parcel. The timeout is that for the default timing.
-pub(crate) async fn send_parcel(
+/// Returns when the receiver has committed the batch. The timeout is that for the default timing.
+pub(crate) async fn send_batch(
     forwarder: &Forwarder,
     to: GroupId,
-    parcel: &Parcel,
+    batch: &OutboxBatch,
     timeout: Duration,
 ) -> Result<(), Status> {
-    match ask(forwarder, to, None, &Receive(parcel.clone()), timeout).await {
-        Err(PeerError::OlderPeer(refusal)) => older_peers::deliver(forwarder, to, parcel, refusal, timeout).await,
+    match ask(forwarder, to, None, &Receive(batch.clone()), timeout).await {
+        Err(PeerError::OlderPeer(refusal)) => older_peers::deliver(forwarder, to, batch, refusal, timeout).await,
         received => Ok(received?),
     }
 }

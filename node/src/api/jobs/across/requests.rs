@@ -1,7 +1,7 @@
 //! Requests that only add an entry to the log of a group.
 
 use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerRequest};
-use raftdeck_jobs::{MESSAGES_MAX, Name, Op, Parcel, Relay, Reply, SessionId};
+use raftdeck_jobs::{MESSAGES_MAX, Name, Op, OutboxBatch, Relay, Reply, SessionId};
 use raftdeck_replica::group;
 use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::{Note, Outcome};
@@ -43,9 +43,9 @@ impl PeerRequest for KeepEvent {
     }
 }
 
-/// Executes a parcel from the outbox of another group.
+/// Executes a batch from the outbox of another group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Receive(pub(super) Parcel);
+pub(super) struct Receive(pub(super) OutboxBatch);
 
 impl PeerRequest for Receive {
     const KIND: Kind = Kind::Receive;
@@ -54,14 +54,14 @@ impl PeerRequest for Receive {
     type Reply = ();
 
     async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
-        let Receive(parcel) = self;
-        if parcel.to(host.group_count() as u64) != Some(group.id().0) {
+        let Receive(batch) = self;
+        if batch.to(host.group_count() as u64) != Some(group.id().0) {
             return Err(misaddressed());
         }
         group.read_barrier(0).await?;
-        let mut left = Some(parcel);
-        while let Some(parcel) = left {
-            let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(parcel, applied)).await?;
+        let mut left = Some(batch);
+        while let Some(batch) = left {
+            let mut arrival = group.read_jobs(move |jobs, applied| jobs.arrival(batch, applied)).await?;
             arrival.lookups = group.completed(std::mem::take(&mut arrival.lookups)).await?;
             let op;
             (op, left) = arrival.op();

@@ -112,7 +112,7 @@ impl Operation {
         if rows.iter().any(|row| row.objects.is_empty()) {
             return Err(format!("{} needs the id of each row, and one is not known", self.verb).into());
         }
-        let are_held = rows.iter().all(|row| row.is_held);
+        let are_held = rows.iter().all(|row| row.is_paused);
         let name = match self.inverse {
             Some(inverse) if are_held => inverse,
             _ => self.verb,

@@ -38,7 +38,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
         .field("worker, error", remarks(job))
         .of(ObjectId::Job(job.id))
         .leading_to(similar)
-        .held(job.state() == wire::JobState::Suspended)
+        .paused(job.state() == wire::JobState::Suspended)
         .argument("state", Some(job_state(job.state)))
         .argument("handler", Some(&job.handler))
         .argument("queue", Some(&job.queue))

@@ -24,7 +24,7 @@ pub struct Row {
     /// The jobs that a jump from it shows.
     pub jobs: Option<Query>,
     /// Its object is paused, suspended, quiet or draining, so an action that toggles this undoes it.
-    pub is_held: bool,
+    pub is_paused: bool,
     pub fields: Vec<(&'static str, Value, Tone)>,
     /// Texts for forms and filters, unchanged. `y` copies `copy` or `command` in the list, and `content` on the page.
     arguments: Vec<(&'static str, String)>,
@@ -44,8 +44,8 @@ impl Row {
         Row { jobs: Some(jobs), ..self }
     }
 
-    pub fn held(self, is_held: bool) -> Row {
-        Row { is_held, ..self }
+    pub fn paused(self, is_paused: bool) -> Row {
+        Row { is_paused, ..self }
     }
 
     pub fn toned(mut self, name: &'static str, value: impl Into<Value>, tone: Tone) -> Row {

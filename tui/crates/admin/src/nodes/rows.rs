@@ -102,7 +102,7 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
         .field("running jobs", status.executing)
         .toned("faults", faults.join(", "), Tone::Warn)
         .toned("problems", problems.join("\n"), Tone::Bad)
-        .held(is_draining)
+        .paused(is_draining)
 }
 
 /// Returns its row together with the state of its replica.

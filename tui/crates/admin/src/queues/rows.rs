@@ -181,7 +181,7 @@ impl Queue {
         let mut row = Row::new(&self.name)
             .of(ObjectId::Queue(self.name.clone()))
             .leading_to(Query::default().in_queues([self.name.as_str()]))
-            .held(all.paused)
+            .paused(all.paused)
             .name("queue", &self.name)
             .field("group", groups);
         for (title, state, tone) in [
@@ -279,7 +279,7 @@ pub fn table(queues: &[Queue], columns: Option<usize>) -> String {
     let row = |queue: &Queue| {
         let mut row = queue.row();
         row.set("queue", queue.label(&Vec::from_iter(queue.parts.keys().copied())));
-        if row.is_held {
+        if row.is_paused {
             row.set("paused", "yes".to_owned());
         }
         row

@@ -45,7 +45,7 @@ struct Known {
 
 /// How far the clients are, to run some lines of a scenario again.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Mark {
+pub(super) struct ClientsCheckpoint {
     requests: usize,
     leases: Leases,
 }
@@ -94,13 +94,13 @@ impl Clients {
         Clients { runtime, credentials, known, sent, requests, calls, nodes, running, ended }
     }
 
-    pub(super) fn mark(&self) -> Mark {
-        Mark { requests: self.requests.len(), leases: self.known().leases.clone() }
+    pub(super) fn mark(&self) -> ClientsCheckpoint {
+        ClientsCheckpoint { requests: self.requests.len(), leases: self.known().leases.clone() }
     }
 
     /// Forgets the requests after a mark, and returns the jobs that workers have claimed since. A late answer to such a request is
     /// not taken for that to a new one.
-    pub(super) fn go_back(&mut self, mark: &Mark) -> Vec<LeaseRef> {
+    pub(super) fn go_back(&mut self, mark: &ClientsCheckpoint) -> Vec<LeaseRef> {
         self.requests.truncate(mark.requests);
         let later = std::mem::replace(&mut self.known().leases, mark.leases.clone());
         let is_new = |(who, lease): &(String, Option<LeaseRef>)| mark.leases.get(who) != Some(lease);

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use raftdeck_jobs::JobState;
 use raftdeck_scenario::{
-    player::{Mark, Player},
+    player::{Checkpoint, Player},
     statement::{NodeAction, Statement},
     world::{Nodes, Stop, World as _},
 };
@@ -34,8 +34,8 @@ pub struct State {
     jobs: Option<u64>,
     /// The jobs a second of a client.
     load: u64,
-    clients: clients::Mark,
-    mark: Mark,
+    clients: clients::ClientsCheckpoint,
+    mark: Checkpoint,
 }
 
 impl State {

@@ -158,12 +158,12 @@ impl ForRows for Remove {
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct Run {
+pub struct RunNow {
     /// Name of the schedule
     name: String,
 }
 
-impl Change for Run {
+impl Change for RunNow {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
@@ -193,9 +193,9 @@ impl Change for Run {
     }
 }
 
-impl ForRows for Run {
+impl ForRows for RunNow {
     fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        Ok(Run { name: chosen.schedule()? })
+        Ok(RunNow { name: chosen.schedule()? })
     }
 
     fn arguments(&self) -> Vec<String> {

@@ -9,6 +9,6 @@ mod stored;
 
 pub use self::{
     add::Add,
-    change::{Backfill, Pause, Remove, Resume, Run},
+    change::{Backfill, Pause, Remove, Resume, RunNow},
     list::{History, List},
 };

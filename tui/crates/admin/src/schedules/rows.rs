@@ -94,7 +94,7 @@ pub fn schedule_row(status: &ScheduleStatus) -> Row {
         .field("overlap", schedule.overlap)
         .field("catch up", schedule.catch_up)
         .field("payload", row::Value::block(&job.payload))
-        .held(status.paused.is_some())
+        .paused(status.paused.is_some())
         .of(ObjectId::Schedule(schedule.name))
 }
 

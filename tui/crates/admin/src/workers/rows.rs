@@ -65,7 +65,7 @@ pub fn worker_row(worker: &Worker, now_ms: u64) -> Row {
         .field("handlers", worker.handlers.join(" "))
         .argument("handler", Some(worker.handlers.join(" ")))
         .leading_to(Query::default().in_states(&[JobState::Running]).held_by(&worker.name))
-        .held(worker.quiet)
+        .paused(worker.quiet)
         .of(ObjectId::Worker(worker.name.clone()))
 }
 

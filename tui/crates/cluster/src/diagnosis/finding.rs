@@ -91,14 +91,14 @@ impl Finding {
         self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
         self.own_severity = self.own_severity.max(other.own_severity);
         self.groups.extend(other.groups);
-        for witness in other.seen_from {
-            if !self.seen_from.contains(&witness) {
-                self.seen_from.push(witness);
+        for reporter in other.seen_from {
+            if !self.seen_from.contains(&reporter) {
+                self.seen_from.push(reporter);
             }
         }
     }
 
-    pub(super) fn of(problem: &Problem, node: String, witness: &str) -> Finding {
+    pub(super) fn of(problem: &Problem, node: String, reporter: &str) -> Finding {
         let kind = Kind::of(problem);
         let object = match kind {
             Kind::WorkerFailing => Object::Worker(clean(&problem.worker)),
@@ -117,7 +117,7 @@ impl Finding {
             _ => Object::Node(node.clone()),
         };
         // The leader only passes on what a member has said about its memory and its disk.
-        let is_own = witness == node || matches!(kind, Kind::Cause(ProblemCause::Memory) | Kind::WritesRefused);
+        let is_own = reporter == node || matches!(kind, Kind::Cause(ProblemCause::Memory) | Kind::WritesRefused);
         Finding {
             kind,
             object,
@@ -131,7 +131,7 @@ impl Finding {
             groups: (problem.group > 0).then_some(problem.group).into_iter().collect(),
             detail: clean(&problem.detail),
             since_ms: (problem.since_ms > 0).then_some(problem.since_ms),
-            seen_from: if is_own { Vec::new() } else { vec![witness.to_owned()] },
+            seen_from: if is_own { Vec::new() } else { vec![reporter.to_owned()] },
             effects: Vec::new(),
         }
     }

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use raftdeck_shared::wire::observation::What;
 
 use super::{
-    mark::{Mark, mark},
+    significance::{Significance, mark},
     thinning::{self, AROUND_SHOWN_MS, Candidate},
 };
 use crate::world::{
@@ -77,7 +77,7 @@ struct Kept {
     /// The time at which a world of the past takes it: not later than that of the next record.
     applied_at: Time,
     record: Record,
-    mark: Mark,
+    mark: Significance,
 }
 
 impl Kept {
@@ -180,8 +180,8 @@ impl History {
         let now_ms = record.at.run_ms;
         let broken = after.checks.broken.len();
         let mark = match mark(&record.fact) {
-            _ if broken > self.broken => Mark::Broken,
-            Mark::Turn if self.repeats_fault(&record) => Mark::Event,
+            _ if broken > self.broken => Significance::Broken,
+            Significance::Turn if self.repeats_fault(&record) => Significance::Event,
             mark => mark,
         };
         self.broken = broken;
@@ -346,7 +346,7 @@ impl History {
     }
 
     /// The next record at or after a position that fits, or the last one before it.
-    pub fn find(&self, position: u64, back: bool, fits: impl Fn(&Fact, Mark) -> bool) -> Option<u64> {
+    pub fn find(&self, position: u64, back: bool, fits: impl Fn(&Fact, Significance) -> bool) -> Option<u64> {
         let at = usize::try_from(position.clamp(self.first, self.end()) - self.first).ok()?;
         let fits = |at: &usize| fits(&self.records[*at].record.fact, self.records[*at].mark);
         let found = if back { (0..at).rev().find(fits) } else { (at..self.records.len()).find(fits) };
@@ -359,7 +359,7 @@ impl History {
     }
 
     /// The fact at a position, with its mark.
-    pub(super) fn fact(&self, position: u64) -> Option<(&Fact, Mark)> {
+    pub(super) fn fact(&self, position: u64) -> Option<(&Fact, Significance)> {
         self.at(position).map(|kept| (&kept.record.fact, kept.mark))
     }
 
@@ -516,11 +516,11 @@ mod tests {
         let (history, _) = History::of_records(
             acts.iter().enumerate().map(|(at, act)| record(at as u64, *act)).collect::<Vec<_>>().into_iter(),
         );
-        let turn = |_: &Fact, mark: Mark| mark >= Mark::Turn;
+        let turn = |_: &Fact, mark: Significance| mark >= Significance::Turn;
         assert_eq!(history.find(0, false, turn), Some(1));
         assert_eq!(history.find(2, false, turn), Some(4));
         assert_eq!(history.find(5, false, turn), None);
         assert_eq!(history.find(4, true, turn), Some(1));
-        assert_eq!(history.find(4, true, |_, mark| mark >= Mark::Event), Some(3));
+        assert_eq!(history.find(4, true, |_, mark| mark >= Significance::Event), Some(3));
     }
 }

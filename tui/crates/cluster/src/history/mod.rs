@@ -4,10 +4,10 @@
 //! continues on demand.
 
 pub mod facts;
-pub mod mark;
 mod old_recording;
 pub mod past;
 pub mod recording;
 pub mod replay;
+pub mod significance;
 pub mod simulation;
 mod thinning;

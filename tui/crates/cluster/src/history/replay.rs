@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_shared::wire::{MessageKind, Role, SentMessage, observation::What};
 
-use super::{facts::History, mark::Mark, simulation::observed};
+use super::{facts::History, significance::Significance, simulation::observed};
 use crate::world::{
     fact::{Fact, NodeMsg},
     messages::traffic::{self, Stretched},
@@ -116,7 +116,7 @@ impl Replay {
             let (fact, mark) = history.fact(position)?;
             let message = match fact {
                 Fact::Node(_, NodeMsg::Sent(message)) if self.is_new(message) => Some(*message),
-                _ if mark >= Mark::Turn && !is_fault(fact) => None,
+                _ if mark >= Significance::Turn && !is_fault(fact) => None,
                 _ if !has_messages && matches!(observed(fact), Some(What::VoteCast(vote)) if !vote.pre) => None,
                 _ => continue,
             };

@@ -8,20 +8,20 @@ use raftdeck_scenario::observer::{Ending, Observer};
 use raftdeck_shared::wire::{Role, observation::What};
 use raftdeck_text::{span_ms, tone::Tone};
 
-use super::mark::Mark;
+use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Record};
 
 /// A kind of record to stop at.
 #[derive(Clone, Copy, Debug)]
 pub struct Stop {
     pub name: &'static str,
-    pub fits: fn(&Fact, Mark) -> bool,
+    pub fits: fn(&Fact, Significance) -> bool,
 }
 
 impl Stop {
-    pub const OBSERVATION: Stop = Stop { name: "observation", fits: |_, mark| mark >= Mark::Seen };
-    pub const EVENT: Stop = Stop { name: "event", fits: |_, mark| mark >= Mark::Event };
-    pub const TURN: Stop = Stop { name: "fault or election", fits: |_, mark| mark >= Mark::Turn };
+    pub const OBSERVATION: Stop = Stop { name: "observation", fits: |_, mark| mark >= Significance::Seen };
+    pub const EVENT: Stop = Stop { name: "event", fits: |_, mark| mark >= Significance::Event };
+    pub const TURN: Stop = Stop { name: "fault or election", fits: |_, mark| mark >= Significance::Turn };
 
     pub const CAMPAIGN: Stop =
         Stop { name: "campaign", fits: |fact, _| becomes(fact, Role::PreCandidate) || becomes(fact, Role::Candidate) };
@@ -32,7 +32,7 @@ impl Stop {
         Stop { name: "leader", fits: |fact, _| becomes(fact, Role::Leader) },
         Stop { name: "commit", fits: |fact, _| matches!(observed(fact), Some(What::Committed(_))) },
         Stop { name: "fault", fits: |fact, _| is_fault(fact) },
-        Stop { name: "violation", fits: |_, mark| mark == Mark::Broken },
+        Stop { name: "violation", fits: |_, mark| mark == Significance::Broken },
         Stop::EVENT,
     ];
 }
@@ -79,7 +79,7 @@ impl Goal {
 }
 
 #[derive(Clone, Debug)]
-pub struct Run {
+pub struct SimulationProgress {
     pub of: Simulation,
     /// It has been simulated up to this time.
     pub upto_ms: u64,
@@ -88,9 +88,9 @@ pub struct Run {
     pub ending: Option<(Tone, String)>,
 }
 
-impl Run {
-    pub fn new(of: Simulation) -> Run {
-        Run { of, upto_ms: 0, goal: None, ending: None }
+impl SimulationProgress {
+    pub fn new(of: Simulation) -> SimulationProgress {
+        SimulationProgress { of, upto_ms: 0, goal: None, ending: None }
     }
 
     /// Sets the goal, unless the simulation has ended.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_shared::wire::observation::What;
 
-use super::mark::Mark;
+use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Slot};
 
 /// What is so close to a fault or an election belongs to it.
@@ -34,14 +34,14 @@ enum Worth {
 pub(super) struct Candidate<'a> {
     pub(super) at_ms: u64,
     pub(super) fact: &'a Fact,
-    pub(super) mark: Mark,
+    pub(super) mark: Significance,
     pub(super) bytes: usize,
 }
 
 /// Says of each fact whether it is dropped to free so many bytes. Faults, elections, members and changes of a connection never are.
 pub(super) fn choose(facts: &[Candidate<'_>], shown_ms: Option<u64>, mut excess_bytes: usize) -> Vec<bool> {
     let mut ranking = Ranking {
-        turns_ms: facts.iter().filter(|fact| fact.mark >= Mark::Turn).map(|fact| fact.at_ms).collect(),
+        turns_ms: facts.iter().filter(|fact| fact.mark >= Significance::Turn).map(|fact| fact.at_ms).collect(),
         shown_ms,
         last_periods: BTreeMap::new(),
     };
@@ -71,7 +71,7 @@ impl Ranking {
         let Candidate { at_ms, fact, mark, .. } = *candidate;
         let period = Some(at_ms / SPARSE_STATUS_MS);
         let own = match fact {
-            _ if mark >= Mark::Turn => return None,
+            _ if mark >= Significance::Turn => return None,
             Fact::Member { .. } | Fact::Moved { .. } | Fact::Group(_) => return None,
             Fact::Node(_, NodeMsg::Silent { .. } | NodeMsg::Heard) => return None,
             Fact::Node(slot, NodeMsg::Snapshot(_)) => {
@@ -86,7 +86,7 @@ impl Ranking {
             }
             Fact::Journal(_) => Worth::Sparse,
             Fact::Submit(..) => Worth::Event,
-            _ if mark == Mark::Event => Worth::Event,
+            _ if mark == Significance::Event => Worth::Event,
             _ => Worth::Routine,
         };
         let next_turn = self.turns_ms.partition_point(|turn_ms| turn_ms.saturating_add(AROUND_TURN_MS) < at_ms);

@@ -60,19 +60,19 @@ impl Checks {
         // All of the tail is compared each time, but counted as agreed once.
         let counted = before.map_or(0, |(_, commit)| commit);
         for (index, term) in s.tail.cells().filter(|(index, _)| index.0 <= s.commit) {
-            let (seen, witness) = *self.committed.entry(index).or_insert((term, s.id()));
+            let (seen, reporter) = *self.committed.entry(index).or_insert((term, s.id()));
             if seen != term {
-                self.found(format!("entry {index}: {seen} committed on {witness}, {term} on {}", s.name));
-            } else if witness != s.id() && index.0 > counted {
+                self.found(format!("entry {index}: {seen} committed on {reporter}, {term} on {}", s.name));
+            } else if reporter != s.id() && index.0 > counted {
                 self.entries_agreed += 1;
             }
         }
         if s.applied > 0 {
-            let (hash, witness) = *self.states.entry(s.applied).or_insert((s.state_hash, s.id()));
+            let (hash, reporter) = *self.states.entry(s.applied).or_insert((s.state_hash, s.id()));
             if hash != s.state_hash {
                 let (applied, other) = (s.applied, s.state_hash);
-                self.found(format!("state after {applied}: {hash:016x} on {witness}, {other:016x} on {}", s.name));
-            } else if witness != s.id() {
+                self.found(format!("state after {applied}: {hash:016x} on {reporter}, {other:016x} on {}", s.name));
+            } else if reporter != s.id() {
                 self.states_agreed += 1;
             }
         }

@@ -41,7 +41,7 @@ use self::{
         Events, Line, Stamp,
         event_text::Event,
         filter::Filter,
-        timeline::{Mark, Timeline},
+        timeline::{Timeline, TimelineEvent},
     },
     fact::{Fact, NodeMsg, Slot, Time},
     figures::Figures,
@@ -321,7 +321,7 @@ impl World {
             }
             Fact::Broken(evidence) => {
                 self.checks.found(evidence.clone());
-                self.timeline.mark(self.now.unix_ms, Mark::Broken);
+                self.timeline.mark(self.now.unix_ms, TimelineEvent::Broken);
                 self.note(Tone::Bad, format!("BROKEN: {evidence}"));
             }
         }
@@ -448,7 +448,7 @@ impl World {
             self.note(Tone::Plain, format!("console: {name} has left the cluster"));
             return;
         }
-        self.timeline.mark(self.now.unix_ms, Mark::Down);
+        self.timeline.mark(self.now.unix_ms, TimelineEvent::Down);
         self.note(Tone::Bad, format!("console: lost {name}: {why}"));
     }
 

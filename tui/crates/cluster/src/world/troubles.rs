@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use raftdeck_shared::ids::NodeId;
 
-use super::{World, events::timeline::Mark, node::Node};
+use super::{World, events::timeline::TimelineEvent, node::Node};
 
 const KEPT_MAX: usize = 100;
 
@@ -103,8 +103,8 @@ impl World {
         let mut began_ms = None;
         for (at_ms, mark) in self.timeline.marks().take_while(|(at_ms, _)| *at_ms < since_ms) {
             match (mark, began_ms) {
-                (Mark::Fault, _) => began_ms = Some(at_ms),
-                (Mark::Healed, Some(from_ms)) => {
+                (TimelineEvent::Fault, _) => began_ms = Some(at_ms),
+                (TimelineEvent::Healed, Some(from_ms)) => {
                     all.push(Trouble { cause: Cause::Fault, from_ms, until_ms: Some(at_ms) });
                     began_ms = None;
                 }

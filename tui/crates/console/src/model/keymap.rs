@@ -83,12 +83,12 @@ impl fmt::Display for Key {
 
 /// A row of the key table with its current keys.
 #[derive(Clone, Debug)]
-pub(crate) struct Row {
+pub(crate) struct BoundKeys {
     pub(crate) binding: &'static Binding,
     pub(crate) keys: Vec<Key>,
 }
 
-impl Row {
+impl BoundKeys {
     /// Returns the name of the first key; empty if the row has none.
     pub(crate) fn label(&self) -> String {
         self.keys.first().map(Key::to_string).unwrap_or_default()
@@ -101,33 +101,33 @@ impl Row {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Keymap {
-    pub(crate) rows: Vec<Row>,
+    pub(crate) rows: Vec<BoundKeys>,
 }
 
 impl Default for Keymap {
     fn default() -> Keymap {
         let keys = |binding: &Binding| binding.keys.iter().map(|k| Key::parse(k).expect("the table spells keys right"));
-        Keymap { rows: ALL.iter().map(|binding| Row { binding, keys: keys(binding).collect() }).collect() }
+        Keymap { rows: ALL.iter().map(|binding| BoundKeys { binding, keys: keys(binding).collect() }).collect() }
     }
 }
 
 impl Keymap {
-    pub(crate) fn named(&self, name: &str) -> Option<&Row> {
+    pub(crate) fn named(&self, name: &str) -> Option<&BoundKeys> {
         self.rows.iter().find(|row| row.binding.name == present_name(name))
     }
 
     /// Returns the first key of an action; empty if it has none.
     pub(crate) fn label(&self, name: &str) -> String {
-        self.named(name).map(Row::label).unwrap_or_default()
+        self.named(name).map(BoundKeys::label).unwrap_or_default()
     }
 
     /// Returns the row of a key in this place, whether or not it can be used now.
-    pub(crate) fn find(&self, event: &KeyEvent, place: Place) -> Option<&Row> {
+    pub(crate) fn find(&self, event: &KeyEvent, place: Place) -> Option<&BoundKeys> {
         self.of(event).find(|row| row.binding.when.holds(place))
     }
 
     /// Returns all rows of a key, in any place.
-    pub(crate) fn of(&self, event: &KeyEvent) -> impl Iterator<Item = &Row> {
+    pub(crate) fn of(&self, event: &KeyEvent) -> impl Iterator<Item = &BoundKeys> {
         let key = Key::of(event);
         self.rows.iter().filter(move |row| key.is_some_and(|key| row.keys.contains(&key)))
     }
@@ -164,7 +164,7 @@ impl Keymap {
         if places.is_empty() {
             return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
         }
-        let clash = |row: &Row| {
+        let clash = |row: &BoundKeys| {
             let key = keys.iter().find(|key| row.keys.contains(key)).filter(|_| row.binding.name != name);
             key.filter(|_| places.iter().any(|when| when.meets(row.binding.when)))
         };
@@ -195,7 +195,7 @@ impl Keymap {
 
     /// Returns all keys: their labels, and the name, the help and the place of what they do.
     pub(crate) fn table(&self, verbs: &Verbs) -> Vec<[String; 4]> {
-        let row = |row: &Row| {
+        let row = |row: &BoundKeys| {
             let Binding { name, help, when, action, .. } = row.binding;
             let off = if action.changes_cluster(verbs) { " (off with `--read-only`)" } else { "" };
             [row.labels(), (*name).to_owned(), format!("{help}{off}"), when.name().to_owned()]

@@ -5,7 +5,7 @@ use raftdeck_cluster::world::{
         event_text,
         filter::{Fields, Takes},
     },
-    messages::trace::{self, Row, with_acks},
+    messages::trace::{self, TraceStep, with_acks},
 };
 use raftdeck_shared::{describe::kind, ids::NodeId};
 
@@ -15,23 +15,25 @@ use super::Model;
 pub(crate) const FIELDS: Fields =
     &[("node", Takes::Text), ("term", Takes::Number), ("kind", Takes::Kind), ("index", Takes::Number)];
 
-pub(crate) fn rows(model: &Model) -> Vec<Row<'_>> {
+pub(crate) fn rows(model: &Model) -> Vec<TraceStep<'_>> {
     let world = model.shown();
     let hidden = &model.browse.hidden;
-    let lost = world.losses.kept.iter().filter(|lost| !hidden.contains(&lost.group())).map(Row::Lost);
-    let mut rows: Vec<Row<'_>> = world.trace().rows(hidden).flat_map(with_acks).chain(lost).collect();
+    let lost = world.losses.kept.iter().filter(|lost| !hidden.contains(&lost.group())).map(TraceStep::Lost);
+    let mut rows: Vec<TraceStep<'_>> = world.trace().rows(hidden).flat_map(with_acks).chain(lost).collect();
     rows.sort_by_key(|row| row.stamp());
     if let Some(filter) = model.filter() {
         let name = |id| world.name(id);
         rows.retain(|row| match row {
-            Row::Heard(o) | Row::Acks(o) => filter.wants(&event_text::text(o, &name), |field| match field {
-                "node" => Some(name(NodeId(o.node))),
-                "term" => Some(o.term.to_string()),
-                "kind" => o.what.as_ref().map(|what| kind(what).0.to_owned()),
-                "index" => trace::index(o).map(|index| index.to_string()),
-                _ => None,
-            }),
-            Row::Lost(lost) => filter.wants(&lost.sentence(&name), |field| match field {
+            TraceStep::Heard(o) | TraceStep::Acks(o) => {
+                filter.wants(&event_text::text(o, &name), |field| match field {
+                    "node" => Some(name(NodeId(o.node))),
+                    "term" => Some(o.term.to_string()),
+                    "kind" => o.what.as_ref().map(|what| kind(what).0.to_owned()),
+                    "index" => trace::index(o).map(|index| index.to_string()),
+                    _ => None,
+                })
+            }
+            TraceStep::Lost(lost) => filter.wants(&lost.sentence(&name), |field| match field {
                 "node" => Some(name(lost.from)),
                 "kind" => Some("lost".to_owned()),
                 _ => None,

@@ -34,7 +34,7 @@ use raftdeck_cluster::{
     history::{
         facts::History,
         past::Playback,
-        simulation::{Goal, Run},
+        simulation::{Goal, SimulationProgress},
     },
     world::{
         World,
@@ -249,7 +249,7 @@ pub(crate) enum Source {
     #[default]
     Cluster,
     Recording,
-    Simulation(Box<Run>),
+    Simulation(Box<SimulationProgress>),
 }
 
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! What each key does to the model, and the effects that it starts.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use raftdeck_cluster::world::{fact::Slot, messages::trace::Row};
+use raftdeck_cluster::world::{fact::Slot, messages::trace::TraceStep};
 use raftdeck_shared::{ids::NodeId, wire};
 
 use super::{
@@ -430,7 +430,7 @@ fn enter_on_a_message_selects_its_cause() {
     let rows = crate::model::messages::rows(&console.model).len();
     assert_eq!(rows, 5, "`a` hides appends and `w` hides jobs");
     console.keys("k");
-    let Row::Heard(vote) = crate::model::messages::rows(&console.model)[rows - 2] else {
+    let TraceStep::Heard(vote) = crate::model::messages::rows(&console.model)[rows - 2] else {
         panic!("the message was lost")
     };
     assert_eq!(vote.node, 4);

@@ -1,7 +1,7 @@
 //! Lost messages, replies to clients, and removed nodes.
 
 use crossterm::event::KeyCode;
-use raftdeck_cluster::world::messages::trace::Row;
+use raftdeck_cluster::world::messages::trace::TraceStep;
 use raftdeck_shared::wire::{
     self,
     jobs_changed::Event::{self, Claimed, Due, Submitted},
@@ -18,8 +18,8 @@ fn lost(console: &TestConsole) -> Vec<String> {
     let name = |id| console.model.live.name(id);
     let rows = messages::rows(&console.model).into_iter();
     let sentence = |row| match row {
-        Row::Lost(lost) => Some(lost.sentence(&name)),
-        Row::Heard(_) | Row::Acks(_) => None,
+        TraceStep::Lost(lost) => Some(lost.sentence(&name)),
+        TraceStep::Heard(_) | TraceStep::Acks(_) => None,
     };
     rows.filter_map(sentence).collect()
 }

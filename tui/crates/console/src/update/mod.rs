@@ -32,7 +32,7 @@ use crate::model::{
     Model, Source,
     bindings::{Action, When},
     is_too_small,
-    keymap::{self, Row},
+    keymap::{self, BoundKeys},
     msg::{ActId, Body, Effect, Msg},
     view::View,
 };
@@ -205,7 +205,7 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
         return act(model, row.binding.action);
     }
     // If the key works in several other places, name the nearest.
-    let far = |row: &&Row| (!row.binding.when.meets(When::In(place.view)), row.binding.when != When::Node);
+    let far = |row: &&BoundKeys| (!row.binding.when.meets(When::In(place.view)), row.binding.when != When::Node);
     if let Some(binding) = model.keys.of(event).min_by_key(far).map(|row| row.binding) {
         is_elsewhere(model, binding.name, binding.when);
     }

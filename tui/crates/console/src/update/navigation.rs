@@ -10,7 +10,7 @@ use raftdeck_cluster::world::{
     fact::Slot,
     messages::{
         lost::{Loss, Lost},
-        trace::Row,
+        trace::TraceStep,
     },
 };
 use raftdeck_shared::ids::Index;
@@ -198,9 +198,9 @@ fn cause(model: &mut Model) -> Result<(), String> {
         None => rows.last(),
     };
     let cause = chosen.and_then(|row| match row {
-        Row::Heard(o) | Row::Acks(o) => model.shown().trace().cause(o),
-        Row::Lost(Lost { what: Loss::Request(asked), .. }) => Some(asked),
-        Row::Lost(_) => None,
+        TraceStep::Heard(o) | TraceStep::Acks(o) => model.shown().trace().cause(o),
+        TraceStep::Lost(Lost { what: Loss::Request(asked), .. }) => Some(asked),
+        TraceStep::Lost(_) => None,
     });
     let cause = cause.map(|cause| Stamp::of(cause)).ok_or("no cause was observed for this message")?;
     model.browse.hidden.clear();

@@ -9,7 +9,7 @@
 use crossterm::event::{KeyCode, KeyEvent};
 
 use super::{actions, command_line, commands, fuzzy};
-use crate::model::{Dialog, Model, Palette, bindings::When, keymap::Row, msg::Effect, text_field::Field};
+use crate::model::{Dialog, Model, Palette, bindings::When, keymap::BoundKeys, msg::Effect, text_field::Field};
 
 /// After `:`, these are the verbs of the command line, and not the keys of the same names.
 const VERBS_FIRST: [&str; 3] = ["up", "down", "suspend"];
@@ -72,7 +72,7 @@ fn find(typed: &str, entry: &Entry<'_>) -> Option<Match> {
 pub(crate) struct Entry<'a> {
     pub(crate) name: &'a str,
     pub(crate) help: String,
-    pub(crate) row: Option<&'a Row>,
+    pub(crate) row: Option<&'a BoundKeys>,
 }
 
 /// Returns the entries that match the typed text, best first. Those that are not allowed are left out.

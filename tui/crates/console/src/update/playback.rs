@@ -7,7 +7,7 @@ use raftdeck_cluster::{
     history::{
         facts::History,
         past::Playback,
-        simulation::{Goal, Run, Simulation, Stop, Stretch},
+        simulation::{Goal, Simulation, SimulationProgress, Stop, Stretch},
     },
     world::{World, fact::Record},
 };
@@ -60,7 +60,7 @@ pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: 
     model.skin.zone = Zone::Utc; // Its time of the day is the time since its start.
     model.live = World::default();
     model.history = History::of_simulation(model.live.clone());
-    model.source = Source::Simulation(Box::new(Run::new(simulation)));
+    model.source = Source::Simulation(Box::new(SimulationProgress::new(simulation)));
     take(model, first);
     to(model, 0);
 }

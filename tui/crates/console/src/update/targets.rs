@@ -35,7 +35,7 @@ pub(crate) fn rows(model: &Model) -> Result<Vec<Row>, String> {
     }
     if listing.is_all_marked {
         let query = model.filter().ok_or("the filter of the marked jobs is gone")?.query.clone();
-        return Ok(vec![Row::default().held(query.states() == [JobState::Suspended]).of(ObjectId::Jobs(query))]);
+        return Ok(vec![Row::default().paused(query.states() == [JobState::Suspended]).of(ObjectId::Jobs(query))]);
     }
     // An object may have changed since it was marked.
     let mut marks = listing.marks.clone();

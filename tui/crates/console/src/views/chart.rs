@@ -11,7 +11,7 @@ use raftdeck_cluster::{
     health::quorum::Voters,
     world::{
         fact::Slot,
-        messages::trace::{Answered, Row, acks},
+        messages::trace::{Answered, TraceStep, acks},
         node::Node,
         overview::Overview,
     },
@@ -53,15 +53,15 @@ impl<'a> Chart<'a> {
     pub(super) fn new(
         model: &'a Model,
         overview: &'a Overview,
-        rows: &[Row<'_>],
+        rows: &[TraceStep<'_>],
         has_clients: bool,
         width: usize,
     ) -> Self {
         let (clients, room) = (usize::from(has_clients), width.saturating_sub(STAMP + 2));
         let world = model.shown();
-        let ends = |row: &Row<'_>| match row {
-            Row::Heard(o) | Row::Acks(o) => [Some(NodeId(o.node)), world.trace().sender(o)],
-            Row::Lost(lost) => [Some(lost.from), Some(lost.to)],
+        let ends = |row: &TraceStep<'_>| match row {
+            TraceStep::Heard(o) | TraceStep::Acks(o) => [Some(NodeId(o.node)), world.trace().sender(o)],
+            TraceStep::Lost(lost) => [Some(lost.from), Some(lost.to)],
         };
         let mut nodes: Vec<(usize, &Node)> = world.nodes.iter().enumerate().collect();
         let lanes = (room / LANE_MIN).max(1 + clients) - clients;
@@ -117,11 +117,11 @@ impl<'a> Chart<'a> {
 
     /// Returns the text of a row, and the lanes between which its arrow is drawn. Without the second lane, there is nothing to
     /// draw.
-    fn arrow(&self, model: &Model, row: Row<'_>) -> (String, Tone, Option<usize>, Option<usize>) {
+    fn arrow(&self, model: &Model, row: TraceStep<'_>) -> (String, Tone, Option<usize>, Option<usize>) {
         let trace = model.shown().trace();
         let o = match row {
-            Row::Lost(lost) => return (lost.word(), Tone::Bad, self.of(lost.from), self.of(lost.to)),
-            Row::Heard(o) | Row::Acks(o) => o,
+            TraceStep::Lost(lost) => return (lost.word(), Tone::Bad, self.of(lost.from), self.of(lost.to)),
+            TraceStep::Heard(o) | TraceStep::Acks(o) => o,
         };
         let (text, tone) = self.label(o);
         let Some(own) = self.of(NodeId(o.node)) else { return (text, tone, None, None) };
@@ -190,7 +190,7 @@ impl<'a> Chart<'a> {
     }
 
     /// Draws a row into the first row of the canvas.
-    pub(super) fn row(&self, model: &Model, shown: Row<'_>, canvas: &mut Canvas<'_>) {
+    pub(super) fn row(&self, model: &Model, shown: TraceStep<'_>, canvas: &mut Canvas<'_>) {
         let glyphs = &model.skin.glyphs;
         canvas.text(0, Tone::Dim, &model.skin.zone.stamp(shown.stamp().at_ms));
         let (text, tone, from, to) = self.arrow(model, shown);
@@ -201,7 +201,7 @@ impl<'a> Chart<'a> {
         for lane in 0..self.lanes() {
             canvas.text_at(self.middle(lane), 0, Tone::Dim, glyphs.bar);
         }
-        if let Row::Acks(o) = shown {
+        if let TraceStep::Acks(o) = shown {
             self.acks(model, acks(o), to, canvas);
             return;
         }
@@ -220,7 +220,7 @@ impl<'a> Chart<'a> {
         canvas.text_at(left, 0, Tone::Dim, &glyphs.shaft.repeat(room));
         canvas.text_at(from, 0, Tone::Plain, glyphs.live);
         let head = if to > from { glyphs.right } else { glyphs.left };
-        let is_lost = matches!(shown, Row::Lost(_));
+        let is_lost = matches!(shown, TraceStep::Lost(_));
         canvas.text_at(to, 0, tone, if is_lost { glyphs.cut } else { head });
         // In a narrow lane, keep the answer of `vote: yes` and the entry of `append 7`, but the beginning of a loss.
         let text =

@@ -2,7 +2,7 @@
 //! to the new leader's first commit.
 
 use raftdeck_cluster::world::{
-    messages::{lost::Loss, trace::Row, votes::Election},
+    messages::{lost::Loss, trace::TraceStep, votes::Election},
     node::Node,
     overview::Overview,
 };
@@ -149,16 +149,18 @@ fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas:
         term == election.term.0 && (is_pre || !election.pre)
     };
     let lost = world.losses.kept.iter().filter(|lost| lost.stamp >= election.begun());
-    rows.extend(lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if is_of(request))).map(Row::Lost));
+    rows.extend(
+        lost.filter(|lost| matches!(&lost.what, Loss::Request(request) if is_of(request))).map(TraceStep::Lost),
+    );
     rows.sort_by_key(|row| row.stamp());
     if rows.len() > room && !election.pre {
-        let is_pre_vote = |row: &Row<'_>| match row {
-            Row::Heard(o) => match &o.what {
+        let is_pre_vote = |row: &TraceStep<'_>| match row {
+            TraceStep::Heard(o) => match &o.what {
                 Some(What::VoteCast(vote)) => vote.pre,
                 _ => o.new_role() == Some(Role::PreCandidate),
             },
-            Row::Lost(lost) => matches!(&lost.what, Loss::Request(o) if o.new_role() == Some(Role::PreCandidate)),
-            Row::Acks(_) => false,
+            TraceStep::Lost(lost) => matches!(&lost.what, Loss::Request(o) if o.new_role() == Some(Role::PreCandidate)),
+            TraceStep::Acks(_) => false,
         };
         rows.retain(|row| !is_pre_vote(row));
     }

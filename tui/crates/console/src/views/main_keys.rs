@@ -1,16 +1,17 @@
 //! The keys that matter most in the current place, in the order of their importance. The footer and the help both show this list.
 
+use raftdeck_cluster::world::fact::Slot;
+
 use crate::{
     lists::nodes::{KILL, RESTART, TIMEOUT},
     model::{
         Model, Source,
         bindings::{Action, Direction, Place, When},
-        keymap::Row,
+        keymap::BoundKeys,
         section::Tab,
         view::{Pane, View},
     },
 };
-use raftdeck_cluster::world::fact::Slot;
 
 /// With the cluster's clock at hand, these come first.
 const FIRST_WITH_CLOCK: [&str; 8] = ["pause", "event-on", "kill", "restart", "cut", "submit", "write-x", "read-x"];
@@ -30,7 +31,7 @@ impl MainKey {
         matches!(self.word, Some("help" | "quit"))
     }
 
-    pub(super) fn of(row: &Row, word: Option<&'static str>) -> MainKey {
+    pub(super) fn of(row: &BoundKeys, word: Option<&'static str>) -> MainKey {
         MainKey { name: row.binding.name, label: row.label(), word, help: row.binding.help.to_owned() }
     }
 }
@@ -59,7 +60,7 @@ pub(super) fn has_clock(model: &Model) -> bool {
 /// Returns the keys that have a word for the footer, are allowed, and have an effect here.
 fn of_the_present(model: &Model) -> Vec<MainKey> {
     let place = model.place();
-    let is_main = |Row { binding, keys }: &&Row| {
+    let is_main = |BoundKeys { binding, keys }: &&BoundKeys| {
         binding.footer.is_some()
             && !keys.is_empty()
             && binding.when.holds(place)
@@ -74,7 +75,7 @@ fn of_the_present(model: &Model) -> Vec<MainKey> {
 }
 
 /// Returns the word of a key in the footer. The overview and the picture leave their rarer keys to the help.
-fn word(model: &Model, row: &Row) -> Option<&'static str> {
+fn word(model: &Model, row: &BoundKeys) -> Option<&'static str> {
     let is_selected_up = model.live.node(Slot(model.cursor)).is_some_and(|node| node.live());
     match row.binding.action {
         Action::Stage if model.is_stage() => Some("overview"),

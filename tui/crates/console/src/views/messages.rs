@@ -4,7 +4,7 @@ use raftdeck_cluster::world::{
     events::{Stamp, event_text, hidden::Hidden, shown},
     messages::{
         lost::Loss,
-        trace::{Row, acks},
+        trace::{TraceStep, acks},
     },
     overview::Overview,
 };
@@ -69,11 +69,11 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
 }
 
-fn details(model: &Model, shown: Row<'_>, mut canvas: Canvas<'_>) {
+fn details(model: &Model, shown: TraceStep<'_>, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     let name = |id| world.name(id);
     let (what, origin, cause) = match shown {
-        Row::Heard(o) | Row::Acks(o) => {
+        TraceStep::Heard(o) | TraceStep::Acks(o) => {
             let message = |id| format!("message {} of {}", o.message_id, name(id));
             let from = world.trace().sender(o).map_or("by itself".into(), message);
             let origin = format!("{from}, in term {}", o.term);
@@ -82,7 +82,7 @@ fn details(model: &Model, shown: Row<'_>, mut canvas: Canvas<'_>) {
             let text = event_text::text(o, &name);
             (format!("{text}{why}{}", on_disk.join(" ")), origin, world.trace().cause(o))
         }
-        Row::Lost(lost) => match &lost.what {
+        TraceStep::Lost(lost) => match &lost.what {
             Loss::Request(asked) => (lost.sentence(&name), "no answer within a second".into(), Some(asked)),
             Loss::Dropped { .. } => (lost.sentence(&name), "counted by the fault at the sender".into(), None),
         },

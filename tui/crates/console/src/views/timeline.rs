@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use raftdeck_cluster::world::events::timeline::{Mark, Timeline};
+use raftdeck_cluster::world::events::timeline::{Timeline, TimelineEvent};
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::Rect;
 
@@ -23,15 +23,15 @@ fn column(at_ms: u64, span: &RangeInclusive<u64>, cells: usize) -> usize {
     (share * cells.saturating_sub(1) as f64) as usize
 }
 
-fn label(model: &Model, mark: Mark) -> (Tone, String) {
+fn label(model: &Model, mark: TimelineEvent) -> (Tone, String) {
     let glyphs = &model.skin.glyphs;
     match mark {
-        Mark::Down => (Tone::Warn, format!("{} down", glyphs.down)),
-        Mark::Fault => (Tone::Warn, format!("{} fault", glyphs.cross)),
-        Mark::Broken => (Tone::Bad, format!("{} BROKEN", glyphs.down)),
-        Mark::Elected(term) => (Tone::Term(term.0), format!("{} term {}", glyphs.leader, term.0)),
-        Mark::Healed => (Tone::Plain, "healed".into()),
-        Mark::Restarted => (Tone::Plain, "restart".into()),
+        TimelineEvent::Down => (Tone::Warn, format!("{} down", glyphs.down)),
+        TimelineEvent::Fault => (Tone::Warn, format!("{} fault", glyphs.cross)),
+        TimelineEvent::Broken => (Tone::Bad, format!("{} BROKEN", glyphs.down)),
+        TimelineEvent::Elected(term) => (Tone::Term(term.0), format!("{} term {}", glyphs.leader, term.0)),
+        TimelineEvent::Healed => (Tone::Plain, "healed".into()),
+        TimelineEvent::Restarted => (Tone::Plain, "restart".into()),
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn draw_marks(model: &Model, timeline: &Timeline, span: &RangeInclusi
     let mut free_cells = canvas.width();
     let mut later = None;
     for (at_ms, mark) in timeline.marks().rev().filter(|(at_ms, _)| span.contains(at_ms)) {
-        if canvas.width() < WIDTH_WITH_REPAIRS && matches!(mark, Mark::Healed | Mark::Restarted) {
+        if canvas.width() < WIDTH_WITH_REPAIRS && matches!(mark, TimelineEvent::Healed | TimelineEvent::Restarted) {
             continue;
         }
         let (tone, text) = label(model, mark);

@@ -303,9 +303,11 @@ pub(crate) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus
 
 /// Returns false if the budget ran out first.
 fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result<bool> {
-    type Row = (i64, Option<String>, Option<u8>, i64, i64);
+    type PurgeColumns = (i64, Option<String>, Option<u8>, i64, i64);
     let first = "select id, queue, state, before_ms, after_seq from purges where queue is not '' order by id limit 1";
-    while let Some((id, queue, state, before_ms, after_seq)) = tx.first_row(first, [], |row| Row::try_from(row))? {
+    while let Some((id, queue, state, before_ms, after_seq)) =
+        tx.first_row(first, [], |row| PurgeColumns::try_from(row))?
+    {
         let matches =
             &|q: &str, s| queue.as_ref().is_none_or(|queue| queue == q) && state.is_none_or(|state| state == s);
         let mut sweep = Sweep { after_seq, matches, before_ms, through_seq: 0, surplus: 0 };

@@ -2,7 +2,7 @@
 //!
 //! SQLite can lose committed transactions without reporting an error. The mark makes that visible when the node starts.
 //!
-//! After a write of the log, the mark is written too, and synced with a short delay ([`Mark::sync`]): an acknowledgement
+//! After a write of the log, the mark is written too, and synced with a short delay ([`DurableWatermark::sync`]): an acknowledgement
 //! needs one flush, not two. Only a change of term or vote, and a truncation, wait for the mark. A truncation lowers the
 //! mark first, to the last entry that stays, and then removes entries. So at every moment the log reaches at least as
 //! far as the newest readable slot says; a log that does not has lost something that was acknowledged.
@@ -129,7 +129,7 @@ impl MarkFile for FileMark {
 
 /// A mark that is open.
 #[derive(Debug)]
-pub struct Mark {
+pub struct DurableWatermark {
     file: Box<dyn MarkFile>,
     slots: Mutex<Slots>,
     /// Held during a sync. One that is asked for meanwhile comes after it.
@@ -180,8 +180,8 @@ impl LogEnd {
     }
 }
 
-impl Mark {
-    pub(crate) fn open(file: Box<dyn MarkFile>, groups: usize) -> Result<(Mark, Reading), StorageError> {
+impl DurableWatermark {
+    pub(crate) fn open(file: Box<dyn MarkFile>, groups: usize) -> Result<(DurableWatermark, Reading), StorageError> {
         let error = StorageError::io("mark");
         let bytes = file.read().map_err(&error)?;
         let (synced, counter, reading) = match newest_slot(&bytes, groups) {
@@ -195,10 +195,10 @@ impl Mark {
             None => (0, 0, Reading::Unreadable),
         };
         let slots = Slots { counter, synced, writing: (synced + 1) % SLOTS, is_dirty: false, has_failed: false };
-        Ok((Mark { file, slots: Mutex::new(slots), syncing: Mutex::new(()) }, reading))
+        Ok((DurableWatermark { file, slots: Mutex::new(slots), syncing: Mutex::new(()) }, reading))
     }
 
-    /// Writes the mark. It survives the end of the process; [`Mark::sync`] makes it survive a power failure.
+    /// Writes the mark. It survives the end of the process; [`DurableWatermark::sync`] makes it survive a power failure.
     pub(crate) fn set(&self, ends: &[LogEnd]) -> Result<(), StorageError> {
         let mut slots = self.slots();
         slots.counter += 1;
@@ -332,7 +332,7 @@ mod tests {
     fn a_mark_can_be_read_again_and_locks_its_directory() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("mark");
-        let open = || Mark::open(Box::new(FileMark::open(&path).unwrap()), 1).unwrap();
+        let open = || DurableWatermark::open(Box::new(FileMark::open(&path).unwrap()), 1).unwrap();
         assert_eq!(open().1, Reading::Absent);
         for last in 1..=4 {
             let (mark, _) = open();
@@ -351,7 +351,7 @@ mod tests {
             let content = encode(last, 1, &end(last));
             bytes[slot * PAGE_BYTES..][..content.len()].copy_from_slice(&content);
         }
-        let reading = |bytes: &[u8]| Mark::open(Box::new(Mutex::new(bytes.to_vec())), 1).unwrap().1;
+        let reading = |bytes: &[u8]| DurableWatermark::open(Box::new(Mutex::new(bytes.to_vec())), 1).unwrap().1;
         for bit in 0..(BODY_BYTES + 4) * 8 {
             let mut bytes = bytes.clone();
             for (slot, left) in
@@ -366,7 +366,7 @@ mod tests {
     /// The newest mark is synced while two others are written: a power failure that tears both leaves the first.
     #[test]
     fn the_synced_slot_is_never_written() {
-        let (mark, _) = Mark::open(Box::new(Mutex::new(Vec::new())), 1).unwrap();
+        let (mark, _) = DurableWatermark::open(Box::new(Mutex::new(Vec::new())), 1).unwrap();
         for last in 1..=9 {
             mark.set(&[end(last)]).unwrap();
             let places = || {

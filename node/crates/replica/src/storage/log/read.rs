@@ -15,7 +15,7 @@ use tokio_rusqlite::{
 
 use super::{
     mark::LogEnd,
-    rows::Row as EntryRow,
+    rows::EntryRow,
     tail::{Tail, newest_membership},
 };
 use crate::storage::{

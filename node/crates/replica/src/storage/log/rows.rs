@@ -28,12 +28,12 @@ const FREE_BYTES_KEPT: u64 = 2 << 20;
 const FREE_SHARE_KEPT: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
+pub(crate) struct EntryRow {
     pub(crate) key: i64,
     pub(crate) payload_bytes: usize,
 }
 
-impl Row {
+impl EntryRow {
     fn bytes(self) -> u64 {
         ROW_BYTES + self.payload_bytes as u64
     }
@@ -42,9 +42,9 @@ impl Row {
 #[derive(Debug)]
 pub(crate) struct Rows {
     /// For each group, the rows of the entries after its start.
-    live: Vec<VecDeque<Row>>,
+    live: Vec<VecDeque<EntryRow>>,
     /// For each group, the rows up to its start that followers still need.
-    archived: Vec<VecDeque<Row>>,
+    archived: Vec<VecDeque<EntryRow>>,
     /// The other rows before the start of their group.
     dead: BTreeMap<i64, (GroupId, u64)>,
     live_bytes: u64,
@@ -71,7 +71,7 @@ impl Rows {
         Some(self.live[group.position()].get(usize::try_from(after).ok()?)?.key)
     }
 
-    pub(crate) fn push(&mut self, group: GroupId, row: Row) {
+    pub(crate) fn push(&mut self, group: GroupId, row: EntryRow) {
         self.live[group.position()].push_back(row);
         self.live_bytes += row.bytes();
     }

@@ -14,9 +14,9 @@ use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, Term, Wr
 use tokio_rusqlite::{params, rusqlite::Connection};
 
 use super::{
-    mark::{LogEnd, Mark},
+    mark::{DurableWatermark, LogEnd},
     read::{Beginning, FORMAT, LogRead, Owner, hard_checksum, place, read_by_key, signed, upgrade},
-    rows::{Row, Rows},
+    rows::{EntryRow, Rows},
 };
 use crate::storage::{
     LOG,
@@ -58,7 +58,7 @@ impl Stored {
 /// The logs of all groups, open.
 #[derive(Debug)]
 pub struct LogStore {
-    mark: Arc<Mark>,
+    mark: Arc<DurableWatermark>,
     /// For each group, as of the last transaction.
     stored: Vec<Stored>,
     rows: Rows,
@@ -66,7 +66,7 @@ pub struct LogStore {
 
 impl LogStore {
     /// Continues logs that were read.
-    pub(crate) fn resume(mark: Mark, reads: &[LogRead]) -> LogStore {
+    pub(crate) fn resume(mark: DurableWatermark, reads: &[LogRead]) -> LogStore {
         let stored = reads.iter().map(|read| {
             let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
             Stored { beginning: read.beginning.clone(), end }
@@ -83,7 +83,7 @@ impl LogStore {
     /// Begins the log of each group in a file with empty tables. Writes everything in one transaction, then the mark.
     pub(crate) fn begin<'a>(
         conn: &mut Connection,
-        mark: Mark,
+        mark: DurableWatermark,
         owner: &Owner,
         logs: impl ExactSizeIterator<Item = (Beginning, &'a [Entry], HardState)>,
     ) -> Result<LogStore, StorageError> {
@@ -134,7 +134,7 @@ impl LogStore {
 
     /// The mark, to be synced by another thread.
     #[must_use]
-    pub fn mark(&self) -> Arc<Mark> {
+    pub fn mark(&self) -> Arc<DurableWatermark> {
         Arc::clone(&self.mark)
     }
 
@@ -341,7 +341,7 @@ fn insert(
     };
     let row = params![place, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
     let key = tx.with_statement(sql, |insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
-    rows.push(group, Row { key, payload_bytes: raw.payload.len() });
+    rows.push(group, EntryRow { key, payload_bytes: raw.payload.len() });
     Ok(LogEnd { last: entry.index, last_term: entry.term, chain, hard: now.hard })
 }
 

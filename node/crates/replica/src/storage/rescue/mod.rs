@@ -1,8 +1,8 @@
 //! Ways to get data back: repairing a record, salvaging corrupt files, recovering a group, and restoring a backup.
 
 pub(super) mod damaged_files;
+pub(super) mod forecast;
 pub mod merge;
-pub(super) mod outlook;
 pub mod read_errors;
 pub mod recovery;
 pub mod repair;

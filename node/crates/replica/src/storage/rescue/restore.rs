@@ -29,11 +29,11 @@ use crate::{
     first_table::first_table,
     group::{bootstrap, recovery},
     storage::{
-        GroupFiles, INSTALLING, Identity, LOG, Outlook, RESTORING, RestoredFrom, STATE, Tail,
+        GroupFiles, INSTALLING, Identity, LOG, RESTORING, RestoreForecast, RestoredFrom, STATE, Tail,
         directory::{Directory, Files},
         error::StorageError,
         log::{
-            mark::{Mark, Reading},
+            mark::{DurableWatermark, Reading},
             read::{move_to_cluster, read_any_log},
         },
         snapshot::{
@@ -55,7 +55,7 @@ pub const SKIPPED: u64 = 1_000_000_000;
 #[derive(Clone, Debug, Default)]
 pub struct Start {
     pub is_held: bool,
-    /// The retention and the time by which the [`Outlook`] is made.
+    /// The retention and the time by which the [`RestoreForecast`] is made.
     pub keep: JobSettings,
     pub now_ms: u64,
     /// The bound for the finished jobs of one group: by `keep_finished_mb`, or else by the disk.
@@ -91,7 +91,7 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
 }
 
 /// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
-/// have as many groups as the new cluster, unless it was made from a snapshot of etcd. Returns the outlook of its groups.
+/// have as many groups as the new cluster, unless it was made from a snapshot of etcd. Returns the forecast of its groups.
 ///
 /// # Errors
 /// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
@@ -101,7 +101,7 @@ pub fn restore(
     founders: &[Membership],
     file: impl Read,
     start: &Start,
-) -> Result<BTreeMap<GroupId, Outlook>, BackupError> {
+) -> Result<BTreeMap<GroupId, RestoreForecast>, BackupError> {
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
@@ -111,9 +111,9 @@ pub fn restore(
     directory.remove_data();
     drop(lock);
     let opened = open_for_restore(directory, founders.len(), identity, usize::MAX)?;
-    let outlooks = restore_groups(directory, opened, founders, file, start).inspect_err(|_| directory.clear())?;
+    let forecasts = restore_groups(directory, opened, founders, file, start).inspect_err(|_| directory.clear())?;
     directory.remove(RESTORING).map_err(io)?;
-    Ok(outlooks)
+    Ok(forecasts)
 }
 
 fn restore_groups(
@@ -122,7 +122,7 @@ fn restore_groups(
     founders: &[Membership],
     file: impl Read,
     start: &Start,
-) -> Result<BTreeMap<GroupId, Outlook>, BackupError> {
+) -> Result<BTreeMap<GroupId, RestoreForecast>, BackupError> {
     let io = StorageError::io(STATE);
     let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
     let headers = backup::read(file, |group, at, part| match members(group) {
@@ -138,15 +138,15 @@ fn restore_groups(
         return Ok(BTreeMap::new());
     }
     let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
-    let mut outlooks = BTreeMap::new();
+    let mut forecasts = BTreeMap::new();
     // Group 1 comes last, because the cluster cannot start without it.
     for group in (1..=founders.len() as u64).rev().map(GroupId) {
         let Some(members) = members(group) else { continue };
         restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), start.is_held)?;
         let own = &opened.groups[group.position()];
-        outlooks.insert(group, Outlook::of(&own.state, &own.machine, start)?);
+        forecasts.insert(group, RestoreForecast::of(&own.state, &own.machine, start)?);
     }
-    Ok(outlooks)
+    Ok(forecasts)
 }
 
 /// Begins a group with the database of a backup, which is in the file [`INSTALLING`]. `indexes` are the last entries of all
@@ -214,7 +214,7 @@ fn begin_at_state(
 /// # Errors
 /// The directory is in use, or nothing can be recovered from it.
 pub fn survey(files: &dyn Files) -> Result<Survivor, StorageError> {
-    let (_lock, reading) = Mark::open(files.mark()?, 1)?;
+    let (_lock, reading) = DurableWatermark::open(files.mark()?, 1)?;
     let Reading::Found(marked) = reading else {
         return Err(StorageError::Corrupt("the mark cannot be read".into()));
     };

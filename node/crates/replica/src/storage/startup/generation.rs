@@ -21,7 +21,7 @@ use raftdeck_raft::{Index, Term};
 use crate::storage::{
     GENERATION, MARK,
     directory::Files,
-    log::mark::{LogEnd, Mark, MarkFile, Reading},
+    log::mark::{DurableWatermark, LogEnd, MarkFile, Reading},
 };
 
 /// A record is the generation, and a checksum of it and the storage id.
@@ -185,7 +185,7 @@ impl Summary {
 fn read_mark(files: &dyn Files, groups: usize) -> io::Result<Vec<LogEnd>> {
     let Some(size) = files.size(MARK)? else { return Ok(Vec::new()) };
     let copy = MarkCopy(files.read_at(MARK, 0, size as usize)?);
-    match Mark::open(Box::new(copy), groups).map_err(io::Error::other)?.1 {
+    match DurableWatermark::open(Box::new(copy), groups).map_err(io::Error::other)?.1 {
         Reading::Found(ends) => Ok(ends),
         Reading::Absent | Reading::Unreadable => Ok(Vec::new()),
     }

@@ -47,7 +47,7 @@ use super::{
     error::StorageError,
     group_files::{GroupFiles, name_in},
     log::{
-        mark::{LogEnd, Mark, Reading},
+        mark::{DurableWatermark, LogEnd, Reading},
         read::{Beginning, LogRead, Owner, read_after, read_logs, upgrade},
         store::{Found, LogStore},
         tail::newest_membership,
@@ -193,7 +193,7 @@ fn open_files(
     if log.is_none() && await_readable(files, LOG)? {
         (log, reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
     }
-    let (mark, reading) = Mark::open(mark, groups)?;
+    let (mark, reading) = DurableWatermark::open(mark, groups)?;
     let read = &reads[0];
     let known_id = files.storage_id().map_err(StorageError::io(ID_FILE))?;
     let generations = Generations::read(files).map_err(StorageError::io(GENERATION))?;
@@ -674,7 +674,7 @@ impl Plan {
 /// Makes `log.db` and the mark what the plans say.
 fn carry_out_log(
     files: &dyn Files,
-    (log, mark, reads): (Option<Connection>, Mark, &[LogRead]),
+    (log, mark, reads): (Option<Connection>, DurableWatermark, &[LogRead]),
     owner: &Owner,
     plans: &[Plan],
 ) -> Result<(Connection, LogStore), StorageError> {
@@ -780,7 +780,7 @@ fn start_anew(
     GroupFiles::all(files, groups).try_for_each(|files| put_state_aside(&files))?;
     put_aside(files, MARK)?;
     put_log_aside(files, reads)?;
-    let (mark, _) = Mark::open(files.mark()?, groups)?;
+    let (mark, _) = DurableWatermark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
     read_logs(&mut log, 1, identity, None)?; // Makes the tables.
     let log_store = LogStore::begin(&mut log, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;

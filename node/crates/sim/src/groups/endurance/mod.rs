@@ -47,13 +47,13 @@ const STALL_MS_MAX: u64 = 20_000;
 
 /// Adds such a run to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
-    let mut run = Run::new(options, outcome);
+    let mut run = EnduranceRun::new(options, outcome);
     let ended = catch_unwind(AssertUnwindSafe(|| run.phases()));
     let violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
     outcome.violation = violation;
 }
 
-struct Run<'a> {
+struct EnduranceRun<'a> {
     outcome: &'a mut Outcome,
     has_transcript: bool,
     rng: StdRng,
@@ -69,8 +69,8 @@ struct Run<'a> {
     clients: Vec<Option<Client>>,
 }
 
-impl<'a> Run<'a> {
-    fn new(options: &SwarmOptions, outcome: &'a mut Outcome) -> Run<'a> {
+impl<'a> EnduranceRun<'a> {
+    fn new(options: &SwarmOptions, outcome: &'a mut Outcome) -> EnduranceRun<'a> {
         let mut rng = StdRng::seed_from_u64(!outcome.seed);
         let groups = if options.groups == 1 { 1 } else { rng.random_range(2..=3) };
         let count = if rng.random_bool(0.8) { 3 } else { 5 };
@@ -92,7 +92,7 @@ impl<'a> Run<'a> {
             ..Options::calm(count, rng.random())
         });
         let clients = (0..groups).map(|at| (at > 0 || groups == 1).then(|| Client::new(rng.random()))).collect();
-        Run {
+        EnduranceRun {
             outcome,
             has_transcript: options.transcript,
             rng,

@@ -10,14 +10,14 @@ use raftdeck_scenario::messages::Traffic;
 use raftdeck_shared::wire::GroupStatus;
 use rand::{RngExt as _, seq::IteratorRandom as _};
 
-use super::Run;
+use super::EnduranceRun;
 use crate::{cluster::Cluster, violation::Violation};
 
 const DETECTION_MS: u64 = 10_000;
 const OUTAGE_MS: u64 = 14_000;
 const CHECK_INTERVAL_MS: u64 = 1_000;
 
-impl Run<'_> {
+impl EnduranceRun<'_> {
     pub(super) fn diagnose_outage(&mut self) -> Result<(), Violation> {
         let ids = self.nodes.first().ids();
         let count = self.rng.random_range(1..=ids.len());

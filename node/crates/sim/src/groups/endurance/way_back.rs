@@ -9,7 +9,7 @@ use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::storage::Files as _;
 use rand::{RngExt as _, seq::IteratorRandom as _};
 
-use super::{DISK_BYTES, FREE_BYTES_MIN, Run, client::Client};
+use super::{DISK_BYTES, EnduranceRun, FREE_BYTES_MIN, client::Client};
 use crate::{
     cluster::{Cluster, network::NetworkConditions},
     disk::{corruption, vfs::Drive},
@@ -26,7 +26,7 @@ const LIGHT_JOB_BYTES: usize = 100;
 /// What a replica needs beside its state database: the log, and two write-ahead logs. That of the log takes 2 MiB.
 const LOG_BYTES: usize = 6 << 20;
 
-impl Run<'_> {
+impl EnduranceRun<'_> {
     pub(super) fn find_way_back(&mut self) -> Result<(), Violation> {
         self.is_on_way_back = true;
         let broken = Vec::from_iter(std::mem::take(&mut self.broken));

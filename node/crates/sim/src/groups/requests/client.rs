@@ -189,7 +189,7 @@ impl Client {
     ) -> Result<wire::BulkReply, Status> {
         let work = move |host: Process| async move {
             let caller = host.users.authenticate(user)?;
-            bulk::Run::new(host, caller, &request, Vec::new())?.run().await
+            bulk::BulkRun::new(host, caller, &request, Vec::new())?.run().await
         };
         self.processes.run(via, work).await
     }

@@ -50,7 +50,7 @@ fn new_world(seed: u64) -> Result<World, Violation> {
 fn tell_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Violation> {
     let mut world = new_world(outcome.seed)?;
     let mut controllers = Controllers::default();
-    let mut couriers = Across::new(outcome.seed);
+    let mut senders = Across::new(outcome.seed);
     let processes = Arc::new(Processes::default());
     let mut executor = Executor::default();
     let runtime = executor.runtime.clone();
@@ -62,13 +62,13 @@ fn tell_stories(options: &SwarmOptions, outcome: &mut Outcome) -> Result<(), Vio
         world.nodes.step()?;
         world.follow_configs();
         controllers.step(&mut world.nodes, &mut world.rng)?;
-        couriers.step(&mut world.nodes.groups)?;
+        senders.step(&mut world.nodes.groups)?;
         for at in 0..world.nodes.groups.len() {
             for (at_us, event) in world.nodes.groups[at].take_events() {
                 if let Some(line) = options.transcript.then(|| transcript::line(&event)).flatten() {
                     outcome.transcript.push(format!("{:>10.1} g{} {line}", at_us as f64 / 1000.0, at + 1));
                 }
-                couriers.happened(&world.nodes.groups, at, &event)?;
+                senders.happened(&world.nodes.groups, at, &event)?;
                 if let ClusterEvent::Steered(ticket, answer) = event {
                     world.reads.insert((world.nodes.groups[at].group(), ticket), matches!(answer, Some(Ok(_))));
                 }

@@ -46,7 +46,7 @@ const KEEPS_QUORUM: &str = "no unforced change of members ends a quorum";
 
 /// Adds such a run to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
-    let ended = catch_unwind(AssertUnwindSafe(|| Run::new(options, outcome)?.shrink()));
+    let ended = catch_unwind(AssertUnwindSafe(|| RemovalRun::new(options, outcome)?.shrink()));
     outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
 }
 
@@ -54,7 +54,7 @@ fn note_of_removal(node: NodeId) -> Note {
     Note { trail: Trail::Administration, request: format!("remove {node}").into(), records_refusal: false }
 }
 
-struct Run<'a> {
+struct RemovalRun<'a> {
     world: World,
     voters: BTreeSet<NodeId>,
     answers: BTreeMap<Ticket, Result<Index, Refused>>,
@@ -62,14 +62,14 @@ struct Run<'a> {
     outcome: &'a mut Outcome,
 }
 
-impl<'a> Run<'a> {
-    fn new(options: &'a SwarmOptions, outcome: &'a mut Outcome) -> Result<Run<'a>, Violation> {
+impl<'a> RemovalRun<'a> {
+    fn new(options: &'a SwarmOptions, outcome: &'a mut Outcome) -> Result<RemovalRun<'a>, Violation> {
         let mut rng = StdRng::seed_from_u64(!outcome.seed);
         let count = rng.random_range(3..=5);
         let voters = (1..=count).map(NodeId).collect::<BTreeSet<_>>();
         let mut nodes = Nodes::new(count, 1, (voters.len(), 1), || Options::calm(count, rng.random()));
         voters.iter().try_for_each(|node| nodes.add(*node))?;
-        Ok(Run { world: World::new(nodes, rng), voters, answers: BTreeMap::new(), options, outcome })
+        Ok(RemovalRun { world: World::new(nodes, rng), voters, answers: BTreeMap::new(), options, outcome })
     }
 
     fn shrink(mut self) -> Result<(), Violation> {

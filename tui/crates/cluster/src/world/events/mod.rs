@@ -148,7 +148,7 @@ impl Events {
     /// All lines, oldest first: one for each event if `every` is set, otherwise the short form.
     fn lines(&self, every: bool, names: Names<'_>) -> Vec<Line> {
         let mut lines = Vec::new();
-        let mut run = Run::default();
+        let mut run = PendingEvents::default();
         let mut dropped = self.dropped.as_ref().filter(|_| !every);
         let is_shown = |(_, event): &&(Stamp, Event)| every || event.weight != Weight::Detail;
         for kept @ (stamp, event) in merged(self.rare.iter().filter(is_shown), self.frequent.iter().filter(is_shown)) {
@@ -274,14 +274,14 @@ pub fn scrolled<T>(rows: &[T], held: Option<Stamp>, by: isize, stamp: fn(&T) -> 
 
 /// Events since the last headline, which wait to become lines.
 #[derive(Default)]
-struct Run<'a> {
+struct PendingEvents<'a> {
     work: Option<Work>,
     /// Not added to `work` yet.
     later_work: Vec<&'a (Stamp, Event)>,
     echoes: Vec<Echo<'a>>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> PendingEvents<'a> {
     /// Joins an event with the same one of other nodes.
     fn echo(&mut self, stamp: Stamp, event: &'a Event, names: Names<'_>) {
         let Some(o) = event.observation() else { return };

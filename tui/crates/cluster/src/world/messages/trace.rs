@@ -30,20 +30,20 @@ const FIRST_ENTRY_MS: u64 = 1_000;
 const COMMIT_MS: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Row<'a> {
+pub enum TraceStep<'a> {
     Heard(&'a Arc<Observation>),
     /// The acknowledgements because of which the leader commits what it observes here.
     Acks(&'a Arc<Observation>),
     Lost(&'a Lost),
 }
 
-impl Row<'_> {
+impl TraceStep<'_> {
     pub fn stamp(self) -> Stamp {
         match self {
-            Row::Heard(o) => Stamp::of(o),
+            TraceStep::Heard(o) => Stamp::of(o),
             // The row is directly before that of the commit.
-            Row::Acks(o) => Stamp { seq: o.seq.saturating_sub(1), ..Stamp::of(o) },
-            Row::Lost(lost) => lost.stamp,
+            TraceStep::Acks(o) => Stamp { seq: o.seq.saturating_sub(1), ..Stamp::of(o) },
+            TraceStep::Lost(lost) => lost.stamp,
         }
     }
 }
@@ -63,8 +63,8 @@ pub struct Trace<'a> {
 }
 
 /// The row of an observation, and before it that of the acknowledgements which it depends on.
-pub fn with_acks(o: &Arc<Observation>) -> impl Iterator<Item = Row<'_>> {
-    (!acks(o).is_empty()).then_some(Row::Acks(o)).into_iter().chain([Row::Heard(o)])
+pub fn with_acks(o: &Arc<Observation>) -> impl Iterator<Item = TraceStep<'_>> {
+    (!acks(o).is_empty()).then_some(TraceStep::Acks(o)).into_iter().chain([TraceStep::Heard(o)])
 }
 
 /// The nodes that have acknowledged what this leader commits. The leader itself may be among them.
@@ -97,7 +97,7 @@ impl<'a> Trace<'a> {
 
     /// The rows of an election, from the first pre-vote on. A leader has to commit an entry of its own term before it knows what is
     /// committed, so that commit ends the election.
-    pub fn election(self, election: &Election) -> Vec<Row<'a>> {
+    pub fn election(self, election: &Election) -> Vec<TraceStep<'a>> {
         let term = election.term.0;
         let until_ms = election.won.map_or(u64::MAX, |(_, at_ms)| at_ms.saturating_add(COMMIT_MS));
         let later = || self.events.since(election.begun()).take_while(move |o| o.at_ms <= until_ms);
@@ -322,7 +322,7 @@ mod tests {
             trace.observed(&seen(at, node, 0, what));
         }
         let elections = crate::world::messages::votes::elections(trace.events.observations().map(|o| &**o));
-        let rows = |rows: Vec<Row<'_>>| rows.iter().map(|row| row.stamp().at_ms).collect::<Vec<_>>();
+        let rows = |rows: Vec<TraceStep<'_>>| rows.iter().map(|row| row.stamp().at_ms).collect::<Vec<_>>();
         assert_eq!(rows(trace.trace().election(&elections[0])), [2, 3, 4, 5, 6, 7, 8, 10, 10]);
     }
 

@@ -58,7 +58,7 @@ const WIDTH_WITH_ROLES: usize = 76;
 const WIDTH_WORDY: usize = 110;
 
 /// The log of a node, and the nodes that have the same one.
-struct Row<'a> {
+struct LogLine<'a> {
     slot: Slot,
     node: &'a Node,
     same: Vec<&'a Node>,
@@ -73,7 +73,7 @@ struct Logs<'a> {
     model: &'a Model,
     overview: &'a Overview,
     leader: Option<&'a Node>,
-    rows: Vec<Row<'a>>,
+    rows: Vec<LogLine<'a>>,
     /// The cell at which the entries begin.
     indent: usize,
     fields: Vec<Field>,
@@ -189,7 +189,7 @@ impl<'a> Logs<'a> {
         }
     }
 
-    fn draw_row(&self, row: &Row<'_>, mut canvas: Canvas<'_>) {
+    fn draw_row(&self, row: &LogLine<'_>, mut canvas: Canvas<'_>) {
         let skin = &self.model.skin;
         canvas.hit(0, 0..usize::MAX, Hit::Node(row.slot));
         canvas.line(0, self.label(row));
@@ -225,7 +225,7 @@ impl<'a> Logs<'a> {
         canvas.overlay_right(1, 0, Line::from_iter(numbers.into_iter().zip(&self.figures).map(cell)));
     }
 
-    fn draw_entry(&self, row: &Row<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
+    fn draw_entry(&self, row: &LogLine<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
         let (model, skin, node) = (self.model, &self.model.skin, row.node);
         let index = field.column.index();
         let own = node.log.term_at(index);
@@ -268,7 +268,7 @@ impl<'a> Logs<'a> {
     }
 
     /// Returns the name and the role of a node, or the names of the nodes that share a row.
-    fn label(&self, row: &Row<'_>) -> Line<'static> {
+    fn label(&self, row: &LogLine<'_>) -> Line<'static> {
         let (model, world, skin) = (self.model, self.model.shown(), &self.model.skin);
         let cells = self.indent - 3;
         let all = Vec::from_iter(row.same.iter().map(|node| &*node.name)).join(" ");
@@ -297,10 +297,10 @@ impl<'a> Logs<'a> {
 }
 
 /// Returns the rows that fit. In a partition, they are in the order of the picture.
-fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<Row<'a>> {
+fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<LogLine<'a>> {
     let world = model.shown();
     let all = listed(model, overview, usize::MAX, |node| world.has_replica(node));
-    let mut all = Vec::from_iter(all.map(|(slot, node)| Row { slot, node, same: vec![node] }));
+    let mut all = Vec::from_iter(all.map(|(slot, node)| LogLine { slot, node, same: vec![node] }));
     let seated: Vec<NodeId> = world.seating.sides.concat();
     all.sort_by_key(|row| seated.iter().position(|id| Some(*id) == row.node.id));
     if all.len() <= room {
@@ -329,12 +329,12 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<Row<'a>> 
     rows
 }
 
-fn merged<'a>(all: &[Row<'a>], may_share: impl Fn(&Node, &Node) -> bool) -> Vec<Row<'a>> {
-    let mut rows: Vec<Row<'_>> = Vec::new();
-    for &Row { slot, node, .. } in all {
+fn merged<'a>(all: &[LogLine<'a>], may_share: impl Fn(&Node, &Node) -> bool) -> Vec<LogLine<'a>> {
+    let mut rows: Vec<LogLine<'_>> = Vec::new();
+    for &LogLine { slot, node, .. } in all {
         match rows.iter_mut().find(|known| may_share(known.node, node)) {
             Some(known) => known.same.push(node),
-            None => rows.push(Row { slot, node, same: vec![node] }),
+            None => rows.push(LogLine { slot, node, same: vec![node] }),
         }
     }
     rows

@@ -2,7 +2,7 @@
 
 use std::ops::Range as Columns;
 
-use raftdeck_cluster::world::{events::timeline::Mark, figures::MINUTE_MS};
+use raftdeck_cluster::world::{events::timeline::TimelineEvent, figures::MINUTE_MS};
 use raftdeck_text::tone::Tone;
 use ratatui::layout::Rect;
 
@@ -44,7 +44,7 @@ impl Bands {
             label: trouble.label(),
         });
         let elections = world.timeline.marks().filter_map(|(at_ms, mark)| match mark {
-            Mark::Elected(term) if (start_ms..=now_ms).contains(&at_ms) => Some(Band {
+            TimelineEvent::Elected(term) if (start_ms..=now_ms).contains(&at_ms) => Some(Band {
                 columns: column(at_ms)..column(at_ms) + 1,
                 tone: Tone::Term(term.0),
                 label: format!("term {}", term.0),

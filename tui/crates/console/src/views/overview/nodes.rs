@@ -58,14 +58,14 @@ struct Column {
     /// Its least width.
     width: usize,
     is_number: bool,
-    cell: fn(&Row<'_>) -> Cell,
+    cell: fn(&NodeLine<'_>) -> Cell,
 }
 
-const fn text(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>) -> Cell) -> Column {
+const fn text(title: &'static str, weight: u8, width: usize, cell: fn(&NodeLine<'_>) -> Cell) -> Column {
     Column { title, weight, width, is_number: false, cell }
 }
 
-const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&Row<'_>) -> Cell) -> Column {
+const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&NodeLine<'_>) -> Cell) -> Column {
     Column { title, weight, width, is_number: true, cell }
 }
 
@@ -122,7 +122,7 @@ fn none() -> Cell {
 
 pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
-    let row = |(slot, node)| Row { model, overview, slot, node, has_replica: world.has_replica(node) };
+    let row = |(slot, node)| NodeLine { model, overview, slot, node, has_replica: world.has_replica(node) };
     let rows = Vec::from_iter(listed(model, overview, canvas.height().saturating_sub(2), |_| true).map(row));
     let hidden = world.slots().filter(|(slot, _)| rows.iter().all(|shown| shown.slot != *slot));
     let (tone, summary) = summary(model, overview, &Vec::from_iter(hidden.map(row)));
@@ -150,7 +150,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 }
 
 /// Returns the text in the lower border.
-fn summary(model: &Model, overview: &Overview, hidden: &[Row<'_>]) -> (Tone, String) {
+fn summary(model: &Model, overview: &Overview, hidden: &[NodeLine<'_>]) -> (Tone, String) {
     let troubled = hidden.iter().filter(|row| matches!(row.state().1, Tone::Warn | Tone::Bad)).count();
     if !model.marked.is_empty() {
         (Tone::You, format!("{} marked", model.marked.len()))
@@ -183,7 +183,7 @@ pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<St
     (!voters.outgoing.is_empty()).then(|| format!("{}; {}", set("old", &voters.outgoing), set("new", &voters.current)))
 }
 
-fn fitted(model: &Model, rows: &[Row<'_>], room: usize) -> Table<&'static Column> {
+fn fitted(model: &Model, rows: &[NodeLine<'_>], room: usize) -> Table<&'static Column> {
     let world = model.shown();
     let widest = |column: &Column| rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
     let all: &[Column] = if model.zoom {
@@ -224,7 +224,7 @@ pub(crate) fn listed<'a>(
 }
 
 /// A node, and what its cells depend on.
-struct Row<'a> {
+struct NodeLine<'a> {
     model: &'a Model,
     overview: &'a Overview,
     slot: Slot,
@@ -232,7 +232,7 @@ struct Row<'a> {
     has_replica: bool,
 }
 
-impl Row<'_> {
+impl NodeLine<'_> {
     /// The tone of the whole row.
     fn tone(&self) -> Tone {
         match node_state::role(self.model, self.overview, self.slot) {

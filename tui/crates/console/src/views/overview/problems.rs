@@ -41,7 +41,7 @@ const AGE_CELLS: usize = 11;
 /// The line of a new problem is solid for this long.
 const NEW_MS: u64 = 1_000;
 
-struct Row {
+struct ProblemLine {
     tone: Tone,
     /// The problem to which it belongs.
     id: String,
@@ -113,7 +113,7 @@ fn first_seen(model: &Model, findings: &[Finding]) -> BTreeMap<String, Option<u6
 }
 
 /// `room` is what a line has for the text and the advice together.
-fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, rows_max: usize) -> Vec<Row> {
+fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, rows_max: usize) -> Vec<ProblemLine> {
     let (shown, hidden) = findings.split_at(findings.len().min(rows_max));
     let key = model.keys.label(LIST.name);
     let mut rows = Vec::new();
@@ -135,8 +135,9 @@ fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, r
         let (tone, id) = (verdict::tone(finding), row_id(finding));
         let age =
             finding.since_ms.map(|since_ms| span_ms(model.shown().now.unix_ms.saturating_sub(since_ms).max(1000)));
-        rows.push(Row { tone, id: id.clone(), object: Some(who), text, advice, age });
-        let continued = |text| Row { tone, id: id.clone(), object: None, text, advice: String::new(), age: None };
+        rows.push(ProblemLine { tone, id: id.clone(), object: Some(who), text, advice, age });
+        let continued =
+            |text| ProblemLine { tone, id: id.clone(), object: None, text, advice: String::new(), age: None };
         rows.extend(below.into_iter().map(continued));
     }
     rows

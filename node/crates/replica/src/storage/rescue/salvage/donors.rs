@@ -1,4 +1,4 @@
-//! Fills the gaps of one transcript, the *base*, from the others, the *donors*, and from the logs.
+//! Fills the gaps of one salvaged copy, the *base*, from the others, the *donors*, and from the logs.
 //!
 //! A donor may be as of another entry. So it gives no job that the base has finished or deleted, and a payload only by its digest.
 //! For other rows, the state hash tells afterwards whether they were the right versions.
@@ -9,7 +9,7 @@ use raftdeck_jobs::{Job, JobId, Meta, Payload};
 use raftdeck_raft::EntryKind;
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
-use super::transcript::{Gap, Transcript, insert_job, insert_row};
+use super::copy::{Gap, SalvagedCopy, insert_job, insert_row};
 use crate::{
     group::Command,
     storage::{
@@ -23,19 +23,19 @@ use crate::{
 
 pub(super) struct Donor<'a> {
     pub(super) conn: Connection,
-    pub(super) transcript: &'a Transcript,
+    pub(super) salvaged: &'a SalvagedCopy,
 }
 
 pub(super) struct Donors<'a> {
-    pub(super) base: &'a Transcript,
+    pub(super) base: &'a SalvagedCopy,
     /// The nearest to the base first.
     pub(super) all: Vec<Donor<'a>>,
 }
 
 impl Donors<'_> {
     /// The donors that are as of the same entry as the base.
-    pub(super) fn twins(&self) -> impl Iterator<Item = &Transcript> {
-        self.all.iter().map(|donor| donor.transcript).filter(|donor| donor.applied == self.base.applied)
+    pub(super) fn twins(&self) -> impl Iterator<Item = &SalvagedCopy> {
+        self.all.iter().map(|donor| donor.salvaged).filter(|donor| donor.applied == self.base.applied)
     }
 
     /// Takes the rows in the gaps of a table, until a donor has had all of its own.
@@ -58,7 +58,7 @@ impl Donors<'_> {
                         .try_for_each(|row| insert_row(tx, table, &row?))
                 })?;
             }
-            if !donor.transcript.has_gap(table) {
+            if !donor.salvaged.has_gap(table) {
                 break;
             }
         }
@@ -76,7 +76,7 @@ impl Donors<'_> {
             return Ok(());
         }
         for donor in &self.all {
-            let stands_for_order = self.base.has_gap("finish_order") && donor.transcript.applied >= self.base.applied;
+            let stands_for_order = self.base.has_gap("finish_order") && donor.salvaged.applied >= self.base.applied;
             for_each_job(&donor.conn, "finished", |job, record| {
                 let is_named = missing.get(&job.id) == job.end.finish_seq.as_ref();
                 let is_in_gap = stands_for_order
@@ -106,8 +106,8 @@ impl Donors<'_> {
 
         let mut doubtful = Vec::new();
         for donor in &self.all {
-            let is_current = donor.transcript.applied >= self.base.applied
-                || has_all_finished_since(tx, meta, donor.transcript).map_err(&error)?;
+            let is_current = donor.salvaged.applied >= self.base.applied
+                || has_all_finished_since(tx, meta, donor.salvaged).map_err(&error)?;
             let filled = for_each_job(&donor.conn, "live", |job, record| {
                 let id = job.id;
                 if id >= meta.next_id || lost_finished.contains(&id) || has_job(tx, id)? {
@@ -153,7 +153,7 @@ impl Donors<'_> {
 }
 
 /// Whether the base still has every job that has finished since a donor was written.
-fn has_all_finished_since(tx: &Transaction<'_>, meta: &Meta, donor: &Transcript) -> rusqlite::Result<bool> {
+fn has_all_finished_since(tx: &Transaction<'_>, meta: &Meta, donor: &SalvagedCopy) -> rusqlite::Result<bool> {
     let Some(earlier) = donor.meta else { return Ok(false) };
     let kept =
         tx.first_row("select count(*) from finish_order where seq > ?", [earlier.finish_seq.cast_signed()], |row| {
@@ -167,7 +167,7 @@ pub(super) fn has_job(db: &impl Database, job: JobId) -> rusqlite::Result<bool> 
     Ok(db.first_row(sql, [job.0.cast_signed()], |_| Ok(()))?.is_some())
 }
 
-/// Visits each job of a transcript with its stored record.
+/// Visits each job of a salvaged copy with its stored record.
 pub(super) fn for_each_job(
     db: &impl Database,
     table: &str,

@@ -1,7 +1,7 @@
 //! The one way to read a group from files that may be corrupt. Every form of `recover`, and a backup without a quorum, calls it.
 //!
 //! ```text
-//! state databases ──pages──> transcripts ──donors, rebuild──> a consistent state ──the longest log──> the result, and its losses
+//! state databases ──pages──> salvaged copies ──donors, rebuild──> a consistent state ──the longest log──> the result, and its losses
 //! ```
 //!
 //! Each state is a candidate, and so is the empty one. Those that a log continues furthest are tried, until one loses nothing.
@@ -11,11 +11,11 @@
 //! - the result passes the check of a snapshot, so a group that continues from it can commit;
 //! - a result without [`Losses`] had the state hash that a node wrote. The caller decides whether one with losses is used.
 
+mod copy;
 mod donors;
 mod losses;
 mod pages;
 mod rebuild;
-mod transcript;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -23,10 +23,10 @@ use raftdeck_raft::{GroupId, Index, LogStart, Origin};
 
 pub use self::losses::Losses;
 use self::{
+    copy::{SalvagedCopy, connect_scratch},
     donors::{Donor, Donors},
     pages::Pages,
     rebuild::{Rebuild, give_up_payloads},
-    transcript::{Transcript, connect_scratch},
 };
 use super::damaged_files::{copy, damaged, exists, remove};
 use crate::storage::{
@@ -64,7 +64,7 @@ pub struct Salvage {
     group: GroupId,
     /// The name of the result. The other files of the scratch directory are named after it.
     output: &'static str,
-    states: Vec<Transcript>,
+    states: Vec<SalvagedCopy>,
     /// The last entry of the newest state, as SQLite would read it.
     flushed: Index,
     pub(crate) logs: Vec<Tail>,
@@ -75,15 +75,15 @@ pub struct Salvage {
 /// A state with the entries that continue it.
 struct Candidate<'a> {
     /// `None` for the empty state.
-    base: Option<&'a Transcript>,
+    base: Option<&'a SalvagedCopy>,
     tail: Tail,
 }
 
 /// Removes the scratch files of a salvage, also of one that a crash has interrupted.
 pub(crate) fn sweep(scratch: &dyn Files, output: &str) -> Result<(), StorageError> {
     let mut names = vec![draft_of(output)];
-    while exists(scratch, &transcript_of(output, names.len() - 1))? {
-        names.push(transcript_of(output, names.len() - 1));
+    while exists(scratch, &copy_name(output, names.len() - 1))? {
+        names.push(copy_name(output, names.len() - 1));
     }
     names.iter().rev().try_for_each(|name| remove(scratch, name))
 }
@@ -92,7 +92,7 @@ fn draft_of(output: &str) -> String {
     format!("{output}.draft")
 }
 
-fn transcript_of(output: &str, number: usize) -> String {
+fn copy_name(output: &str, number: usize) -> String {
     format!("{output}.{number}")
 }
 
@@ -138,7 +138,7 @@ impl Salvage {
     }
 
     fn add_pages(&mut self, pages: &Pages<'_>, scratch: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
-        let made = Transcript::make(pages, (scratch, &transcript_of(self.output, self.states.len())), between);
+        let made = SalvagedCopy::make(pages, (scratch, &copy_name(self.output, self.states.len())), between);
         // If the disk is full, the log needs the space.
         self.states.extend(made.inspect_err(|_| drop(sweep(scratch, self.output)))?);
         Ok(())
@@ -282,7 +282,7 @@ impl Salvage {
         self.states.iter().map(|state| state.origin).find(|origin| origin.is_recorded()).unwrap_or_default()
     }
 
-    fn tail_of(&self, base: Option<&Transcript>, goal: Goal<'_>) -> Option<Tail> {
+    fn tail_of(&self, base: Option<&SalvagedCopy>, goal: Goal<'_>) -> Option<Tail> {
         let position = base.map_or(Some(LogStart::default()), |base| self.position_of(base))?;
         let owner = base.and_then(|base| base.owner.as_deref());
         match goal {
@@ -299,7 +299,7 @@ impl Salvage {
     }
 
     /// A state that has lost its position gets it from its own log.
-    fn position_of(&self, state: &Transcript) -> Option<LogStart> {
+    fn position_of(&self, state: &SalvagedCopy) -> Option<LogStart> {
         let index = state.applied?;
         let mut own_logs = self.logs.iter().filter(|log| log.owner.is_none() || log.owner == state.owner);
         let position = state.position.clone().or_else(|| own_logs.find_map(|log| log.position_at(index)));
@@ -312,7 +312,7 @@ impl Salvage {
         remove(scratch, &draft)?;
         let (mut state, mut losses) = match candidate.base {
             Some(base) => {
-                // The only transcript is needed once, so a running node has a single copy on its disk.
+                // The only salvaged copy is needed once, so a running node has a single copy on its disk.
                 if self.states.len() == 1 {
                     scratch.rename(&base.name, &draft).map_err(StorageError::io(STATE))?;
                 } else {
@@ -339,7 +339,7 @@ impl Salvage {
         Ok(Salvaged { end, losses })
     }
 
-    fn donors_of<'a>(&'a self, base: &'a Transcript, scratch: &dyn Files) -> Result<Donors<'a>, StorageError> {
+    fn donors_of<'a>(&'a self, base: &'a SalvagedCopy, scratch: &dyn Files) -> Result<Donors<'a>, StorageError> {
         let mut others = Vec::from_iter(
             self.states
                 .iter()
@@ -347,7 +347,7 @@ impl Salvage {
         );
         others
             .sort_by_key(|other| other.applied.zip(base.applied).map_or(u64::MAX, |(its, own)| its.0.abs_diff(own.0)));
-        let connect = |transcript: &'a Transcript| Ok(Donor { conn: scratch.connect(&transcript.name)?, transcript });
+        let connect = |salvaged: &'a SalvagedCopy| Ok(Donor { conn: scratch.connect(&salvaged.name)?, salvaged });
         Ok(Donors { base, all: others.into_iter().map(connect).collect::<Result<_, StorageError>>()? })
     }
 }

@@ -1,4 +1,4 @@
-//! Makes a transcript a consistent state: with the help of donors the one that was written, or else one without the lost records.
+//! Makes a salvaged copy a consistent state: with the help of donors the one that was written, or else one without the lost records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -17,7 +17,7 @@ use raftdeck_replica::group::{
 };
 use rand::RngExt as _;
 
-use super::{REST_MS, Run, check};
+use super::{REST_MS, RemovalRun, check};
 use crate::{
     cluster::Steer,
     disk::bad_blocks,
@@ -29,11 +29,11 @@ const ALL_HALT: &str = "nodes that return after a recovery form no second cluste
 
 /// Adds such a run to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
-    let ended = catch_unwind(AssertUnwindSafe(|| Run::new(options, outcome)?.recover_and_return()));
+    let ended = catch_unwind(AssertUnwindSafe(|| RemovalRun::new(options, outcome)?.recover_and_return()));
     outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
 }
 
-impl Run<'_> {
+impl RemovalRun<'_> {
     fn recover_and_return(mut self) -> Result<(), Violation> {
         for _ in 0..self.world.rng.random_range(1..40) {
             self.commit()?;

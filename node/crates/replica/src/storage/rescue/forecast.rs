@@ -19,7 +19,7 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outlook {
+pub struct RestoreForecast {
     /// Unfinished jobs that are due, or were running.
     pub due_jobs: u64,
     /// Schedules that are not paused.
@@ -30,8 +30,8 @@ pub struct Outlook {
     pub deleted_jobs: u64,
 }
 
-impl Outlook {
-    pub(crate) fn of(conn: &Connection, machine: &Machine, start: &Start) -> Result<Outlook, StorageError> {
+impl RestoreForecast {
+    pub(crate) fn of(conn: &Connection, machine: &Machine, start: &Start) -> Result<RestoreForecast, StorageError> {
         let jobs = &machine.service().jobs;
         let now_ms = start.now_ms;
         let error = StorageError::sqlite(STATE);
@@ -42,28 +42,28 @@ impl Outlook {
             }
             _ => 0,
         };
-        let mut outlook = Outlook {
+        let mut forecast = RestoreForecast {
             schedules: jobs.schedules_after("").filter(|(_, _, state)| state.next_ms.is_some()).count() as u64,
             deleted_jobs: beyond_retention(conn, &start.keep, now_ms).map_err(&error)?.max(beyond_bound),
-            ..Outlook::default()
+            ..RestoreForecast::default()
         };
         jobs::store::read_live(conn, |live| {
             for job in live {
                 let waits = matches!(job.state, JobState::Blocked | JobState::Suspended) || jobs.is_paused(&job.queue);
                 if job.expires_at_ms().is_some_and(|at_ms| at_ms <= now_ms) {
-                    outlook.expired_jobs += 1;
+                    forecast.expired_jobs += 1;
                 } else if !waits && job.run_at_ms <= now_ms {
-                    outlook.due_jobs += 1;
+                    forecast.due_jobs += 1;
                 }
             }
         })?;
-        Ok(outlook)
+        Ok(forecast)
     }
 
     /// The sum for two groups.
     #[must_use]
-    pub fn plus(self, other: Outlook) -> Outlook {
-        Outlook {
+    pub fn plus(self, other: RestoreForecast) -> RestoreForecast {
+        RestoreForecast {
             due_jobs: self.due_jobs + other.due_jobs,
             schedules: self.schedules + other.schedules,
             expired_jobs: self.expired_jobs + other.expired_jobs,

@@ -10,7 +10,7 @@ use crate::world::{
 
 /// How much a record matters to an operator who goes through time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mark {
+pub enum Significance {
     Nothing,
     /// An observation that has no line of its own in the events pane.
     Seen,
@@ -21,23 +21,25 @@ pub enum Mark {
     Broken,
 }
 
-pub(super) fn mark(fact: &Fact) -> Mark {
+pub(super) fn mark(fact: &Fact) -> Significance {
     match fact {
-        Fact::Broken(_) => Mark::Broken,
-        Fact::Script { action: ActionKind::Comment | ActionKind::Request | ActionKind::Check, .. } => Mark::Event,
-        Fact::Script { .. } | Fact::Did { .. } => Mark::Turn,
-        Fact::Own(_, _) | Fact::Refused(_) | Fact::Node(_, NodeMsg::Dropped(_)) => Mark::Event,
+        Fact::Broken(_) => Significance::Broken,
+        Fact::Script { action: ActionKind::Comment | ActionKind::Request | ActionKind::Check, .. } => {
+            Significance::Event
+        }
+        Fact::Script { .. } | Fact::Did { .. } => Significance::Turn,
+        Fact::Own(_, _) | Fact::Refused(_) | Fact::Node(_, NodeMsg::Dropped(_)) => Significance::Event,
         Fact::Node(_, NodeMsg::Observed(o)) => match &o.what {
             Some(What::DiskDamaged(_) | What::DiskRepaired(_) | What::FaultStarted(_) | What::FaultEnded(_)) => {
-                Mark::Turn
+                Significance::Turn
             }
             // A pre-candidate does not count: a node that is cut off asks for pre-votes twice a second.
-            Some(What::RoleChanged(new)) if matches!(new.role(), Role::Candidate | Role::Leader) => Mark::Turn,
+            Some(What::RoleChanged(new)) if matches!(new.role(), Role::Candidate | Role::Leader) => Significance::Turn,
             _ => match weigh(o, false).1 {
-                Weight::Headline | Weight::Echo => Mark::Event,
-                Weight::Work | Weight::Detail => Mark::Seen,
+                Weight::Headline | Weight::Echo => Significance::Event,
+                Weight::Work | Weight::Detail => Significance::Seen,
             },
         },
-        _ => Mark::Nothing,
+        _ => Significance::Nothing,
     }
 }

@@ -1,4 +1,4 @@
-//! A *transcript* is a new database with every good row of a state database, and a record of where rows may be missing.
+//! A *salvaged copy* is a new database with every good row of a state database, and a record of where rows may be missing.
 //!
 //! Its pages are intact, so the rest of a salvage is plain SQL. Tables that a node derives by itself are left out.
 
@@ -31,7 +31,7 @@ use crate::storage::{
 const ROWS_AT_A_TIME: usize = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct Transcript {
+pub(super) struct SalvagedCopy {
     pub(super) name: String,
     /// The storage id of the original.
     pub(super) owner: Option<String>,
@@ -60,13 +60,13 @@ pub(super) fn connect_scratch(files: &dyn Files, name: &str) -> Result<Connectio
     Ok(conn)
 }
 
-impl Transcript {
+impl SalvagedCopy {
     /// Transcribes a file that nobody writes to meanwhile. Calls `between` every few milliseconds. `None` if it holds no state.
     pub(super) fn make(
         pages: &Pages<'_>,
         (to, name): (&dyn Files, &str),
         between: &dyn Fn(),
-    ) -> Result<Option<Transcript>, StorageError> {
+    ) -> Result<Option<SalvagedCopy>, StorageError> {
         let error = StorageError::sqlite(STATE);
         if pages.is_empty() {
             return Ok(None);
@@ -74,26 +74,26 @@ impl Transcript {
         remove(to, name)?;
         let conn = connect_scratch(to, name)?;
         let tx = Transaction::begin(&conn).map_err(&error)?;
-        let mut transcript = Transcript { name: name.to_owned(), ..Transcript::default() };
+        let mut salvaged = SalvagedCopy { name: name.to_owned(), ..SalvagedCopy::default() };
         for (table, root) in Schema::read(pages)?.make_tables(&tx).map_err(&error)? {
             let mut copy = TableCopy::new(&tx, &table).map_err(&error)?;
             match root {
                 Some(root) => pages.walk(root, &mut |found| copy.add(found, between).map_err(&error))?,
                 None => copy.open_gap(),
             }
-            transcript.corrupt_live.append(&mut copy.corrupt_live);
+            salvaged.corrupt_live.append(&mut copy.corrupt_live);
             let gaps = copy.into_gaps();
             if !gaps.is_empty() {
-                transcript.gaps.insert(table, gaps);
+                salvaged.gaps.insert(table, gaps);
             }
         }
         tx.commit().map_err(&error)?;
-        transcript.read_head(&conn)?;
+        salvaged.read_head(&conn)?;
         close(conn)?;
-        if transcript.applied.is_none_or(|applied| applied == Index(0)) && transcript.gaps.is_empty() {
+        if salvaged.applied.is_none_or(|applied| applied == Index(0)) && salvaged.gaps.is_empty() {
             return remove(to, name).map(|()| None);
         }
-        Ok(Some(transcript))
+        Ok(Some(salvaged))
     }
 
     /// The two rows of the head stand in for each other. Only in the position does the index have a checksum.
@@ -150,7 +150,7 @@ impl Schema {
         Ok(schema)
     }
 
-    /// Makes the tables of the transcript. Returns those that the original has or may have had, with their root pages there.
+    /// Makes the tables of the salvaged copy. Returns those that the original has or may have had, with their root pages there.
     fn make_tables(&self, tx: &Transaction<'_>) -> rusqlite::Result<BTreeMap<String, Option<u32>>> {
         state::store::make_tables(tx)?;
         if self.roots.contains_key(PIECES) || self.has_gap {

@@ -1,7 +1,7 @@
 //! Decides what a leader sends to other groups, and what the receiving leader proposes. `outbox.rs` has the rules.
 //!
-//! The sender takes [`Parcel`]s from its [`Courier`]. The receiver makes an [`Arrival`] of each and proposes its operation. When
-//! that is committed, the sender proposes the [receipt](Parcel::receipt).
+//! The sender takes [`OutboxBatch`]s from its [`OutboxSender`]. The receiver makes an [`Arrival`] of each and proposes its operation. When
+//! that is committed, the sender proposes the [receipt](OutboxBatch::receipt).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub const REMIND_EVERY_MS: u64 = 5_000;
 
 /// What is sent to one group at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Parcel {
+pub enum OutboxBatch {
     /// From the outbox.
     Commands(Vec<Message>),
     /// Watches that were delivered before. A group that was recovered from a loss may no longer have them.
@@ -37,17 +37,19 @@ pub enum Parcel {
     Results(Vec<Message>, BTreeMap<JobId, Bytes>),
 }
 
-impl Parcel {
+impl OutboxBatch {
     /// The group that receives it; `None` if no group of a cluster with so many groups can have sent it.
     pub fn to(&self, groups: u64) -> Option<u64> {
         let has_queues = |group: u64| (2..=groups).contains(&group);
         let receivers: Vec<Option<u64>> = match self {
-            Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _) => {
+            OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) | OutboxBatch::Results(messages, _) => {
                 let is_valid =
                     |message: &Message| has_queues(message.parent.group()) && has_queues(message.child.group());
                 messages.iter().map(|message| is_valid(message).then(|| message.to())).collect()
             }
-            Parcel::Events(events) => events.iter().map(|event| has_queues(event.to).then_some(event.to)).collect(),
+            OutboxBatch::Events(events) => {
+                events.iter().map(|event| has_queues(event.to).then_some(event.to)).collect()
+            }
         };
         let to = *receivers.first()?;
         to.filter(|_| receivers.len() <= MESSAGES_MAX && receivers.iter().all(|other| *other == to))
@@ -56,29 +58,31 @@ impl Parcel {
     /// The operation that removes it from the outbox.
     pub fn receipt(self) -> Option<Op> {
         match self {
-            Parcel::Commands(messages) | Parcel::Results(messages, _) => Some(Op::Delivered(Delivered(messages))),
-            Parcel::Reminders(_) => None,
-            Parcel::Events(events) => Some(Op::Relay(Relay::Confirm(events))),
+            OutboxBatch::Commands(messages) | OutboxBatch::Results(messages, _) => {
+                Some(Op::Delivered(Delivered(messages)))
+            }
+            OutboxBatch::Reminders(_) => None,
+            OutboxBatch::Events(events) => Some(Op::Relay(Relay::Confirm(events))),
         }
     }
 }
 
-/// What a leader has in flight. Each receiver gets one parcel at a time, and none delays another.
+/// What a leader has in flight. Each receiver gets one batch at a time, and none delays another.
 #[derive(Clone, Debug, Default)]
-pub struct Courier {
+pub struct OutboxSender {
     busy: BTreeSet<u64>,
     /// For each receiver, when it gets the next reminders, and the parent after which they begin.
     reminders: BTreeMap<u64, (u64, JobId)>,
 }
 
-impl Courier {
-    /// Returns the parcels to send now, each with its receiver. `now_ms` is any time that does not go back.
-    pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, Parcel)> {
+impl OutboxSender {
+    /// Returns the batches to send now, each with its receiver. `now_ms` is any time that does not go back.
+    pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, OutboxBatch)> {
         let receivers =
             Vec::from_iter((2..=groups).filter(|to| *to != jobs.next_id.group() && !self.busy.contains(to)));
-        let parcels = Vec::from_iter(receivers.into_iter().filter_map(|to| Some((to, self.next(jobs, to, now_ms)?))));
-        self.busy.extend(parcels.iter().map(|(to, _)| *to));
-        parcels
+        let batches = Vec::from_iter(receivers.into_iter().filter_map(|to| Some((to, self.next(jobs, to, now_ms)?))));
+        self.busy.extend(batches.iter().map(|(to, _)| *to));
+        batches
     }
 
     /// Records that the delivery to a group has ended, with or without success.
@@ -86,14 +90,14 @@ impl Courier {
         self.busy.remove(&to);
     }
 
-    fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<Parcel> {
+    fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<OutboxBatch> {
         let (due_ms, after) = self.reminders.entry(to).or_insert((now_ms + REMIND_EVERY_MS, JobId(0)));
         if now_ms >= *due_ms {
             let watches = Vec::from_iter(jobs.watches(to, *after).take(MESSAGES_MAX));
             *due_ms = now_ms + REMIND_EVERY_MS;
             *after = watches.get(MESSAGES_MAX - 1).map_or(JobId(0), |last| last.parent);
             if !watches.is_empty() {
-                return Some(Parcel::Reminders(watches));
+                return Some(OutboxBatch::Reminders(watches));
             }
         }
         if jobs.is_outbox_empty() {
@@ -101,7 +105,7 @@ impl Courier {
         }
         let events = Vec::from_iter(jobs.late_events(to).take(MESSAGES_MAX));
         if !events.is_empty() {
-            return Some(Parcel::Events(events));
+            return Some(OutboxBatch::Events(events));
         }
         let (mut messages, mut results, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
         for message in jobs.outbox(to).take(MESSAGES_MAX) {
@@ -116,26 +120,28 @@ impl Courier {
         }
         match (messages.is_empty(), results.is_empty()) {
             (true, _) => None,
-            (false, true) => Some(Parcel::Commands(messages)),
-            (false, false) => Some(Parcel::Results(messages, results)),
+            (false, true) => Some(OutboxBatch::Commands(messages)),
+            (false, false) => Some(OutboxBatch::Results(messages, results)),
         }
     }
 }
 
-/// A parcel at its receiver.
+/// A batch at its receiver.
 #[derive(Clone, Debug)]
 pub struct Arrival {
-    parcel: Parcel,
+    batch: OutboxBatch,
     /// The parents that it asks for. The leader completes these.
     pub lookups: Vec<Lookup>,
     format: LogFormat,
 }
 
 impl Jobs {
-    /// Begins to receive a parcel. The leader must have applied all that was committed before the parcel came.
-    pub fn arrival(&self, mut parcel: Parcel, applied: u64) -> Arrival {
+    /// Begins to receive a batch. The leader must have applied all that was committed before the batch came.
+    pub fn arrival(&self, mut batch: OutboxBatch, applied: u64) -> Arrival {
         let mut lookups = Vec::new();
-        if let Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _) = &mut parcel {
+        if let OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) | OutboxBatch::Results(messages, _) =
+            &mut batch
+        {
             messages.retain(|message| !self.outbox.has_watch(message));
             for watch in messages.iter_mut().filter(|message| message.kind == MessageKind::Watch) {
                 // The answer may replace one that was not sent yet, and must not know less.
@@ -143,18 +149,18 @@ impl Jobs {
                 lookups.push(self.look_up_parent(watch.parent, applied));
             }
         }
-        Arrival { parcel, lookups, format: self.format }
+        Arrival { batch, lookups, format: self.format }
     }
 }
 
 impl Arrival {
-    /// Returns the operation to propose, unless the parcel has nothing new, and the watches to receive once more after that. Those are
+    /// Returns the operation to propose, unless the batch has nothing new, and the watches to receive once more after that. Those are
     /// the ones whose parent may complete before the operation is applied, and those whose result does not fit into it.
-    pub fn op(self) -> (Option<Op>, Option<Parcel>) {
-        let (sent, mut results) = match self.parcel {
-            Parcel::Events(events) => return (Some(Op::Relay(Relay::Receive(events))), None),
-            Parcel::Commands(messages) | Parcel::Reminders(messages) => (messages, BTreeMap::new()),
-            Parcel::Results(messages, results) => (messages, results),
+    pub fn op(self) -> (Option<Op>, Option<OutboxBatch>) {
+        let (sent, mut results) = match self.batch {
+            OutboxBatch::Events(events) => return (Some(Op::Relay(Relay::Receive(events))), None),
+            OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) => (messages, BTreeMap::new()),
+            OutboxBatch::Results(messages, results) => (messages, results),
         };
         if self.format.has(Feature::ParentResults) {
             results.extend(Parents::from_iter(&self.lookups).results);
@@ -182,6 +188,6 @@ impl Arrival {
             (false, true) => Some(Op::Deliver(Deliver(messages))),
             (false, false) => Some(Op::DeliverResults(DeliverResults(Deliver(messages), results))),
         };
-        (op, (!again.is_empty()).then_some(Parcel::Reminders(again)))
+        (op, (!again.is_empty()).then_some(OutboxBatch::Reminders(again)))
     }
 }
