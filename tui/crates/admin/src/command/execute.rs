@@ -1,7 +1,7 @@
 //! The trait of a command that only reads, and what it has in common with a [`Change`](super::Change).
 
 use raftdeck_shared::{identity::Role, ids::GroupId};
-use serde_json::Value;
+use serde::Serialize;
 
 use crate::{failure::Failure, out::Out};
 
@@ -84,8 +84,9 @@ impl Outcome {
     /// The outcome of a command that has written all its output to [`Context::out`].
     pub const PRINTED: Outcome = Outcome { text: String::new(), json: String::new(), failed: None };
 
-    pub fn new(json: &Value, text: String) -> Outcome {
-        Outcome { text, json: json.to_string(), failed: None }
+    pub fn new(json: &impl Serialize, text: String) -> Outcome {
+        let json = serde_json::to_string(json).expect("a report has only strings as keys");
+        Outcome { text, json, failed: None }
     }
 
     /// Prints what a command has done. Fails if a part of it failed.
