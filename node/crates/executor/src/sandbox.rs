@@ -5,11 +5,15 @@
 //!
 //! Invariant: a program that cannot be confined as its handler says does not run.
 
-use std::{collections::BTreeMap, fs};
+use std::collections::BTreeMap;
 
 use raftdeck_shared::{
     cluster::{Handler, HandlerLimits},
     wire::MB,
+};
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    task::block_in_place,
 };
 
 /// A user of the operating system.
@@ -20,9 +24,9 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Parses `UID:GID`, or looks a name up in `/etc/passwd`.
+    /// Parses `UID:GID`, or asks the system for the user with this name.
     pub(super) fn find(user: &str) -> Result<Account, String> {
-        let found = Account::parse(user).or_else(|| Account::in_passwd(user, &fs::read_to_string("/etc/passwd").ok()?));
+        let found = Account::parse(user).or_else(|| Account::named(user));
         found.ok_or_else(|| format!("user {user:?}: expected a name of /etc/passwd, or UID:GID"))
     }
 
@@ -31,10 +35,14 @@ impl Account {
         Some(Account { uid: numbers.next()??, gid: numbers.next()?? })
     }
 
-    /// A line is `NAME:PASSWORD:UID:GID:...`. macOS writes the ids of `nobody` as -2.
-    fn in_passwd(user: &str, passwd: &str) -> Option<Account> {
-        let mut ids = passwd.lines().filter_map(|line| line.strip_prefix(user)?.strip_prefix(':')?.split_once(':'));
-        ids.find_map(|(_, ids)| Account::parse(&ids.replace("-2:", "4294967294:")))
+    fn named(name: &str) -> Option<Account> {
+        let look_up = || uzers::get_user_by_name(name);
+        // The system may ask a directory server. The other tasks of this thread must not wait for its answer.
+        let user = match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+            Ok(RuntimeFlavor::MultiThread) => block_in_place(look_up),
+            _ => look_up(),
+        };
+        user.map(|user| Account { uid: user.uid(), gid: user.primary_group_id() })
     }
 }
 
@@ -69,10 +77,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_of_macos_has_negative_ids() {
-        let passwd = "# comment\nnobody:*:-2:-2:Unprivileged User:/var/empty:/usr/bin/false\n_www:*:70:71:Web:/:\n";
-        assert_eq!(Account::in_passwd("nobody", passwd), Some(Account { uid: u32::MAX - 1, gid: u32::MAX - 1 }));
-        assert_eq!(Account::in_passwd("_www", passwd), Some(Account { uid: 70, gid: 71 }));
+    fn a_user_is_a_name_or_two_ids() {
+        assert_eq!(Account::find("root"), Ok(Account { uid: 0, gid: 0 }));
+        assert_eq!(Account::find("70:71"), Ok(Account { uid: 70, gid: 71 }));
+        assert!(Account::find("70").is_err());
         assert!(Account::find("-2:-2").is_err());
     }
 
