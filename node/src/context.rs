@@ -1,6 +1,7 @@
-//! The parts of a node that its services use.
+//! What the services use: [`NodeContext`] exists once per node, and [`GroupContext`] once per group.
 
 use std::{
+    ops::Deref,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64},
@@ -36,8 +37,8 @@ use crate::{
 /// Time for another node to send its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The parts of a node that its services use, with one group selected.
-#[derive(Clone, Debug)]
+/// The parts of a node that all its groups share.
+#[derive(Debug)]
 pub struct NodeContext {
     /// The cluster file as it was at the start.
     pub cluster: Arc<ClusterFile>,
@@ -77,10 +78,6 @@ pub struct NodeContext {
     pub standing: tokio::sync::watch::Sender<Standing>,
     /// One for each group.
     pub handles: Arc<[Handle]>,
-    /// The selected group, to which the fields below belong.
-    pub group: GroupId,
-    pub handle: Handle,
-    pub busiest: Arc<Mutex<BusiestQueues>>,
 }
 
 impl NodeContext {
@@ -99,12 +96,6 @@ impl NodeContext {
         self.config.borrow().effective()
     }
 
-    /// The rules for the finished jobs of the selected group.
-    pub(crate) fn retention(&self) -> JobSettings {
-        let format = self.handle.replica_state().borrow().format;
-        self.config.borrow().retention(format)
-    }
-
     /// Asks another node for its status.
     pub(crate) async fn status_of(&self, node: NodeId) -> Option<wire::NodeStatus> {
         let dial = Dial::within(self.limit(STATUS_TIMEOUT)).to(node, self.book.is_remote_allowed());
@@ -113,6 +104,31 @@ impl NodeContext {
         let status =
             timeout(limit, admin(channel).status(wire::StatusRequest::default())).await.ok()?.ok()?.into_inner();
         (status.node == node.0 && status.cluster_id == self.cluster.cluster_id).then_some(status)
+    }
+}
+
+/// This node's replica of one group. It dereferences to the context of the node.
+#[derive(Debug)]
+pub struct GroupContext {
+    pub shared: Arc<NodeContext>,
+    pub group: GroupId,
+    pub handle: Handle,
+    pub busiest: Arc<Mutex<BusiestQueues>>,
+}
+
+impl Deref for GroupContext {
+    type Target = NodeContext;
+
+    fn deref(&self) -> &NodeContext {
+        &self.shared
+    }
+}
+
+impl GroupContext {
+    /// The rules for the finished jobs of this group.
+    pub(crate) fn retention(&self) -> JobSettings {
+        let format = self.handle.replica_state().borrow().format;
+        self.config.borrow().retention(format)
     }
 
     /// Returns the node that a client should ask instead of this one, which believes that `leader` leads.

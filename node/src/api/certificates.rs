@@ -22,7 +22,7 @@ use tracing::debug;
 use super::{call, users::index_of};
 use crate::{
     access::{COMMON_NAME_CHARS_MAX, Tls},
-    context::NodeContext,
+    context::GroupContext,
     handle::Proposal,
 };
 
@@ -33,7 +33,7 @@ const REPORT_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Reports the certificates that clients present to this node. Ends with the replica.
-pub(super) async fn report_presented(context: Arc<NodeContext>, tls: Arc<Tls>, client: Client) {
+pub(super) async fn report_presented(context: Arc<GroupContext>, tls: Arc<Tls>, client: Client) {
     let mut state = context.handle.replica_state();
     loop {
         tls.presented.until_pending().await;
@@ -51,7 +51,7 @@ pub(super) async fn report_presented(context: Arc<NodeContext>, tls: Arc<Tls>, c
     }
 }
 
-async fn report_batch(context: &NodeContext, tls: &Tls, client: &Client) -> Result<(), ClientError> {
+async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Result<(), ClientError> {
     let mut batch = tls.presented.pending();
     batch.truncate(RECORDED_AT_ONCE_MAX);
     let now_ms = wall_ms();
@@ -72,7 +72,7 @@ async fn report_batch(context: &NodeContext, tls: &Tls, client: &Client) -> Resu
 }
 
 /// Proposes the certificates that the log lacks.
-pub(super) async fn record(context: &NodeContext, reported: &[wire::ClientCertificate]) -> Result<(), Status> {
+pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCertificate]) -> Result<(), Status> {
     if reported.len() > RECORDED_AT_ONCE_MAX {
         return Err(Status::invalid_argument(format!(
             "the request has {} certificates, the limit is {RECORDED_AT_ONCE_MAX}",
@@ -95,13 +95,13 @@ pub(super) async fn record(context: &NodeContext, reported: &[wire::ClientCertif
 }
 
 /// A record changes no right, so it has no entry in the audit log.
-async fn propose(context: &NodeContext, op: Op) -> Result<u64, Status> {
+async fn propose(context: &GroupContext, op: Op) -> Result<u64, Status> {
     let proposal = Proposal::of(group::Op::Users(Box::new(op)));
     index_of(call::with_timeout(context, call::CHANGE_MAX, context.handle.request(proposal)).await?)
 }
 
 /// Returns the unexpired certificates that are in the log, or pending at this node.
-pub(super) fn list(context: &NodeContext, tls: &Tls) -> Vec<wire::ClientCertificate> {
+pub(super) fn list(context: &GroupContext, tls: &Tls) -> Vec<wire::ClientCertificate> {
     let now_ms = wall_ms();
     let mut all = tls.presented.pending();
     for (name, certificate) in context.handle.users().certificates().unexpired(now_ms) {
@@ -118,7 +118,7 @@ pub(super) fn list(context: &NodeContext, tls: &Tls) -> Vec<wire::ClientCertific
 }
 
 /// Returns whether a certificate that is presented now would be recorded.
-pub(super) fn recording(context: &NodeContext) -> wire::CertificateRecording {
+pub(super) fn recording(context: &GroupContext) -> wire::CertificateRecording {
     if !context.handle.replica_state().borrow().records_certificates {
         wire::CertificateRecording::AwaitsUpgrade
     } else if context.handle.users().certificates().is_full(wall_ms()) {

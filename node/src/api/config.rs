@@ -13,7 +13,10 @@ use raftdeck_state_machine::Feature;
 use tonic::{Request, Response, Status};
 
 use super::call::{self, Record};
-use crate::{access::Caller, context::NodeContext};
+use crate::{
+    access::Caller,
+    context::{GroupContext, NodeContext},
+};
 
 /// Settings with the maximum of queues take less than half of this.
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
@@ -22,7 +25,7 @@ type Answer<T> = Result<Response<T>, Status>;
 
 /// Has the context of group 1.
 #[derive(Debug)]
-pub(super) struct ConfigService(pub(super) Arc<NodeContext>);
+pub(super) struct ConfigService(pub(super) Arc<GroupContext>);
 
 #[tonic::async_trait]
 impl Configuration for ConfigService {
@@ -133,7 +136,7 @@ pub(super) fn check_addresses(node: &MemberAddress, members: &[MemberAddress]) -
 
 /// Returns the log index of the change.
 async fn propose(
-    context: &NodeContext,
+    context: &GroupContext,
     caller: &Caller,
     change: ConfigChange,
     arguments: Vec<String>,

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use raftdeck_shared::wire::{JournalPage, JournalRequest, journal_server::Journal};
 use tonic::{Request, Response, Status};
 
-use crate::context::NodeContext;
+use crate::context::GroupContext;
 
 #[derive(Debug)]
-pub(super) struct JournalService(pub(super) Arc<NodeContext>);
+pub(super) struct JournalService(pub(super) Arc<GroupContext>);
 
 #[tonic::async_trait]
 impl Journal for JournalService {

@@ -34,7 +34,7 @@ use tokio::{net::TcpListener, sync::watch};
 use self::jobs::{BulkService, JobsService};
 use crate::{
     access::{Gate, Tls},
-    context::NodeContext,
+    context::GroupContext,
     net::listener::{self, Services},
 };
 
@@ -43,7 +43,7 @@ pub use self::state_db::StateDb;
 /// What the api needs of one group.
 #[derive(Debug)]
 pub(crate) struct GroupParts {
-    pub(crate) context: Arc<NodeContext>,
+    pub(crate) context: Arc<GroupContext>,
     pub(crate) state_db: StateDb,
     pub(crate) keys: etcd::Store,
 }
@@ -106,7 +106,7 @@ pub(crate) async fn serve(
 }
 
 /// Reports the job service as healthy while this node knows a leader.
-async fn report_health(reporter: tonic_health::server::HealthReporter, context: Arc<NodeContext>) {
+async fn report_health(reporter: tonic_health::server::HealthReporter, context: Arc<GroupContext>) {
     let mut leadership = context.handle.leadership();
     loop {
         let has_leader = leadership.borrow_and_update().leader.is_some();

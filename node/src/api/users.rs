@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     access::{Caller, Tls, token},
-    context::NodeContext,
+    context::{GroupContext, NodeContext},
 };
 
 /// Longest lifetime of a token: ten years.
@@ -42,7 +42,7 @@ const NEEDS_TLS: &str = "users need a cluster with TLS; without it, every caller
 #[derive(Debug)]
 pub(super) struct AccessService {
     /// The context of group 1, where the users are.
-    pub(super) context: Arc<NodeContext>,
+    pub(super) context: Arc<GroupContext>,
     pub(super) tls: Option<Arc<Tls>>,
 }
 

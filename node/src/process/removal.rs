@@ -11,7 +11,7 @@ use raftdeck_raft::{Index, NodeId};
 use tokio::{sync::watch, time::sleep};
 use tracing::info;
 
-use crate::{context::NodeContext, handle::Handle};
+use crate::{context::GroupContext, handle::Handle};
 
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
 const ASK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,7 +23,7 @@ enum Verdict {
 }
 
 /// Keeps `may_claim` and the context up to date. `may_claim` stays false until the first attempt at a verdict has ended. Ends with the node.
-pub(super) async fn follow(context: Arc<NodeContext>, may_claim: watch::Sender<bool>) {
+pub(super) async fn follow(context: Arc<GroupContext>, may_claim: watch::Sender<bool>) {
     let mut states = Vec::from_iter(context.handles.iter().map(Handle::replica_state));
     while states[0].has_changed().is_ok() {
         // A removed node has no replica of any group.
@@ -55,7 +55,7 @@ fn set(flag: &watch::Sender<bool>, value: bool) -> bool {
     flag.send_if_modified(|known| std::mem::replace(known, value) != value)
 }
 
-async fn ask_leader(context: &NodeContext) -> Option<Verdict> {
+async fn ask_leader(context: &GroupContext) -> Option<Verdict> {
     // Contact usually returns with the next election.
     sleep(ASK_INTERVAL).await;
     let is_empty = context.handle.query(|replica, _| replica.raft().log().last().0 == Index(0)).await.ok()?;

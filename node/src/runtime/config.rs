@@ -6,7 +6,7 @@ use raftdeck_replica::config::{ConfigSources, Presence};
 use raftdeck_shared::wire::LinkState;
 use tokio::{sync::watch, time::sleep};
 
-use crate::context::NodeContext;
+use crate::context::GroupContext;
 
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -14,7 +14,7 @@ const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 pub type SharedConfig = watch::Sender<ConfigSources>;
 
 /// Passes on which peers are connected members. Ends with the node.
-pub(crate) async fn follow(context: Arc<NodeContext>) {
+pub(crate) async fn follow(context: Arc<GroupContext>) {
     let replica_state = context.handle.replica_state();
     while replica_state.has_changed().is_ok() {
         sleep(PRESENCE_INTERVAL).await;

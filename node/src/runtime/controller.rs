@@ -10,12 +10,12 @@ use raftdeck_shared::{task, wire::GroupStatus};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
-use crate::context::NodeContext;
+use crate::context::{GroupContext, NodeContext};
 
 const SURVEY_EVERY: Duration = Duration::from_millis(200);
 
 /// Ends with the node. `context` is that of group 1.
-pub(crate) async fn run(context: Arc<NodeContext>) {
+pub(crate) async fn run(context: Arc<GroupContext>) {
     let mut leadership = context.handle.leadership();
     while let Ok(term) = leadership.wait_for(|leadership| leadership.leads).await.map(|leadership| leadership.term) {
         tokio::select! {
@@ -25,7 +25,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
     }
 }
 
-async fn lead(context: &NodeContext) {
+async fn lead(context: &GroupContext) {
     let timing = context.cluster.timing;
     let mut since = Instant::now();
     // The last survey that showed nothing to do. Planning takes too long to repeat it for nothing.

@@ -9,13 +9,13 @@ use raftdeck_shared::wire::{Figures, GroupFigures, JournalRecord, QueueFigures};
 use raftdeck_types::ordered::Order as _;
 use tokio::time::sleep;
 
-use crate::{context::NodeContext, handle::RequestError, journal::SAMPLE_MS};
+use crate::{context::GroupContext, handle::RequestError, journal::SAMPLE_MS};
 
 /// The maximum number of queues in a sample, of all groups together.
 const SAMPLED_QUEUES_MAX: usize = 20;
 
 /// Takes the context of each group, and ends with the node.
-pub(crate) async fn run(groups: Vec<Arc<NodeContext>>) -> Result<(), RequestError> {
+pub(crate) async fn run(groups: Vec<Arc<GroupContext>>) -> Result<(), RequestError> {
     let node = &groups[0];
     loop {
         // All nodes sample at the same times, so that a reader can add up the groups of different nodes.
@@ -27,7 +27,7 @@ pub(crate) async fn run(groups: Vec<Arc<NodeContext>>) -> Result<(), RequestErro
     }
 }
 
-async fn sample(contexts: &[Arc<NodeContext>]) -> Result<Figures, RequestError> {
+async fn sample(contexts: &[Arc<GroupContext>]) -> Result<Figures, RequestError> {
     let mut groups = Vec::new();
     for context in contexts {
         let busiest = Arc::clone(&context.busiest);

@@ -15,12 +15,12 @@ use tokio::{
     time::timeout,
 };
 
-use crate::context::NodeContext;
+use crate::context::GroupContext;
 
 const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The rows of a group that this node leads.
-pub(super) fn of_group(context: &NodeContext, replica: &Replica) -> Vec<Capacity> {
+pub(super) fn of_group(context: &GroupContext, replica: &Replica) -> Vec<Capacity> {
     let state = replica.machine().service();
     let memory = replica.memory_use();
     let mut rows = Capacity::of_jobs(&state.jobs);

@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 
 use raftdeck_diagnosis::node::is_expired_certificate;
 
-use crate::{context::NodeContext, handle::ReplicaState};
+use crate::{context::GroupContext, handle::ReplicaState};
 
 /// Whether this node can serve clients now.
 ///
 /// # Errors
 /// Says why not.
-pub(crate) fn readiness(context: &NodeContext) -> Result<(), String> {
+pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
     if context.problems.tracker().problems().iter().any(is_expired_certificate) {
         return Err("the certificate of the node has expired".into());
     }

@@ -19,9 +19,9 @@ use raftdeck_replica::{
 use raftdeck_shared::wire;
 use raftdeck_types::duration::millis;
 
-use crate::{context::NodeContext, handle::RequestError};
+use crate::{context::GroupContext, handle::RequestError};
 
-impl NodeContext {
+impl GroupContext {
     /// The current status.
     ///
     /// # Errors

@@ -45,7 +45,7 @@ use super::{
     capacities::{self, DataDirectory},
     metrics::Source,
 };
-use crate::context::NodeContext;
+use crate::context::{GroupContext, NodeContext};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -201,7 +201,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
 }
 
 impl GroupWatch {
-    fn examine(&mut self, context: &NodeContext, replica: &Replica) -> GroupReport {
+    fn examine(&mut self, context: &GroupContext, replica: &Replica) -> GroupReport {
         let leads = replica.raft().role() == RoleKind::Leader;
         if !leads && !has_replica(context) {
             return GroupReport::default();
@@ -247,7 +247,7 @@ impl GroupWatch {
     }
 }
 
-fn add_access_problems(context: &NodeContext, found: &mut Vec<Problem>) {
+fn add_access_problems(context: &GroupContext, found: &mut Vec<Problem>) {
     let users = context.handle.users();
     let is_disabled = |name: &str| users.get(name).is_some_and(|user| user.is_disabled);
     name_disabled_users(found, is_disabled);
@@ -268,13 +268,13 @@ fn locked_out(users: &Users) -> BTreeSet<String> {
     names
 }
 
-pub(crate) fn has_replica(context: &NodeContext) -> bool {
+pub(crate) fn has_replica(context: &GroupContext) -> bool {
     let table = context.table.borrow();
     let row = table.as_ref().and_then(|table| table.groups().get(&context.group));
     row.is_none_or(|row| row.replicas.contains(&context.node))
 }
 
-fn replica_sample(context: &NodeContext, replica: &Replica, woke_at: Option<Instant>) -> ReplicaSample {
+fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Instant>) -> ReplicaSample {
     let raft = replica.raft();
     let health = context.handle.replica_state().borrow().health;
     let connected =

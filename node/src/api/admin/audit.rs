@@ -19,7 +19,7 @@ use crate::{
         call::{audit::set_outcome, refusal::stopping},
         etcd::Store,
     },
-    context::NodeContext,
+    context::GroupContext,
     handle::Handle,
 };
 
@@ -37,7 +37,7 @@ pub(super) enum Asked {
 }
 
 struct Search {
-    context: Arc<NodeContext>,
+    context: Arc<GroupContext>,
     asked: Asked,
     /// The groups of which the reader may see all keys.
     readable: BTreeSet<u64>,
@@ -46,7 +46,7 @@ struct Search {
 
 /// `stores` has the keys of each group.
 pub(super) async fn search(
-    context: &Arc<NodeContext>,
+    context: &Arc<GroupContext>,
     stores: &[Store],
     caller: &Caller,
     request: &SearchAuditRequest,

@@ -30,7 +30,7 @@ use tracing::info;
 
 use crate::{
     api::{state_db::StateDb, tails},
-    context::NodeContext,
+    context::GroupContext,
     handle::RequestError,
 };
 
@@ -51,13 +51,13 @@ const WAITING_MAX: usize = 2;
 /// Makes the backups of this node, one at a time.
 #[derive(Debug)]
 pub(super) struct Backups {
-    context: Arc<NodeContext>,
+    context: Arc<GroupContext>,
     state_db: StateDb,
     turn: Arc<Semaphore>,
 }
 
 impl Backups {
-    pub(super) fn new(context: Arc<NodeContext>, state_db: StateDb) -> Backups {
+    pub(super) fn new(context: Arc<GroupContext>, state_db: StateDb) -> Backups {
         Backups { context, state_db, turn: Arc::new(Semaphore::new(1)) }
     }
 
@@ -73,7 +73,7 @@ impl Backups {
 
 /// A backup in flight. It ends by itself when the caller has gone.
 struct Backup {
-    context: Arc<NodeContext>,
+    context: Arc<GroupContext>,
     state_db: StateDb,
     parts: mpsc::Sender<Result<BackupPart, Status>>,
     _turn: OwnedSemaphorePermit,

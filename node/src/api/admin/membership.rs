@@ -23,13 +23,13 @@ use crate::{
         call::{CHANGE_MAX, READ_MAX, with_timeout},
         config::check_addresses,
     },
-    context::NodeContext,
+    context::{GroupContext, NodeContext},
     handle::{Control, Proposal, RequestError},
     net::transport::Links,
 };
 
 /// The members of the group, as the leader knows them.
-pub(super) async fn members(context: &NodeContext) -> Result<wire::MembersReply, Status> {
+pub(super) async fn members(context: &GroupContext) -> Result<wire::MembersReply, Status> {
     let reply = with_timeout(context, READ_MAX, async {
         context.handle.control(Control::Read).await?;
         let seen = context.handle.query(|replica, _| MemberView::of(replica)).await?;
@@ -40,7 +40,7 @@ pub(super) async fn members(context: &NodeContext) -> Result<wire::MembersReply,
 
 /// Adds a member.
 pub(super) async fn add(
-    context: &NodeContext,
+    context: &GroupContext,
     request: wire::AddMemberRequest,
     note: Option<Box<Note>>,
 ) -> Result<wire::ChangeReply, Status> {
@@ -49,7 +49,7 @@ pub(super) async fn add(
 }
 
 /// Validates the request to add a member.
-fn addition(context: &NodeContext, request: wire::AddMemberRequest) -> Result<Change, Status> {
+fn addition(context: &GroupContext, request: wire::AddMemberRequest) -> Result<Change, Status> {
     let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request;
     if node == 0 {
         return Err(Status::invalid_argument("node id 0: ids start at 1"));
@@ -78,7 +78,7 @@ fn addition(context: &NodeContext, request: wire::AddMemberRequest) -> Result<Ch
 
 /// Removes a member.
 pub(super) async fn remove(
-    context: &NodeContext,
+    context: &GroupContext,
     request: wire::RemoveMemberRequest,
     note: Option<Box<Note>>,
 ) -> Result<wire::ChangeReply, Status> {
@@ -102,7 +102,7 @@ pub(super) async fn remove(
 
 /// The dry run of [`add`] and [`remove`].
 pub(super) async fn check(
-    context: &NodeContext,
+    context: &GroupContext,
     request: wire::CheckMemberChangeRequest,
 ) -> Result<wire::CheckMemberChangeReply, Status> {
     check_first_group(context)?;
@@ -143,7 +143,7 @@ fn check_may_leave(context: &NodeContext, node: NodeId) -> Result<(), Status> {
     table.check_empty(node).map_err(|refusal| Status::aborted(format!("{refusal}; drain it first")))
 }
 
-fn check_first_group(context: &NodeContext) -> Result<(), Status> {
+fn check_first_group(context: &GroupContext) -> Result<(), Status> {
     if context.group != GroupId::FIRST {
         return Err(Status::invalid_argument(format!(
             "nodes join and leave through group 1, not group {}",
@@ -153,13 +153,13 @@ fn check_first_group(context: &NodeContext) -> Result<(), Status> {
     Ok(())
 }
 
-async fn change(context: &NodeContext, control: Control) -> Result<wire::ChangeReply, Status> {
+async fn change(context: &GroupContext, control: Control) -> Result<wire::ChangeReply, Status> {
     check_first_group(context)?;
     let index = with_timeout(context, CHANGE_MAX, ask_replica(context, control)).await?;
     Ok(wire::ChangeReply { index: index.0 })
 }
 
-async fn ask_replica(context: &NodeContext, control: Control) -> Result<Index, RequestError> {
+async fn ask_replica(context: &GroupContext, control: Control) -> Result<Index, RequestError> {
     if matches!(&control, Control::GuardedChange(change, _) if change.removed_node() == Some(context.node)) {
         Box::pin(succession::check(context)).await?;
     }
@@ -168,7 +168,7 @@ async fn ask_replica(context: &NodeContext, control: Control) -> Result<Index, R
 
 /// Transfers leadership to another node.
 pub(super) async fn transfer(
-    context: &NodeContext,
+    context: &GroupContext,
     request: wire::TransferLeadershipRequest,
 ) -> Result<wire::TransferLeadershipReply, Status> {
     let term = with_timeout(context, CHANGE_MAX, async {
@@ -179,7 +179,7 @@ pub(super) async fn transfer(
 }
 
 /// Compacts this node's log as far as possible.
-pub(super) async fn snapshot(context: &NodeContext) -> Result<wire::SnapshotReply, Status> {
+pub(super) async fn snapshot(context: &GroupContext) -> Result<wire::SnapshotReply, Status> {
     let start = || context.handle.query(|replica, _| replica.raft().log().start().index);
     let (before, now) = with_timeout(context, CHANGE_MAX, async {
         let before = start().await?;
@@ -227,7 +227,7 @@ impl MemberView {
         })
     }
 
-    fn to_wire(&self, context: &NodeContext) -> wire::MembersReply {
+    fn to_wire(&self, context: &GroupContext) -> wire::MembersReply {
         let members =
             self.membership.members().into_iter().map(|node| self.member(node, context, &context.links)).collect();
         wire::MembersReply {

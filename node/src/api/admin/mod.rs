@@ -36,7 +36,7 @@ use super::{
 };
 use crate::{
     access::{Caller, Resource},
-    context::NodeContext,
+    context::GroupContext,
     handle::RequestError,
 };
 
@@ -47,7 +47,7 @@ const LOG_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug)]
 pub(super) struct AdminService {
-    context: Arc<NodeContext>,
+    context: Arc<GroupContext>,
     backups: Backups,
     readers: Readers,
     keys: Store,
@@ -56,7 +56,7 @@ pub(super) struct AdminService {
 }
 
 impl AdminService {
-    pub(super) fn new(context: Arc<NodeContext>, state_db: StateDb, stores: Arc<[Store]>) -> AdminService {
+    pub(super) fn new(context: Arc<GroupContext>, state_db: StateDb, stores: Arc<[Store]>) -> AdminService {
         AdminService {
             backups: Backups::new(Arc::clone(&context), state_db),
             readers: Readers::new(Arc::clone(&context)),

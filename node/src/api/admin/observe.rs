@@ -22,7 +22,7 @@ use tonic::Status;
 use super::observer_slots::{OBSERVERS_MAX, Slots};
 use crate::{
     access::{Caller, Permit},
-    context::NodeContext,
+    context::GroupContext,
     handle::{ReplicaState, RequestError},
 };
 
@@ -70,7 +70,7 @@ pub(super) struct Readers(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    context: Arc<NodeContext>,
+    context: Arc<GroupContext>,
     slots: Slots,
     last: Mutex<Option<Made>>,
 }
@@ -85,7 +85,7 @@ struct Made {
 }
 
 impl Readers {
-    pub(super) fn new(context: Arc<NodeContext>) -> Readers {
+    pub(super) fn new(context: Arc<GroupContext>) -> Readers {
         Readers(Arc::new(Shared { context, slots: Slots::default(), last: Mutex::default() }))
     }
 
@@ -166,7 +166,7 @@ async fn sent_messages(
 
 /// One stream of observations.
 struct Reader {
-    context: Arc<NodeContext>,
+    context: Arc<GroupContext>,
     readers: Arc<Shared>,
     _permit: Option<Permit>,
     request: wire::ObserveRequest,

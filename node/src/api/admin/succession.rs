@@ -11,12 +11,12 @@ use raftdeck_raft::RoleKind;
 use raftdeck_replica::group::{Refused, Replica};
 use tokio::time::timeout;
 
-use crate::{context::NodeContext, handle::RequestError};
+use crate::{context::GroupContext, handle::RequestError};
 
 /// Together with the roll call that follows, this stays below the timeout of a client's attempt.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn check(context: &NodeContext) -> Result<(), RequestError> {
+pub(super) async fn check(context: &GroupContext) -> Result<(), RequestError> {
     let read = |replica: &Replica| (replica.raft().role(), replica.raft().membership().voters.clone());
     let (role, mut voters) = context.handle.query(move |replica, _| read(replica)).await?;
     voters.remove(&context.node);

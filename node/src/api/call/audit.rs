@@ -18,7 +18,7 @@ use tracing::info;
 
 use crate::{
     access::{Caller, audit_log::WITHDRAWN},
-    context::NodeContext,
+    context::{GroupContext, NodeContext},
 };
 
 /// Time for an entry without an operation to commit. After it, this node keeps the entry in its own file.
@@ -34,7 +34,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    pub(crate) fn of(context: &NodeContext, caller: &Caller, request: Request, arguments: Vec<String>) -> Record {
+    pub(crate) fn of(context: &GroupContext, caller: &Caller, request: Request, arguments: Vec<String>) -> Record {
         Record::new(context, caller, OperatorRequest { request: Some(request), arguments, ..Default::default() })
     }
 
@@ -55,7 +55,7 @@ impl Record {
     }
 
     /// Returns the note that the operation must carry; `None` if this node keeps the entry, because a member is older.
-    pub(crate) fn replicate(&mut self, context: &NodeContext) -> Option<Box<Note>> {
+    pub(crate) fn replicate(&mut self, context: &GroupContext) -> Option<Box<Note>> {
         self.is_replicated = context.handle.replica_state().borrow().replicates_audit;
         self.is_replicated.then(|| Box::new(self.note(context)))
     }
@@ -64,7 +64,7 @@ impl Record {
         self.is_replicated
     }
 
-    pub(crate) fn note(&self, context: &NodeContext) -> Note {
+    pub(crate) fn note(&self, context: &GroupContext) -> Note {
         // The log gives it a time and an id.
         let asked = OperatorRequest { id: String::new(), ..self.asked.clone() };
         let request = Observation { at_ms: 0, ..self.entry(context, asked) }.encode_to_vec();
@@ -72,7 +72,7 @@ impl Record {
     }
 
     /// To be called before the request is executed.
-    pub(crate) async fn begin(&self, context: &NodeContext) {
+    pub(crate) async fn begin(&self, context: &GroupContext) {
         if !self.is_replicated {
             self.write(context, Some(Outcome::Unknown));
             context.audit.flush().await;
@@ -80,7 +80,7 @@ impl Record {
     }
 
     /// `outcome` is `None` if the request was not executed.
-    pub(crate) fn end(&self, context: &NodeContext, outcome: Option<Outcome>) {
+    pub(crate) fn end(&self, context: &GroupContext, outcome: Option<Outcome>) {
         let outcome =
             outcome.filter(|outcome| !matches!(outcome, Outcome::Refused(_)) || self.records_refusal(context));
         if !self.is_replicated {
@@ -92,7 +92,7 @@ impl Record {
     }
 
     /// Tells the node's log and its observers. Every viewer reads both, so they get no names of keys.
-    pub(crate) fn announce(&self, context: &NodeContext, outcome: Outcome) {
+    pub(crate) fn announce(&self, context: &GroupContext, outcome: Outcome) {
         if deletes_keys(&self.asked) {
             return;
         }
@@ -107,7 +107,7 @@ impl Record {
     /// Executes a request that is no operation of the log.
     pub(crate) async fn around<T>(
         &self,
-        context: &NodeContext,
+        context: &GroupContext,
         request: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
         self.begin(context).await;
@@ -126,7 +126,7 @@ impl Record {
         }
     }
 
-    fn write(&self, context: &NodeContext, outcome: Option<Outcome>) {
+    fn write(&self, context: &GroupContext, outcome: Option<Outcome>) {
         let mut asked = self.asked.clone();
         match outcome {
             Some(outcome) => set_outcome(&mut asked, outcome),
@@ -135,7 +135,7 @@ impl Record {
         context.audit.record(self.trail, &self.entry(context, asked));
     }
 
-    fn entry(&self, context: &NodeContext, asked: OperatorRequest) -> Observation {
+    fn entry(&self, context: &GroupContext, asked: OperatorRequest) -> Observation {
         let what = Some(What::Operator(Box::new(asked)));
         Observation { at_ms: self.at_ms, node: context.node.0, group: context.group.0, what, ..Default::default() }
     }

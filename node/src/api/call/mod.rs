@@ -27,7 +27,7 @@ use tonic::Status;
 use self::refusal::{refused, stopping, unconfirmed};
 use crate::{
     access::{Caller, Permit, Resource},
-    context::NodeContext,
+    context::{GroupContext, NodeContext},
     handle::{Control, Proposal, RequestError},
 };
 
@@ -76,7 +76,7 @@ impl Call {
     /// Waits for the outcome until the time limit, and ends the call.
     pub(super) async fn run<R>(
         self,
-        context: &NodeContext,
+        context: &GroupContext,
         applied: impl Future<Output = Result<Applied<R>, Status>>,
         outcome: fn(&R) -> Option<Outcome>,
     ) -> Result<Applied<R>, Status> {
@@ -90,7 +90,7 @@ impl Call {
     /// Records the outcome if an operator asked for the call, and returns its quota.
     pub(super) fn end<R>(
         self,
-        context: &NodeContext,
+        context: &GroupContext,
         applied: Result<Applied<R>, Status>,
         outcome: fn(&R) -> Option<Outcome>,
     ) -> Result<Applied<R>, Status> {
@@ -104,7 +104,7 @@ impl Call {
 
 /// Takes an operation on users or placement along the whole path. `answer` converts its reply, which may be a refusal.
 pub(super) async fn propose<T>(
-    context: &NodeContext,
+    context: &GroupContext,
     caller: &Caller,
     (op, audit): (Op, Audit),
     answer: impl FnOnce(Applied<Reply>) -> Result<T, Status>,
@@ -114,7 +114,7 @@ pub(super) async fn propose<T>(
 
 /// As [`propose`], with a ready entry for the audit log.
 pub(super) async fn propose_recorded(
-    context: &NodeContext,
+    context: &GroupContext,
     caller: &Caller,
     op: Op,
     mut record: Record,
@@ -127,7 +127,7 @@ pub(super) async fn propose_recorded(
 
 /// Waits for an answer of the replica, as one step of a call or for the node itself.
 pub(super) async fn with_timeout<T>(
-    context: &NodeContext,
+    context: &GroupContext,
     limit: Duration,
     answer: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, Status> {
@@ -137,7 +137,7 @@ pub(super) async fn with_timeout<T>(
 
 /// Waits until a majority has confirmed this leader after the call, and both what was committed then and `min_index` are
 /// applied. The caller may have that index from another node.
-pub(super) fn until_readable(context: &NodeContext, min_index: u64) -> BoxFuture<'_, Result<(), Status>> {
+pub(super) fn until_readable(context: &GroupContext, min_index: u64) -> BoxFuture<'_, Result<(), Status>> {
     Box::pin(async move {
         let (mut state, limit) = (context.handle.replica_state(), context.limit(READ_MAX));
         let confirmed = async {

@@ -28,10 +28,10 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::{context::NodeContext, handle::RequestError};
+use crate::{context::GroupContext, handle::RequestError};
 
 /// The status of a request that has no reply.
-pub(crate) fn refused(context: &NodeContext, error: &RequestError) -> Status {
+pub(crate) fn refused(context: &GroupContext, error: &RequestError) -> Status {
     if matches!(error, RequestError::QueueFull) {
         context.observer.counts.refusals.overloaded();
     }
@@ -59,7 +59,7 @@ pub(crate) fn as_final(status: Status) -> Status {
     if status.code() == Code::Aborted { Status::invalid_argument(status.message()) } else { status }
 }
 
-fn status(context: &NodeContext, error: &RequestError) -> Status {
+fn status(context: &GroupContext, error: &RequestError) -> Status {
     let book = &context.book;
     match error {
         RequestError::Refused(Refused::NotLeader { leader }) => {

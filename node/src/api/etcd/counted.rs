@@ -12,11 +12,11 @@ use raftdeck_platform::telemetry::calls;
 use tonic::{Code, Status, service::Routes};
 
 use super::{bulky, errors::as_in_go};
-use crate::context::NodeContext;
+use crate::context::GroupContext;
 
 /// A call that has got its reply, or the beginning of it. It is counted when this is dropped.
 struct Handled {
-    context: Arc<NodeContext>,
+    context: Arc<GroupContext>,
     path: String,
     code: Code,
     began: Instant,
@@ -28,7 +28,7 @@ impl Drop for Handled {
     }
 }
 
-pub(super) fn layer(routes: Routes, context: Arc<NodeContext>) -> Routes {
+pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
     let count = move |request: Request, next: Next| {
         let (context, path, began) = (Arc::clone(&context), request.uri().path().to_owned(), Instant::now());
         async move {

@@ -9,12 +9,12 @@ use super::leader::execute;
 use crate::{
     access::Caller,
     api::call::{CHANGE_MAX, refusal::session_refused, with_timeout},
-    context::NodeContext,
+    context::GroupContext,
 };
 
 /// The first node has confined the operation to the keys of its caller, charged its quota and made its note for the audit log.
 pub(crate) async fn serve_forwarded(
-    context: &NodeContext,
+    context: &GroupContext,
     node: &Caller,
     request: &wire::KeysRequest,
     session: Option<SessionCall>,

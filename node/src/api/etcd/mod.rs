@@ -51,7 +51,7 @@ use tonic::service::Routes;
 
 use crate::{
     access::Gate,
-    context::NodeContext,
+    context::GroupContext,
     net::listener::{self, Services},
     status::metrics::Source,
 };
@@ -62,7 +62,7 @@ pub(crate) use self::{forwarded::serve_forwarded, store::Store};
 const VERSION: &str = "3.5.21";
 
 /// Creates the store and starts its background tasks, which end with the node.
-pub(crate) fn start(context: Arc<NodeContext>, client: Client) -> Store {
+pub(crate) fn start(context: Arc<GroupContext>, client: Client) -> Store {
     let store = Store::new(context, client);
     task::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
     task::spawn(compaction::run(store.clone()));

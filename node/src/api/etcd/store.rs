@@ -43,7 +43,7 @@ use super::{
 use crate::{
     access::{Caller, Refusals},
     api::call::{CHANGE_MAX, Call, audit::outcome_of_error},
-    context::NodeContext,
+    context::GroupContext,
     handle::{Control, Handle, ReplicaState, RequestError},
 };
 
@@ -76,7 +76,7 @@ pub(crate) struct Store {
 
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(super) context: Arc<NodeContext>,
+    pub(super) context: Arc<GroupContext>,
     pub(super) feed: Arc<Feed>,
     /// Finds the leader.
     client: Client,
@@ -110,7 +110,7 @@ impl Deref for Store {
 }
 
 impl Store {
-    pub(super) fn new(context: Arc<NodeContext>, client: Client) -> Store {
+    pub(super) fn new(context: Arc<GroupContext>, client: Client) -> Store {
         let cluster_id = digest(&context.cluster.cluster_id);
         let (logins, snapshots) = (Logins::new(&context.cluster.keys), Arc::new(Semaphore::new(1)));
         let (feed, refusals, pages, started_round, finished_round) = Default::default();
@@ -216,7 +216,7 @@ impl Store {
 
     /// Whether this node has the keys of this group. Every node has those of group 1.
     fn has_replica(&self, table: Option<&Table>) -> bool {
-        let NodeContext { group, node, .. } = *self.context;
+        let (group, node) = (self.context.group, self.context.node);
         group == GroupId::FIRST || table.is_some_and(|table| table.groups()[&group].replicas.contains(&node))
     }
 

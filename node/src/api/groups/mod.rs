@@ -16,12 +16,12 @@ use super::{
         stream::{self, Answers},
     },
 };
-use crate::{access::Caller, context::NodeContext};
+use crate::{access::Caller, context::GroupContext};
 
 #[derive(Debug)]
 pub(super) struct GroupsService {
     /// That of group 1, which has the placement table.
-    pub(super) context: std::sync::Arc<NodeContext>,
+    pub(super) context: std::sync::Arc<GroupContext>,
     /// Takes what other nodes send about jobs.
     pub(super) forwarder: Forwarder,
     /// True when the listener takes no more connections.

@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::{
     api::call::{READ_MAX, until_readable, with_timeout},
-    context::NodeContext,
+    context::{GroupContext, NodeContext},
 };
 
 /// How long nodes may take to respond. It is well below the timeout of a client, so that the client gets the refusal.
@@ -34,7 +34,7 @@ pub(super) fn operation(context: &NodeContext, request: &wire::PlaceRequest) -> 
 }
 
 /// Fails if the table would refuse an operation or, unless it is forced, if the groups could not follow it.
-pub(super) async fn check(context: &NodeContext, op: &Op, force: bool) -> Result<wire::CheckPlaceReply, Status> {
+pub(super) async fn check(context: &GroupContext, op: &Op, force: bool) -> Result<wire::CheckPlaceReply, Status> {
     // Nothing is proposed yet, so a client may try another node.
     until_readable(context, 0).await.map_err(|status| match status.code() {
         tonic::Code::Unavailable => Status::failed_precondition(status.message()),

@@ -24,7 +24,7 @@ use crate::{
         },
         state_db::StateDb,
     },
-    context::NodeContext,
+    context::GroupContext,
     handle::{Handle, Proposal, ReplicaState, RequestError},
 };
 
@@ -33,7 +33,7 @@ const LOOKS_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Group {
-    pub(crate) context: Arc<NodeContext>,
+    pub(crate) context: Arc<GroupContext>,
     pub(super) state_db: StateDb,
     pub(super) payloads: Payloads,
     pub(super) waiters: Waiters,
@@ -42,7 +42,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    pub(crate) fn new(context: Arc<NodeContext>, state_db: StateDb) -> Group {
+    pub(crate) fn new(context: Arc<GroupContext>, state_db: StateDb) -> Group {
         Group {
             context,
             state_db,
@@ -63,7 +63,7 @@ impl Group {
         Ok((lookup.job().cloned().ok_or_else(|| no_job(id))?, lookup.index()))
     }
 
-    /// See [`NodeContext::limit`].
+    /// See [`NodeContext::limit`](crate::context::NodeContext::limit).
     pub(super) fn limit(&self, default: Duration) -> Duration {
         self.context.limit(default)
     }

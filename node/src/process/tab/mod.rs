@@ -30,7 +30,7 @@ use rustix::{process, termios};
 use tokio::{runtime::Handle, time::timeout};
 
 use self::{line::Line, screen::Screen, state::State};
-use crate::context::NodeContext;
+use crate::context::GroupContext;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -153,14 +153,14 @@ fn send(update: Update) {
 }
 
 /// Keeps the terminal up to date.
-pub(super) fn follow(context: &Arc<NodeContext>) {
+pub(super) fn follow(context: &Arc<GroupContext>) {
     if TAB.lock().expect("no holder panics").is_some() {
         let (context, runtime) = (Arc::downgrade(context), Handle::current());
         thread::spawn(move || look(&context, &runtime));
     }
 }
 
-fn look(context: &Weak<NodeContext>, runtime: &Handle) {
+fn look(context: &Weak<GroupContext>, runtime: &Handle) {
     let mut next = 1;
     let mut own_name = String::new();
     while let Some(context) = context.upgrade().filter(|_| TAB.lock().expect("no holder panics").is_some()) {

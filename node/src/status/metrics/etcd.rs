@@ -15,7 +15,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_shared::wire::NodeStatus;
 
 use super::out::{Labels, Out};
-use crate::{context::NodeContext, handle::RequestError};
+use crate::{context::GroupContext, handle::RequestError};
 
 /// Those of calls are on every port. The others are empty except at that for clients of etcd.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ pub(super) struct AsEtcd {
 
 impl AsEtcd {
     pub(super) async fn of(
-        context: &NodeContext,
+        context: &GroupContext,
         status: &NodeStatus,
         watches: Option<usize>,
     ) -> Result<AsEtcd, RequestError> {

@@ -26,7 +26,7 @@ use tokio::{
 };
 
 use super::health;
-use crate::{access::Tls, context::NodeContext};
+use crate::{access::Tls, context::GroupContext};
 
 /// Most connections at a time.
 const CONNECTIONS_MAX: usize = 64;
@@ -43,7 +43,7 @@ const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     /// A view for each group.
-    pub(crate) groups: Arc<[Arc<NodeContext>]>,
+    pub(crate) groups: Arc<[Arc<GroupContext>]>,
     pub(crate) tls: Option<Arc<Tls>>,
 }
 

@@ -26,7 +26,7 @@ use super::{
     out::{Labels, Out},
     process,
 };
-use crate::{context::NodeContext, handle::RequestError};
+use crate::{context::GroupContext, handle::RequestError};
 
 /// The name of the line for all queues that have none of their own. No queue can have it.
 const OTHER_QUEUES: &str = "(others)";
@@ -58,7 +58,7 @@ struct Led {
 }
 
 impl Led {
-    async fn of(context: &NodeContext, status: NodeStatus) -> Result<Led, RequestError> {
+    async fn of(context: &GroupContext, status: NodeStatus) -> Result<Led, RequestError> {
         let queues: Vec<Name> = status.queues.iter().map(|queue| queue.name.as_str().into()).collect();
         let query = move |jobs: &raftdeck_jobs::Jobs| {
             let statistics = queues.iter().flat_map(|queue| {

@@ -1,0 +1,187 @@
+//! Starts the replica of each group.
+
+use std::{path::PathBuf, sync::Arc};
+
+use raftdeck_placement::{Placement, Table};
+use raftdeck_platform::resources::memory::Taken;
+use raftdeck_raft::{GroupId, Index, Membership, Restart};
+use raftdeck_replica::{
+    codec::membership,
+    first_table::first_table,
+    group::bootstrap::Start,
+    scheduler::Scheduler,
+    storage::{Files, Found, GroupFiles, OpenedGroup, OpenedNode, StorageError},
+};
+use raftdeck_shared::{client::Client, cluster::ClusterFile, task};
+use tokio::{sync::watch, task::JoinHandle};
+use tracing::{Instrument as _, Span, info, info_span};
+
+use super::{NodeError, joined, parts::Node, storage::Storage};
+use crate::{
+    api::{GroupParts, StateDb, etcd},
+    context::{GroupContext, NodeContext},
+    handle::Inbox,
+    journal::gaps::Gaps,
+    net::transport::Outbox,
+    runtime::{
+        disk::Disk, driver::Driver, log_writer::LogWriter, publisher::Publisher, setup::Setup,
+        state_thread::StateThread,
+    },
+};
+
+/// The running drivers of all groups.
+pub(super) struct Drivers {
+    pub(super) stop: watch::Sender<bool>,
+    task: JoinHandle<Result<(), StorageError>>,
+    data: PathBuf,
+}
+
+impl Drivers {
+    /// Waits until all have stopped, or one has failed.
+    pub(super) async fn ended(&mut self) -> Result<(), NodeError> {
+        joined((&mut self.task).await).map_err(|source| NodeError::storage(&self.data, source))
+    }
+}
+
+/// Starts the drivers, and returns what the services need of each group.
+pub(super) fn start(
+    node: &Node,
+    storage: Storage,
+    inboxes: Vec<Inbox>,
+    client: &Client,
+) -> Result<(Drivers, Vec<GroupParts>), NodeError> {
+    let NodeContext { cluster, book, links, handles, faults, latencies, journal, observer, .. } = &*node.context;
+    let OpenedNode { log, log_store, groups } = storage.opened;
+    let count = groups.len();
+    let log = Arc::new(LogWriter::new(log.into(), log_store, count, Arc::clone(faults), Arc::clone(latencies)));
+    let files: Arc<dyn Files> = Arc::new(storage.directory);
+    // Only the drivers keep the outbox, so the streams to the peers end with them.
+    let outbox = Outbox::new(node.me.clone(), Arc::clone(book), Arc::clone(links), Arc::clone(handles));
+    let setup = Arc::new(setup(&node.context));
+    let stored = groups[0].machine.service().placement.clone();
+    setup.publish_config(&stored);
+    let joins = node.entry.joins || groups[0].found.joins;
+    let first_table = if joins || count == 1 { None } else { bootstrap_table(cluster, &stored, &groups[0].found)? };
+    let beginning =
+        Start { node: setup.node, storage: setup.storage, first_table: first_table.as_ref(), stored: &stored };
+
+    let mut drivers = Vec::new();
+    let mut parts = Vec::new();
+    for (group, (opened, inbox)) in GroupId::all(count).zip(groups.into_iter().zip(inboxes)) {
+        let bootstrap = match count {
+            1 if !joins => Membership::of(cluster.founders().map(|node| node.id)),
+            _ => beginning.first_members(group, last_index(&opened.found) == 0),
+        };
+        let (scheduler, disk) = load(&node.context, &setup, group, opened, bootstrap, &log, &files);
+        parts.push(parts_of(&node.context, &disk, client));
+        let gaps = Gaps::new(Arc::clone(journal), cluster.timing);
+        let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(observer), Arc::clone(latencies), gaps);
+        let driver =
+            Driver::new(scheduler, inbox, disk, outbox.clone(), publisher, Arc::clone(faults), Arc::clone(&setup));
+        drivers.push(driver);
+    }
+    let (stop, stops) = watch::channel(false);
+    let task = task::spawn(run_drivers(drivers, log, stops));
+    Ok((Drivers { stop, task, data: node.data.clone() }, parts))
+}
+
+fn setup(context: &NodeContext) -> Setup {
+    Setup {
+        cluster: Arc::clone(&context.cluster),
+        node: context.node,
+        storage: membership::storage_id(&context.storage_id).expect("the storage makes its own ids"),
+        started: context.started.into(),
+        budget: context.budget,
+        taken: Taken::new(context.handles.len()),
+        snapshot_gate: Default::default(),
+        config: context.config.clone(),
+        book: Arc::clone(&context.book),
+        table: context.table.clone(),
+        standing: context.standing.clone(),
+    }
+}
+
+/// The placement table from which a founder bootstraps its groups. `first` is the log of group 1.
+fn bootstrap_table(cluster: &ClusterFile, stored: &Placement, first: &Found) -> Result<Option<Table>, NodeError> {
+    Ok(match stored.table() {
+        Some(table) => Some(table.clone()), // The nodes of the cluster file may no longer suffice for one.
+        None if first.hard.term.0 > 0 => first_table(cluster).ok(),
+        None => Some(first_table(cluster)?),
+    })
+}
+
+fn last_index(found: &Found) -> u64 {
+    found.start.index.0 + found.entries.len() as u64
+}
+
+/// Restores a replica from what its files contain.
+fn load(
+    context: &NodeContext,
+    setup: &Setup,
+    group: GroupId,
+    opened: OpenedGroup,
+    bootstrap: Membership,
+    log: &Arc<LogWriter>,
+    files: &Arc<dyn Files>,
+) -> (Scheduler, Disk) {
+    let end = last_index(&opened.found);
+    let OpenedGroup { state, mut state_store, found: Found { hard, start, entries, .. }, machine } = opened;
+    let applied = Index(machine.applied());
+    span(group, context.handles.len()).in_scope(|| {
+        info!(
+            "log loaded: term {}, snapshot index {}, last index {end}, applied index {}",
+            hard.term.0, start.index, applied.0
+        );
+    });
+    let found = Restart { hard, start, entries, applied };
+    let scheduler = Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.now());
+    state_store.cache_bytes = context.budget.cache_bytes();
+    let disk = Disk {
+        group,
+        log: Arc::clone(log),
+        directory: Arc::clone(files),
+        state: StateThread::new(group, state),
+        state_store,
+        free_space: Arc::clone(&context.free_space),
+        latencies: Arc::clone(&context.latencies),
+    };
+    (scheduler, disk)
+}
+
+fn parts_of(node: &Arc<NodeContext>, disk: &Disk, client: &Client) -> GroupParts {
+    let group = disk.group;
+    let state_db = StateDb {
+        thread: disk.state.clone(),
+        store: disk.state_store.clone(),
+        files: Arc::new(GroupFiles { files: Arc::clone(&disk.directory), group }),
+    };
+    let handle = node.handles[group.position()].clone();
+    let context = Arc::new(GroupContext { shared: Arc::clone(node), group, handle, busiest: Arc::default() });
+    GroupParts { keys: etcd::start(Arc::clone(&context), client.in_group(group)), context, state_db }
+}
+
+/// Runs each driver as a task, until all have stopped or one fails. The mark is synced until after their last write.
+async fn run_drivers(
+    drivers: Vec<Driver>,
+    log: Arc<LogWriter>,
+    stop: watch::Receiver<bool>,
+) -> Result<(), StorageError> {
+    let (count, mut tasks) = (drivers.len(), tokio::task::JoinSet::new());
+    for (group, driver) in GroupId::all(count).zip(drivers) {
+        tasks.spawn(driver.run(stop.clone()).instrument(span(group, count)));
+    }
+    let (stopped, has_stopped) = watch::channel(false);
+    let drivers = async {
+        while let Some(ended) = tasks.join_next().await {
+            joined(ended)?;
+        }
+        stopped.send_replace(true);
+        Ok(())
+    };
+    tokio::try_join!(drivers, log.sync_mark(has_stopped)).map(drop)
+}
+
+/// Names the group in the node's own log, if there are several.
+fn span(group: GroupId, count: usize) -> Span {
+    if count > 1 { info_span!("group", id = group.0) } else { Span::none() }
+}

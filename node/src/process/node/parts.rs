@@ -1,0 +1,140 @@
+//! Creates the parts that all groups and services of a node share.
+
+use std::{path::PathBuf, sync::Arc, time::Instant};
+
+use raftdeck_platform::{
+    address_book::AddressBook,
+    clock::wall_ms,
+    faults::Faults,
+    resources::free_space::{self, FreeSpace},
+    telemetry::observer::Observer,
+};
+use raftdeck_replica::{
+    config::ConfigSources,
+    scheduler::Budget,
+    storage::{Directory, RestoredFrom, StorageError},
+};
+use raftdeck_shared::{
+    client::{Client, ClientError, Credentials},
+    cluster::NodeEntry,
+};
+use tokio::sync::watch;
+
+use super::{NodeError, Options, storage::Storage};
+use crate::{
+    access::{Tls, audit_log::Audit},
+    context::NodeContext,
+    handle::{self, Handle, Inbox, SharedTable},
+    journal::{Journal, listener::EventListener},
+    net::{
+        ports::Ports,
+        transport::{self, Links, Me},
+    },
+    process::retention_scope,
+    reload::Reloader,
+    status::last_backup::LastBackup,
+};
+
+/// The context of a node, and what only its start and its stop need.
+pub(super) struct Node {
+    pub(super) context: Arc<NodeContext>,
+    /// This node's entry in the cluster file.
+    pub(super) entry: NodeEntry,
+    pub(super) data: PathBuf,
+    pub(super) directory: Directory,
+    pub(super) tls: Option<Arc<Tls>>,
+    /// How this node introduces itself to its peers.
+    pub(super) me: Me,
+}
+
+impl Node {
+    /// Also returns the inbox for the driver of each group.
+    pub(super) fn new(
+        options: Options,
+        tls: Option<Arc<Tls>>,
+        storage: &Storage,
+        budget: Budget,
+        started: Instant,
+    ) -> Result<(Node, Vec<Inbox>), NodeError> {
+        let audit = Audit::open(&options.data)
+            .map_err(|source| NodeError::storage(&options.data, StorageError::Io { file: "audit log", source }))?;
+        let config = watch::Sender::new(config_sources(&options, storage, &budget));
+        let Options { cluster, node: entry, data, source } = options;
+        let cluster = Arc::new(cluster);
+        let current_file = watch::Sender::new(Arc::clone(&cluster));
+        let credentials = tls.as_ref().map(|tls| tls.credentials().forwarded_by("")).unwrap_or_default();
+        let book = Arc::new(AddressBook::of(&cluster));
+        let journal = Journal::open(data.clone(), wall_ms());
+        let listener = EventListener { journal: Arc::clone(&journal), book: Arc::clone(&book) };
+        let observer = Arc::new(Observer::new(entry.id).with_listener(listener));
+        let faults = Arc::new(Faults::new(cluster.enable_faults, entry.id, Arc::clone(&book), Arc::clone(&observer)));
+        let free_space = Arc::new(FreeSpace::new(&data, cluster.disk, Arc::clone(&faults), Arc::clone(&observer)));
+        let links = Links::new(Arc::clone(&faults), Arc::clone(&observer), Arc::clone(&free_space), cluster.timing);
+        let (handles, inboxes): (Vec<Handle>, _) = storage.opened.groups.iter().map(|_| handle::channel()).unzip();
+        let context = Arc::new(NodeContext {
+            reloader: Reloader::new(source, current_file.clone(), tls.clone(), Some(config.clone())),
+            credentials: credentials.clone().for_cluster(&cluster.cluster_id),
+            cluster,
+            current_file,
+            node: entry.id,
+            storage_id: storage.opened.groups[0].found.storage_id.clone(),
+            started,
+            budget,
+            config,
+            observer,
+            journal,
+            book,
+            links: Arc::new(links),
+            faults,
+            free_space,
+            latencies: Arc::default(),
+            last_backup: Arc::new(LastBackup::load(&data)),
+            problems: Arc::default(),
+            led_queues: Arc::default(),
+            unavailable_handlers: watch::Sender::default(),
+            is_removed: watch::Sender::default(),
+            is_stopping: Arc::default(),
+            finishes_jobs: Arc::default(),
+            audit: Arc::new(audit),
+            table: SharedTable::default(),
+            standing: watch::Sender::default(),
+            handles: handles.into(),
+            executing: Arc::default(),
+        });
+        let me = introduction(&context, &storage.directory, credentials);
+        context.book.heard(entry.id, Some(&me.address)).expect("it is in the cluster file");
+        Ok((Node { context, entry, data, directory: storage.directory.clone(), tls, me }, inboxes))
+    }
+
+    /// Returns a client with connections of its own. It asks this node first, because this node knows the leader.
+    pub(super) fn client(&self, ports: &Ports) -> Result<Client, ClientError> {
+        let own = ports.api.local_addr().map_or_else(|_| self.entry.api.to_string(), |address| address.to_string());
+        let others = self.context.cluster.nodes.iter().filter(|node| node.id != self.entry.id);
+        self.context.credentials.client(std::iter::once(own).chain(others.map(|node| node.api.to_string())))
+    }
+}
+
+fn config_sources(Options { cluster, node, data, .. }: &Options, storage: &Storage, budget: &Budget) -> ConfigSources {
+    let scope = retention_scope::of_data(&cluster.jobs, &storage.directory, &storage.opened.groups);
+    let mut config = ConfigSources::new(Arc::new(cluster.clone()), scope);
+    if let Some(usable_bytes) = free_space::usable_bytes(data, &cluster.disk) {
+        let log_bytes = budget.all_logs_bytes_max();
+        config.set_finished_bytes_max(ConfigSources::finished_bytes_of_disk(cluster, node, usable_bytes, log_bytes));
+    }
+    config
+}
+
+fn introduction(context: &NodeContext, directory: &Directory, credentials: Credentials) -> Me {
+    Me {
+        config: context.config.clone(),
+        state_bytes_max: context.budget.state_bytes,
+        cluster_id: context.cluster.cluster_id.clone(),
+        node: context.node,
+        groups: context.handles.len() as u32,
+        storage_id: context.storage_id.clone(),
+        restored_from: RestoredFrom::read(directory),
+        address: context.book.find(context.node).expect("it is in the cluster file"),
+        credentials,
+        answer_timeout: context.limit(transport::ANSWER_TIMEOUT),
+    }
+}

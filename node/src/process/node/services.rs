@@ -1,0 +1,166 @@
+//! Starts everything that runs beside the replicas: background tasks, listeners and the executor.
+
+use std::sync::Arc;
+
+use raftdeck_executor::Executor;
+use raftdeck_shared::{
+    client::Client,
+    task,
+    wire::{MB, NodeStarted, observation::What},
+};
+use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
+use tracing::{info, warn};
+
+use super::{NodeError, joined, parts::Node, storage};
+use crate::{
+    access::Gate,
+    api::{self, GroupParts, etcd},
+    context::{GroupContext, NodeContext},
+    handle::Handle,
+    net::{
+        ports::Ports,
+        transport::{self, Receiver, UnknownStreams},
+    },
+    process::{reload_socket, removal, service_manager, tab},
+    runtime::{config, controller, sampler},
+    status::{
+        last_backup,
+        metrics::{self, Source},
+        problems,
+    },
+};
+
+/// The tasks without which the node cannot work.
+pub(super) struct Services {
+    peers: JoinHandle<()>,
+    pub(super) api: JoinHandle<()>,
+    pub(super) stop_api: watch::Sender<bool>,
+    pub(super) executor: JoinHandle<()>,
+}
+
+impl Services {
+    /// A service ends only on request or by a panic.
+    pub(super) async fn any_ended(&mut self) {
+        tokio::select! {
+            ended = &mut self.peers => joined(ended),
+            ended = &mut self.api => joined(ended),
+            ended = &mut self.executor => joined(ended),
+        }
+    }
+}
+
+pub(super) fn start(
+    node: &Node,
+    groups: Vec<GroupParts>,
+    ports: Ports,
+    client: Client,
+    stop: &watch::Receiver<bool>,
+) -> Result<Services, NodeError> {
+    let first = Arc::clone(&groups[0].context);
+    let executor_client = node.client(&ports)?;
+    let (bound, loopback_name) = (ports.to_string(), ports.loopback_name(&node.entry));
+    let source =
+        Source { groups: groups.iter().map(|group| Arc::clone(&group.context)).collect(), tls: node.tls.clone() };
+    start_background_tasks(node, &source);
+
+    let peers = serve_peers(node, ports.peer);
+    if let Some(listener) = ports.metrics {
+        task::spawn(metrics::serve(listener, source.clone()));
+    }
+    let (stop_api, api_stops) = watch::channel(false);
+    let gate = gate_for_clients(node);
+    if let Some(listener) = ports.etcd {
+        let gate = gate.for_etcd().closed_while(&first.is_removed);
+        task::spawn(etcd::serve(listener, groups[0].keys.clone(), source, gate, api_stops.clone()));
+    }
+    let api = task::spawn(api::serve(ports.api, ports.http, groups.into(), client, gate, node.tls.clone(), api_stops));
+    let executor = start_executor(node, &first, executor_client, stop.clone());
+
+    announce(node, &bound);
+    if let Some(name) = loopback_name {
+        task::spawn(problems::check_loopback_name(Arc::clone(&node.context), name));
+    }
+    task::spawn(service_manager::report(first.handle.leadership(), Arc::clone(&first.book)));
+    tab::follow(&first);
+    if let Some(etcd) = &node.entry.etcd {
+        info!("clients of etcd are served at {etcd}");
+    }
+    Ok(Services { peers, api, stop_api, executor })
+}
+
+/// Nothing waits for these tasks: they end with the node.
+fn start_background_tasks(node: &Node, source: &Source) {
+    let (context, groups) = (&node.context, &source.groups);
+    let states = context.handles.iter().map(Handle::replica_state).collect();
+    task::spawn(storage::advance_generations(node.directory.clone(), context.storage_id.clone(), states));
+    task::spawn(Arc::clone(&context.free_space).watch());
+    if groups.len() > 1 {
+        task::spawn(controller::run(Arc::clone(&groups[0])));
+    }
+    task::spawn(config::follow(Arc::clone(&groups[0])));
+    task::spawn(last_backup::follow_peers(Arc::clone(context)));
+    task::spawn(sampler::run(groups.to_vec()));
+    task::spawn(problems::watch(source.clone(), node.data.clone()));
+    if let Some(tls) = node.tls.clone() {
+        task::spawn(tls.watch());
+    }
+    task::spawn(Arc::clone(&context.reloader).follow_signals());
+    reload_socket::listen(Arc::clone(&context.reloader));
+    task::spawn(service_manager::feed_watchdog(Arc::clone(&context.handles)));
+}
+
+fn serve_peers(node: &Node, listener: TcpListener) -> JoinHandle<()> {
+    let receiver = Receiver {
+        me: node.me.clone(),
+        boot_id: node.context.observer.boot_id().to_owned(),
+        book: Arc::clone(&node.context.book),
+        links: Arc::clone(&node.context.links),
+        handles: Arc::clone(&node.context.handles),
+        unknown: UnknownStreams::default(),
+    };
+    task::spawn(transport::serve(listener, node.tls.clone(), receiver))
+}
+
+fn gate_for_clients(node: &Node) -> Gate {
+    let NodeContext { cluster, handles, book, is_removed, observer, .. } = &*node.context;
+    let refusals = Arc::clone(&observer.counts.refusals);
+    Gate::for_clients(node.tls.clone(), handles, Arc::clone(book), is_removed.clone(), refusals)
+        .of_cluster(&cluster.cluster_id)
+}
+
+fn start_executor(
+    node: &Node,
+    first: &Arc<GroupContext>,
+    client: Client,
+    mut stop: watch::Receiver<bool>,
+) -> JoinHandle<()> {
+    let (allow_claims, may_claim) = watch::channel(false);
+    task::spawn(removal::follow(Arc::clone(first), allow_claims));
+    let executor = Executor {
+        name: node.entry.name.clone(),
+        labels: node.entry.labels.clone(),
+        // Only labels need a registration. Without one, an idle cluster writes nothing to its log.
+        registers: !node.entry.labels.is_empty(),
+        client: Arc::new(client),
+        settings: node.context.cluster.executor,
+        file: node.context.current_file.subscribe(),
+        may_claim,
+        scratch: std::path::absolute(&node.data).unwrap_or_else(|_| node.data.clone()).join("work"),
+        running: Arc::clone(&node.context.executing),
+        unavailable: node.context.unavailable_handlers.clone(),
+    };
+    task::spawn(async move {
+        if let Err(error) = executor.run(stop.clone()).await {
+            warn!("this node runs no jobs: {error}");
+            let _ = stop.wait_for(|stop| *stop).await; // The node ends when its executor does.
+        }
+    })
+}
+
+fn announce(Node { context, entry, .. }: &Node, bound: &str) {
+    let budget = context.budget;
+    context.observer.record(What::NodeStarted(NodeStarted {}));
+    info!("{} is up: api {}, peer {}, pid {}", entry.name, entry.api, entry.peer, std::process::id());
+    info!("it listens on {bound}");
+    info!("its memory budget is {} MB, with {} MB for jobs and keys", budget.bytes / MB, budget.state_bytes / MB);
+}

@@ -1,0 +1,74 @@
+//! Opens the data directory, and watches it while the node runs.
+
+use std::time::Duration;
+
+use futures_util::future::select_all;
+use raftdeck_platform::resources::free_space;
+use raftdeck_replica::{
+    group::Replica,
+    scheduler::Budget,
+    storage::{self, Directory, Identity, OpenedNode, StorageError},
+};
+use raftdeck_shared::task;
+use tokio::sync::watch;
+use tracing::debug;
+
+use super::{NodeError, Options, joined};
+use crate::handle;
+
+/// Interval at which a node checks that its files still exist.
+const FILES_CHECKED_EVERY: Duration = Duration::from_secs(1);
+
+/// Shortest interval between two generations of the data directory.
+const GENERATION_EVERY: Duration = Duration::from_secs(1);
+
+pub(super) struct Storage {
+    pub(super) directory: Directory,
+    pub(super) opened: OpenedNode,
+}
+
+pub(super) async fn open(Options { cluster, node, data, .. }: &Options, budget: &Budget) -> Result<Storage, NodeError> {
+    let identity = Identity { cluster_id: cluster.cluster_id.clone(), node: node.id };
+    let (path, groups, log_bytes) = (data.clone(), cluster.groups.count, budget.log_bytes_max());
+    let opening = task::spawn_blocking(move || {
+        let directory = Directory::open(&path)?;
+        free_space::release_reserve(&path);
+        let opened = storage::open_with_budget(&directory, groups, &identity, log_bytes)?;
+        directory.know().map_err(|source| StorageError::Io { file: "data directory", source })?;
+        Ok(Storage { directory, opened })
+    });
+    let storage = joined(opening.await).map_err(|source| NodeError::storage(data, source))?;
+    let mut entries = storage.opened.groups.iter().flat_map(|group| &group.found.entries);
+    match entries.find(|entry| !Replica::can_read(entry)).map(|entry| entry.index) {
+        Some(index) => Err(NodeError::NewerEntry { data: data.clone(), index }),
+        None => Ok(storage),
+    }
+}
+
+/// Waits until an open file was removed or replaced, see [`Directory::check`].
+pub(super) async fn files_replaced(directory: &Directory) -> StorageError {
+    let mut clock = tokio::time::interval(FILES_CHECKED_EVERY);
+    loop {
+        clock.tick().await;
+        if let Err(error) = directory.check() {
+            return error;
+        }
+    }
+}
+
+/// Advances the generation of the data directory after its log or term has changed. Ends with the node.
+pub(super) async fn advance_generations(
+    directory: Directory,
+    storage_id: String,
+    mut states: Vec<watch::Receiver<handle::ReplicaState>>,
+) {
+    while select_all(states.iter_mut().map(|replica_state| Box::pin(replica_state.changed()))).await.0.is_ok() {
+        states.iter_mut().for_each(watch::Receiver::mark_unchanged);
+        let (directory, storage_id) = (directory.clone(), storage_id.clone());
+        let advancing = task::spawn_blocking(move || storage::advance_generation(&directory, &storage_id));
+        if let Ok(Err(error)) = advancing.await {
+            debug!("cannot advance the generation of the data directory: {error}");
+        }
+        tokio::time::sleep(GENERATION_EVERY).await;
+    }
+}
