@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, fmt};
 
 use raftdeck_raft::GroupId;
 use raftdeck_shared::plain::shown;
-use tonic::Status;
+
+use crate::PeerError;
 
 /// Callers hold it as text, such as `1798570000000.2-417.3-96`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +18,7 @@ pub struct AsOf {
 
 impl AsOf {
     /// An empty text stands for a count that has not begun.
-    pub fn parse(text: &str) -> Result<AsOf, Status> {
+    pub fn parse(text: &str) -> Result<AsOf, PeerError> {
         if text.is_empty() {
             return Ok(AsOf { now_ms: None, applied: BTreeMap::new() });
         }
@@ -34,7 +35,7 @@ impl AsOf {
     }
 
     /// Also refuses a count of no group. A bare number, such as that of the counted jobs, reads as one.
-    pub fn parse_finished(text: &str) -> Result<AsOf, Status> {
+    pub fn parse_finished(text: &str) -> Result<AsOf, PeerError> {
         let as_of = AsOf::parse(text)?;
         if !text.is_empty() && as_of.applied.is_empty() {
             return Err(invalid(text));
@@ -43,11 +44,8 @@ impl AsOf {
     }
 }
 
-fn invalid(text: &str) -> Status {
-    Status::invalid_argument(format!(
-        "as_of is \"{}\", expected that of a count, such as 1798570000000.1-417",
-        shown(text)
-    ))
+fn invalid(text: &str) -> PeerError {
+    PeerError::invalid(format!("as_of is \"{}\", expected that of a count, such as 1798570000000.1-417", shown(text)))
 }
 
 impl fmt::Display for AsOf {

@@ -11,9 +11,8 @@ use raftdeck_shared::{
     wire::{AwaitJobsRequest, ClaimReply, ClaimRequest, call::Request},
 };
 use raftdeck_types::ordered::Order as _;
-use tonic::Status;
 
-use crate::{Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
+use crate::{Cause, Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
 
 /// Time for a group that did not answer the last time. A group that is down must not slow the workers of the others.
 const SILENT_MAX: Duration = Duration::from_millis(50);
@@ -41,19 +40,19 @@ pub async fn claim<H: Host>(
     groups: GroupSet,
     claim: ClaimRequest,
     turn: usize,
-) -> Result<ClaimReply, Status> {
+) -> Result<ClaimReply, PeerError> {
     let claiming = Claiming::new(host, caller, claim);
     let mut predictions = Vec::new();
     let mut failure = None;
     for (group, prediction) in claiming.predictions(groups, turn).await? {
         match prediction {
             Ok(prediction) => predictions.push((group, prediction)),
-            Err(PeerError::Refused(status)) => return Err(status),
+            Err(error) if error.is_refused() => return Err(error),
             Err(error) => failure = failure.or(Some(error)),
         }
     }
     let mut nothing = match failure {
-        Some(error) if predictions.is_empty() => Err(error.into()),
+        Some(error) if predictions.is_empty() => Err(error),
         _ => Ok(ClaimReply::default()),
     };
     predictions.retain(|(_, prediction)| *prediction != Prediction::Idle);
@@ -61,7 +60,7 @@ pub async fn claim<H: Host>(
     for (group, prediction) in predictions {
         // A claim that is sent again gets what it has got there, and nothing else.
         if prediction == Prediction::Done {
-            return Ok(host.claim(group, caller, &claiming.claim).await?);
+            return host.claim(group, caller, &claiming.claim).await;
         }
         let reply = claiming.claim_now(group).await?;
         if !reply.jobs.is_empty() {
@@ -84,7 +83,7 @@ pub async fn claim<H: Host>(
 }
 
 /// Waits until a claim would get a job in any of its groups. Returns false at the end of its wait.
-pub async fn await_in_any<H: Host>(host: &H, caller: &H::Caller, claim: ClaimRequest) -> Result<bool, Status> {
+pub async fn await_in_any<H: Host>(host: &H, caller: &H::Caller, claim: ClaimRequest) -> Result<bool, PeerError> {
     let groups = GroupSet::of_queues(&claim.queues, host.group_count());
     let wait_ms = claim.wait_ms.max(PAUSE.as_millis() as u64);
     let claiming = Claiming::new(host, caller, ClaimRequest { wait_ms, ..claim });
@@ -108,7 +107,7 @@ impl<'a, H: Host> Claiming<'a, H> {
         &self,
         groups: GroupSet,
         turn: usize,
-    ) -> Result<Vec<(GroupId, Result<Prediction, PeerError>)>, Status> {
+    ) -> Result<Vec<(GroupId, Result<Prediction, PeerError>)>, PeerError> {
         let host = self.host;
         let call = &Request::Claim(self.claim.clone());
         let predict = |group| async move {
@@ -127,7 +126,7 @@ impl<'a, H: Host> Claiming<'a, H> {
             }
             match asked.iter().find(|(group, own)| own.is_err() && is_electing(*group)) {
                 None => return Ok(asked),
-                Some((_, Err(error))) if self.time_left().is_zero() => return Err(error.clone().into()),
+                Some((_, Err(error))) if self.time_left().is_zero() => return Err(error.clone()),
                 Some(_) => host.sleep(SILENT_MAX).await,
             }
         }
@@ -144,28 +143,28 @@ impl<'a, H: Host> Claiming<'a, H> {
     }
 
     /// A group that has lost its leader, or has no room on its disks, has no jobs for now.
-    async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, Status> {
+    async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, PeerError> {
         match self.host.claim(group, self.caller, &self.claim).await {
-            Err(PeerError::Retryable(_) | PeerError::NoRoom(_)) => {
+            Err(PeerError { cause: Cause::NotDone(_) | Cause::NoRoom, .. }) => {
                 self.host.sleep(SILENT_MAX).await;
                 Ok(ClaimReply::default())
             }
-            reply => Ok(reply?),
+            reply => reply,
         }
     }
 
     /// Returns the group when the claim would get a job there. Otherwise it returns only if the caller is refused.
-    async fn wait_in(&self, group: GroupId, after_index: u64) -> Result<GroupId, Status> {
+    async fn wait_in(&self, group: GroupId, after_index: u64) -> Result<GroupId, PeerError> {
         loop {
             let claim = Some(ClaimRequest { wait_ms: self.time_left().as_millis() as u64, ..self.claim.clone() });
             match self.host.await_jobs(group, self.caller, AwaitJobsRequest { claim, after_index }).await {
                 Ok(true) => break,
                 // That leader cannot be asked, so the caller must try.
-                Err(PeerError::OlderPeer(_)) => {
+                Err(PeerError { cause: Cause::OlderPeer, .. }) => {
                     self.host.sleep(SILENT_MAX).await;
                     break;
                 }
-                Err(PeerError::Refused(status)) => return Err(status),
+                Err(error) if error.is_refused() => return Err(error),
                 Ok(false) | Err(_) => self.host.sleep(PAUSE).await,
             }
         }

@@ -17,10 +17,9 @@ use raftdeck_shared::{
 use raftdeck_state_machine::LogFormat;
 use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 
 use crate::{
-    Caller, Host, Kind, LocalGroup, PeerError, PeerRequest,
+    Caller, Cause, Host, Kind, LocalGroup, PeerError, PeerRequest,
     bulk::{
         action::{Action, REFUSALS_MAX},
         steps::RetrySelected,
@@ -43,7 +42,12 @@ impl PeerRequest for AwaitedAs {
 
     type Reply = Vec<Condition>;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        _: &H,
+        group: &H::Group,
+        caller: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         Ok(visible(&look_up_all(group, self.0).await?, caller).flat_map(Job::awaited_as).collect())
     }
@@ -71,7 +75,12 @@ impl PeerRequest for FindDependents {
 
     type Reply = Dependents;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        _: &H,
+        group: &H::Group,
+        caller: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         let FindDependents { conditions, after } = self;
         // Memory first: a job leaves it only after the state database has it.
@@ -84,7 +93,10 @@ impl PeerRequest for FindDependents {
         let wanted = conditions.clone();
         let stored =
             group.read_state_db(move |conn, _| dependents::find(conn, &wanted, after, PAGE_MAX as u32)).await?;
-        ids.extend(stored.ok_or_else(|| Status::unimplemented("the group has no index of its cancelled jobs yet"))?);
+        ids.extend(
+            stored
+                .ok_or_else(|| PeerError::new(Cause::OlderPeer, "the group has no index of its cancelled jobs yet"))?,
+        );
 
         let ids = Vec::from_iter(ids.into_iter().take(PAGE_MAX));
         let cancelled = Selection { jobs: Vec::new(), read, ignores_progress: false, bytes: 0 };
@@ -101,7 +113,7 @@ impl PeerRequest for FindDependents {
     }
 }
 
-async fn look_up_all(group: &impl LocalGroup, ids: Vec<JobId>) -> Result<Vec<Lookup>, Status> {
+async fn look_up_all(group: &impl LocalGroup, ids: Vec<JobId>) -> Result<Vec<Lookup>, PeerError> {
     let lookups = group.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up(*id, applied)).collect());
     group.completed(lookups.await?).await
 }
@@ -111,7 +123,7 @@ fn visible<'a>(lookups: &'a [Lookup], caller: Option<&impl Caller>) -> impl Iter
 }
 
 /// Retries the dependents of these jobs, as an action of its own.
-pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Result<BulkReply, Status> {
+pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Result<BulkReply, PeerError> {
     let query = match parents {
         [parent] => format!("dependents of job {parent}"),
         _ => format!("dependents of {} jobs", parents.len()),
@@ -124,20 +136,20 @@ pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Re
     outcome
 }
 
-pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId]) -> Result<BulkReply, Status> {
+pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId]) -> Result<BulkReply, PeerError> {
     let mut walk = Walk { action, revived: Revived::default(), passed: BTreeSet::new(), next_level: BTreeSet::new() };
     let outcome = walk.run(parents).await;
     let Revived { mut retried, mut refused } = walk.revived;
-    let partly = |status: Status| Status::unknown(format!("not all dependents were retried: {}", status.message()));
+    let partly = |error: PeerError| PeerError::unknown(format!("not all dependents were retried: {}", error.message));
     match outcome {
         Ok(()) => {}
-        Err(PeerError::OlderPeer(_)) => {
+        Err(PeerError { cause: Cause::OlderPeer, .. }) => {
             let rest = action.host.retry_unindexed(&action.caller, parents).await.map_err(partly)?;
             retried.extend(rest.retried);
             refused = rest.refused;
         }
-        Err(PeerError::Refused(status)) if retried.is_empty() => return Err(status),
-        Err(error) => return Err(partly(error.into())),
+        Err(error) if error.is_refused() && retried.is_empty() => return Err(error),
+        Err(error) => return Err(partly(error)),
     }
     Ok(BulkReply {
         finished: true,

@@ -1,56 +1,91 @@
-//! Why a leader has given no reply.
+//! Why a request has no reply. Only the server knows the gRPC code of each cause.
 
 use raftdeck_jobs::Reply;
-use raftdeck_shared::client::SESSION_HEADER;
-use tonic::{Code, Status};
 
-/// Each kind has the status that a client gets for it.
 #[derive(Clone, Debug)]
-pub enum PeerError {
-    /// Another attempt may succeed. A request that may be repeated also ends so after a timeout, when it may have been done.
-    Retryable(Status),
-    /// It was not done, and may be when there is room.
-    NoRoom(Status),
-    /// It may have been done.
-    Unknown(Status),
-    Refused(Status),
+pub struct PeerError {
+    pub cause: Cause,
+    pub message: String,
+    /// Hints for the client, such as the address of the leader. The algorithms only pass them on.
+    pub headers: Vec<(String, String)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Another attempt may succeed. A request that is safe to repeat also ends this way after a timeout, when it may have been done.
+    NotDone(NotDone),
+    /// The request was not done, and may succeed when there is room.
+    NoRoom,
+    /// The request may have been done.
+    Unknown(Unknown),
+    /// Another attempt would fail in the same way.
+    Refused(Refusal),
     /// The leader, or a member of its group, runs a release that does not know the request.
-    OlderPeer(Status),
+    OlderPeer,
 }
 
-impl From<Status> for PeerError {
-    fn from(status: Status) -> PeerError {
-        match status.code() {
-            _ if is_not_done(&status) => PeerError::Retryable(status),
-            _ if is_unknown(&status) => PeerError::Unknown(status),
-            Code::ResourceExhausted => PeerError::NoRoom(status),
-            Code::Unimplemented => PeerError::OlderPeer(status),
-            _ => PeerError::Refused(status),
-        }
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotDone {
+    /// No leader has taken the request.
+    NoLeader,
+    /// The request has lost against another change, such as an entry of a new leader.
+    Superseded,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unknown {
+    Unconfirmed,
+    Unreachable,
+    TimedOut,
+    Cancelled,
+    Internal,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Invalid,
+    NotFound,
+    AlreadyExists,
+    /// The state of a job or of the cluster does not allow the request.
+    WrongState,
+    /// The session has expired, or does not allow this call.
+    Session,
+    Unauthenticated,
+    Denied,
+    DataLoss,
+}
+
+impl PeerError {
+    pub fn new(cause: Cause, message: impl Into<String>) -> PeerError {
+        PeerError { cause, message: message.into(), headers: Vec::new() }
+    }
+
+    pub fn not_done(message: impl Into<String>) -> PeerError {
+        PeerError::new(Cause::NotDone(NotDone::NoLeader), message)
+    }
+
+    pub fn unknown(message: impl Into<String>) -> PeerError {
+        PeerError::new(Cause::Unknown(Unknown::Unconfirmed), message)
+    }
+
+    pub fn invalid(message: impl Into<String>) -> PeerError {
+        PeerError::new(Cause::Refused(Refusal::Invalid), message)
+    }
+
+    pub fn is_not_done(&self) -> bool {
+        matches!(self.cause, Cause::NotDone(_))
+    }
+
+    pub fn is_unknown(&self) -> bool {
+        matches!(self.cause, Cause::Unknown(_))
+    }
+
+    pub fn is_refused(&self) -> bool {
+        matches!(self.cause, Cause::Refused(_))
     }
 }
 
-impl From<PeerError> for Status {
-    fn from(error: PeerError) -> Status {
-        use PeerError::{NoRoom, OlderPeer, Refused, Retryable, Unknown};
-        let (Retryable(status) | NoRoom(status) | Unknown(status) | Refused(status) | OlderPeer(status)) = error;
-        status
-    }
-}
-
-/// Whether nothing was done, and another attempt may succeed.
-pub fn is_not_done(status: &Status) -> bool {
-    matches!(status.code(), Code::FailedPrecondition | Code::Aborted) && !status.metadata().contains_key(SESSION_HEADER)
-}
-
-/// Whether the request may have been done.
-pub fn is_unknown(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unknown | Code::Unavailable | Code::Internal | Code::DeadlineExceeded | Code::Cancelled
-    )
-}
-
-pub fn unexpected(reply: &Reply) -> Status {
-    Status::internal(format!("the state machine replied to another operation: {reply:?}"))
+pub fn unexpected(reply: &Reply) -> PeerError {
+    let message = format!("the state machine replied to another operation: {reply:?}");
+    PeerError::new(Cause::Unknown(Unknown::Internal), message)
 }

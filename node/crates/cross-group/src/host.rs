@@ -13,10 +13,9 @@ use raftdeck_shared::{client::Revived, query::Query, wire};
 use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::Outcome;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use tonic::Status;
 
 use crate::{
-    error::{PeerError, is_not_done},
+    error::PeerError,
     local_group::{LocalGroup, Pending},
     volatile_state::VolatileState,
 };
@@ -32,7 +31,7 @@ pub trait Host: Clone + Send + Sync + 'static {
     fn group_count(&self) -> usize;
 
     /// This node's replica of a group, whether it leads or not.
-    fn group(&self, group: GroupId) -> Result<&Self::Group, Status>;
+    fn group(&self, group: GroupId) -> Result<&Self::Group, PeerError>;
 
     fn volatile_state(&self) -> &VolatileState;
 
@@ -56,7 +55,7 @@ pub trait Host: Clone + Send + Sync + 'static {
         caller: Option<&Self::Caller>,
         request: &R,
         timeout: Duration,
-    ) -> impl Pending<R::Reply, PeerError>;
+    ) -> impl Pending<R::Reply>;
 
     /// Executes a claim in one group. Like the next two, it travels as its client has sent it.
     fn claim(
@@ -64,7 +63,7 @@ pub trait Host: Clone + Send + Sync + 'static {
         group: GroupId,
         caller: &Self::Caller,
         claim: &wire::ClaimRequest,
-    ) -> impl Pending<wire::ClaimReply, PeerError>;
+    ) -> impl Pending<wire::ClaimReply>;
 
     /// Asks what would become of a call in one group.
     fn predict(
@@ -73,15 +72,10 @@ pub trait Host: Clone + Send + Sync + 'static {
         caller: &Self::Caller,
         call: &wire::call::Request,
         timeout: Duration,
-    ) -> impl Pending<Prediction, PeerError>;
+    ) -> impl Pending<Prediction>;
 
     /// Waits until a claim would get a job in one group. Returns false at the end of its wait.
-    fn await_jobs(
-        &self,
-        group: GroupId,
-        caller: &Self::Caller,
-        request: wire::AwaitJobsRequest,
-    ) -> impl Pending<bool, PeerError>;
+    fn await_jobs(&self, group: GroupId, caller: &Self::Caller, request: wire::AwaitJobsRequest) -> impl Pending<bool>;
 
     /// Retries the dependents of these jobs by listing all cancelled jobs, for groups that have no index of them yet.
     fn retry_unindexed(&self, caller: &Self::Caller, parents: &[JobId]) -> impl Pending<Revived>;
@@ -99,13 +93,13 @@ pub trait Host: Clone + Send + Sync + 'static {
 /// The client for which a node acts, with the rights that this node knows.
 pub trait Caller: Clone + Send + Sync + 'static {
     /// Checks that it still has the rights with which its request has begun, on whichever node.
-    fn check_current(&self) -> Result<(), Status>;
+    fn check_current(&self) -> Result<(), PeerError>;
 
     /// The queues to which it is limited, if it is.
     fn queues(&self) -> Option<&BTreeSet<Name>>;
 
     /// Checks the queues that a query names. One that names none gets those of the caller.
-    fn confine(&self, query: Query) -> Result<Query, Status>;
+    fn confine(&self, query: Query) -> Result<Query, PeerError>;
 
     fn may_use(&self, queue: &str) -> bool {
         self.queues().is_none_or(|queues| queues.contains(queue))
@@ -167,7 +161,7 @@ pub fn ask<'a, H: Host, R: PeerRequest>(
 }
 
 /// Runs `here` if this node leads a group. If that does nothing, runs `there` with the time that is left.
-pub async fn at_leader<H: Host, T, There: Pending<T, PeerError>>(
+pub async fn at_leader<H: Host, T, There: Pending<T>>(
     host: &H,
     group: GroupId,
     time: Duration,
@@ -178,11 +172,11 @@ pub async fn at_leader<H: Host, T, There: Pending<T, PeerError>>(
     let local_result = if host.group(group)?.leads() { timeout(host, time, here).await } else { None };
     let answer = match local_result {
         Some(Ok(reply)) => Ok(reply),
-        Some(Err(status)) if !is_not_done(&status) => Err(PeerError::from(status)),
+        Some(Err(error)) if !error.is_not_done() => Err(error),
         // This node does not lead, or its leadership has ended before the request ran.
         Some(Err(_)) | None => there(end.saturating_sub(host.now())).await,
     };
-    host.volatile_state().set_silent(group, matches!(answer, Err(PeerError::Retryable(_))), host.now());
+    host.volatile_state().set_silent(group, answer.as_ref().is_err_and(PeerError::is_not_done), host.now());
     answer
 }
 
@@ -192,7 +186,7 @@ pub async fn serve<H: Host, R: PeerRequest>(
     group: GroupId,
     caller: Option<&H::Caller>,
     request: R,
-) -> Result<R::Reply, Status> {
+) -> Result<R::Reply, PeerError> {
     let group = host.group(group)?;
     group.must_lead()?;
     // The first node has checked the request against the rights that it knew.

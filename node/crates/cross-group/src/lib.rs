@@ -26,7 +26,7 @@ mod volatile_state;
 
 pub use self::{
     as_of::AsOf,
-    error::{PeerError, is_not_done, is_unknown, unexpected},
+    error::{Cause, NotDone, PeerError, Refusal, Unknown, unexpected},
     host::{Caller, Host, Kind, OTHER_GROUP_MAX, PeerRequest, ask, at_leader, serve, timeout},
     local_group::{LocalGroup, Pending},
     volatile_state::VolatileState,

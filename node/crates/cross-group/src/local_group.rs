@@ -9,12 +9,13 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::Connection;
-use tonic::Status;
+
+use crate::PeerError;
 
 /// A result that takes time.
-pub trait Pending<T, E = Status>: Future<Output = Result<T, E>> + Send {}
+pub trait Pending<T>: Future<Output = Result<T, PeerError>> + Send {}
 
-impl<T, E, F: Future<Output = Result<T, E>> + Send> Pending<T, E> for F {}
+impl<T, F: Future<Output = Result<T, PeerError>> + Send> Pending<T> for F {}
 
 pub trait LocalGroup: Send + Sync {
     fn id(&self) -> GroupId;
@@ -23,7 +24,7 @@ pub trait LocalGroup: Send + Sync {
     fn led_term(&self) -> Option<u64>;
 
     /// The error that sends a caller to the leader.
-    fn redirect(&self) -> Status;
+    fn redirect(&self) -> PeerError;
 
     /// See [`raftdeck_replica::config::ConfigSources::retention`].
     fn retention(&self) -> JobSettings;
@@ -49,14 +50,14 @@ pub trait LocalGroup: Send + Sync {
         self.led_term().is_some()
     }
 
-    fn must_lead(&self) -> Result<(), Status> {
+    fn must_lead(&self) -> Result<(), PeerError> {
         if self.leads() { Ok(()) } else { Err(self.redirect()) }
     }
 
     /// Checks and commits an operation on jobs, which is charged to no caller.
     fn propose_own(&self, op: Op) -> impl Pending<Applied> {
         async {
-            op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+            op.validate().map_err(|invalid| PeerError::invalid(invalid.to_string()))?;
             Ok(self.commit(op.into()).await?.of_jobs())
         }
     }

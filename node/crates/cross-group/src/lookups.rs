@@ -8,9 +8,8 @@ use raftdeck_raft::GroupId;
 use raftdeck_state_machine::LogFormat;
 use raftdeck_types::ordered::Collect as _;
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 
-use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
+use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
 
 /// Maximum of the parents that are looked up while the replica waits.
 pub const LOOKUPS_MAX: usize = 256;
@@ -24,7 +23,7 @@ impl PeerRequest for ReadParents {
 
     type Reply = Parents;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         own_parents(group, &self.0).await
     }
@@ -43,13 +42,13 @@ impl PeerRequest for ReadLock {
 
     type Reply = Option<i64>;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         group.read_machine(move |machine| machine.service().keys.oldest_holder(&self.lock, self.token)).await
     }
 }
 
-pub async fn readings_for<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Readings, Status> {
+pub async fn readings_for<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Readings, PeerError> {
     let parents = read_parents(host, group, submit.parents()).await?;
     Ok(Readings { parents, lock: read_lock(host, group, submit).await? })
 }
@@ -61,7 +60,7 @@ pub async fn retry_of<H: Host>(
     lookup: &Lookup,
     force: bool,
     keeps_waiting: bool,
-) -> Result<Retry, Status> {
+) -> Result<Retry, PeerError> {
     let mut retry = if keeps_waiting && !force { lookup.retry_unless_blocked() } else { lookup.retry() };
     if let Some(record) = &retry.record {
         let parents = read_parents(host, group, record.job.options.parents().collect_set()).await?;
@@ -71,7 +70,7 @@ pub async fn retry_of<H: Host>(
 }
 
 /// Leaves out the parents of another group that does not answer.
-async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>) -> Result<Parents, Status> {
+async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>) -> Result<Parents, PeerError> {
     group.must_lead()?;
     let read = |ids: Vec<JobId>| async move {
         let home = GroupId(ids[0].group());
@@ -87,7 +86,7 @@ async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>)
     Ok(parents)
 }
 
-async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, Status> {
+async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, PeerError> {
     let mut parents = Parents::default();
     for ids in ids.chunks(LOOKUPS_MAX) {
         let ids = ids.to_vec();
@@ -99,7 +98,7 @@ async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, 
 }
 
 /// Asks group 1 for the lock of a fence, unless this group has it.
-async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Option<LockReading>, Status> {
+async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Option<LockReading>, PeerError> {
     let Some((lock, token)) = submit.fences().pop_first() else { return Ok(None) };
     if host.group_count() == 1 {
         return Ok(None);
@@ -108,7 +107,7 @@ async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Resu
     let query = group.read_machine(move |machine| (machine.service().keys.holds_lock(&own, token), machine.applied()));
     let (false, index) = query.await? else { return Ok(None) };
     match ask(host, GroupId::FIRST, None, &ReadLock { lock: lock.clone(), token }, OTHER_GROUP_MAX).await {
-        Err(PeerError::OlderPeer(_)) => Ok(None),
+        Err(PeerError { cause: Cause::OlderPeer, .. }) => Ok(None),
         oldest => Ok(oldest?.map(|oldest| LockReading { oldest, index })),
     }
 }

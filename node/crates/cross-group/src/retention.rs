@@ -11,9 +11,8 @@ use raftdeck_shared::{
 };
 use raftdeck_state_machine::{Feature, LogFormat};
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 
-use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerRequest, ask};
+use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
 
 /// Asks for the finished jobs that a group keeps, with the times of the oldest `surplus`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,7 +26,7 @@ impl PeerRequest for CountKept {
 
     type Reply = Kept;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         if group.read_machine(|machine| machine.service().placement.is_held()).await? {
             return Ok(Kept::default());
@@ -49,7 +48,7 @@ impl PeerRequest for TrimOldest {
 
     type Reply = ();
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         let TrimOldest { before_ms } = self;
         let Some(rules) = rules_of_cluster(group) else { return Ok(()) };
         let trim = if group.read_machine(|machine| machine.format().has(Feature::LoggedRetention)).await? {
@@ -68,7 +67,7 @@ fn rules_of_cluster(group: &impl LocalGroup) -> Option<JobSettings> {
 }
 
 /// One round, on the leader of group 1. Returns whether it has asked a group to delete jobs.
-pub async fn trim(host: &impl Host) -> Result<bool, Status> {
+pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
     let first = host.group(GroupId::FIRST)?;
     let Some(rules) = rules_of_cluster(first) else { return Ok(false) };
     let groups = GroupSet::all(host.group_count());

@@ -13,9 +13,8 @@ use raftdeck_shared::groups::GroupSet;
 use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tonic::Status;
 
-use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
+use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, Refusal, ask};
 
 /// Pause while another group is adding the name.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -36,7 +35,12 @@ impl PeerRequest for UseOfName {
 
     type Reply = NameUse;
 
-    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        host: &H,
+        group: &H::Group,
+        _: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         // The mark first: it goes only after the schedule has come.
         let is_marked = host.volatile_state().marked_names().contains(&(group.id(), self.0.clone()));
         group.read_barrier(0).await?;
@@ -74,7 +78,7 @@ pub async fn set_unique<H: Host>(
     group: &H::Group,
     name: &Name,
     proposal: &Proposal,
-) -> Result<Applied, Status> {
+) -> Result<Applied, PeerError> {
     let id = group.id();
     let mut mark = Some(Mark::set(host, id, name));
     group.read_barrier(0).await?;
@@ -103,11 +107,11 @@ pub async fn set_unique<H: Host>(
         let _ = decide.send(outcome.await); // Fails if the caller has gone.
         drop(mark);
     });
-    decided.await.map_err(|_| Status::unknown("the node is stopping"))?
+    decided.await.map_err(|_| PeerError::unknown("the node is stopping"))?
 }
 
 /// The lowest other group that is adding the name.
-async fn first_rival(host: &impl Host, own: GroupId, question: &UseOfName) -> Result<Option<GroupId>, Status> {
+async fn first_rival(host: &impl Host, own: GroupId, question: &UseOfName) -> Result<Option<GroupId>, PeerError> {
     let others = Vec::from_iter(GroupSet::all(host.group_count()).iter().filter(|group| *group != own));
     let asks = Vec::from_iter(others.iter().map(|group| ask(host, *group, None, question, OTHER_GROUP_MAX)));
     let mut rival = None;
@@ -115,14 +119,15 @@ async fn first_rival(host: &impl Host, own: GroupId, question: &UseOfName) -> Re
         match answer {
             Ok(NameUse::Taken) => {
                 let UseOfName(name) = question;
-                return Err(Status::already_exists(format!(
-                    "schedule {name} exists for a queue of another group; remove it first"
-                )));
+                return Err(PeerError::new(
+                    Cause::Refused(Refusal::AlreadyExists),
+                    format!("schedule {name} exists for a queue of another group; remove it first"),
+                ));
             }
             Ok(NameUse::Marked) => rival = rival.or(Some(group)),
             // In an older release, only the client checks.
-            Ok(NameUse::Free) | Err(PeerError::OlderPeer(_)) => {}
-            Err(error) => return Err(error.into()),
+            Ok(NameUse::Free) | Err(PeerError { cause: Cause::OlderPeer, .. }) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(rival)

@@ -8,9 +8,8 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use raftdeck_jobs::{Job, JobId, ReadAt};
 use raftdeck_replica::storage::jobs::search::{self, Searched};
 use raftdeck_shared::query::{Query, QueryError};
-use tonic::Status;
 
-use crate::LocalGroup;
+use crate::{LocalGroup, PeerError};
 
 /// The time after which a request ends although there may be more jobs.
 pub const SLICE: Duration = Duration::from_millis(300);
@@ -40,7 +39,7 @@ pub struct Search<'a, G> {
 
 impl<G: LocalGroup> Search<'_, G> {
     /// Looks at the next jobs with an id below `before`.
-    pub async fn step<C: Collector>(&self, before: JobId, empty: C) -> Result<Step<C>, Status> {
+    pub async fn step<C: Collector>(&self, before: JobId, empty: C) -> Result<Step<C>, PeerError> {
         let states = self.query.states();
         let in_memory =
             self.group.read_jobs(move |jobs, applied| (jobs.excerpt(before, &states), jobs.read_at(applied)));
@@ -56,6 +55,6 @@ impl<G: LocalGroup> Search<'_, G> {
     }
 }
 
-pub fn parse(text: &str) -> Result<Query, Status> {
-    text.parse().map_err(|error: QueryError| Status::invalid_argument(error.to_string()))
+pub fn parse(text: &str) -> Result<Query, PeerError> {
+    text.parse().map_err(|error: QueryError| PeerError::invalid(error.to_string()))
 }

@@ -11,6 +11,7 @@
 //! only step 1 and an audit entry.
 
 pub(super) mod audit;
+pub(super) mod peer_error;
 pub(super) mod refusal;
 pub(super) mod scope;
 

@@ -13,7 +13,10 @@ use tokio::{
 use tonic::Status;
 
 use super::{group::Group, operations};
-use crate::{access::Caller, api::call::refusal::stopping};
+use crate::{
+    access::Caller,
+    api::call::{peer_error::to_status, refusal::stopping},
+};
 
 /// Shortest time between two looks at the replica, so that idle workers cost a busy group little.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -56,7 +59,7 @@ impl Group {
         let mut task = JoinSet::new();
         task.spawn(async move {
             let _turn = group.looks.acquire().await;
-            group.read_jobs(move |jobs, _| jobs.claimable(&claim)).await
+            group.read_jobs(move |jobs, _| jobs.claimable(&claim)).await.map_err(to_status)
         });
         task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(stopping()))
     }

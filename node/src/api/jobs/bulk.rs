@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt as _, future::BoxFuture};
 use raftdeck_cross_group::{
     bulk::{Counts, Run},
     dependents,
@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{across::forward::Forwarder, audit::bulk_arguments};
-use crate::access::Caller;
+use crate::{access::Caller, api::call::peer_error::to_status};
 
 /// The interval of the messages with progress. They also show the caller that this node is alive.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
@@ -43,7 +43,7 @@ impl BulkActions for BulkService {
         let caller = Caller::of(&request);
         let run = prepare(&self.forwarder, &caller, request.get_ref())?;
         let progress = request.get_ref().progress.then(|| run.counts());
-        Ok(self.stream(caller, progress, run.run()))
+        Ok(self.stream(caller, progress, run.run().map_err(to_status)))
     }
 
     async fn retry_dependents(&self, request: Request<RetryDependentsRequest>) -> Result<Response<Replies>, Status> {
@@ -56,7 +56,7 @@ impl BulkActions for BulkService {
 }
 
 pub(super) fn prepare(forwarder: &Forwarder, caller: &Caller, request: &BulkRequest) -> Result<Run<Forwarder>, Status> {
-    Run::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request))
+    Run::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request)).map_err(to_status)
 }
 
 pub(super) fn retry_dependents<'a>(
@@ -67,7 +67,7 @@ pub(super) fn retry_dependents<'a>(
     Box::pin(async move {
         let mut parents = Vec::from_iter(request.parents.into_iter().map(JobId));
         let Some(RetryRequest { id, force, .. }) = request.retry else {
-            return dependents::retry(forwarder.clone(), caller.clone(), &parents).await;
+            return dependents::retry(forwarder.clone(), caller.clone(), &parents).await.map_err(to_status);
         };
         let own = forwarder.retry(RetryRequest { id, force, keep_waiting: true, session: None }, caller).await?;
         if own.frees_dependents() {
@@ -75,7 +75,7 @@ pub(super) fn retry_dependents<'a>(
         }
         match dependents::retry(forwarder.clone(), caller.clone(), &parents).await {
             Ok(reply) => Ok(BulkReply { retry: Some(own), ..reply }),
-            Err(status) => Err(Status::unknown(format!("job {id} was retried, but {}", status.message()))),
+            Err(error) => Err(Status::unknown(format!("job {id} was retried, but {}", error.message))),
         }
     })
 }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use raftdeck_cross_group::LocalGroup;
+use raftdeck_cross_group::{Cause, LocalGroup, PeerError, Refusal};
 use raftdeck_jobs::{Job, JobId};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
@@ -19,6 +19,7 @@ use crate::{
     api::{
         call::{
             CHANGE_MAX,
+            peer_error::{from_status, to_status},
             refusal::{refused, stopping},
             until_readable, with_timeout,
         },
@@ -59,7 +60,7 @@ impl Group {
 
     /// Finds a job and the index up to which it was read.
     pub(super) async fn find_existing(&self, id: JobId) -> Result<(Job, u64), Status> {
-        let lookup = self.look_up(id).await?;
+        let lookup = self.look_up(id).await.map_err(to_status)?;
         Ok((lookup.job().cloned().ok_or_else(|| no_job(id))?, lookup.index()))
     }
 
@@ -88,41 +89,45 @@ impl LocalGroup for Group {
         leads.then_some(term)
     }
 
-    fn redirect(&self) -> Status {
+    fn redirect(&self) -> PeerError {
         let leader = self.handle().replica_state().borrow().leader;
-        self.status(&Refused::NotLeader { leader }.into())
+        from_status(self.status(&Refused::NotLeader { leader }.into()))
     }
 
     fn retention(&self) -> JobSettings {
         self.context.retention()
     }
 
-    async fn read_barrier(&self, min_index: u64) -> Result<(), Status> {
-        until_readable(&self.context, min_index).await
+    async fn read_barrier(&self, min_index: u64) -> Result<(), PeerError> {
+        until_readable(&self.context, min_index).await.map_err(from_status)
     }
 
-    async fn query<T: Send + 'static>(&self, read: impl FnOnce(&Replica) -> T + Send + 'static) -> Result<T, Status> {
-        self.handle().query(|replica, _| read(replica)).await.map_err(|_| stopping())
+    async fn query<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Replica) -> T + Send + 'static,
+    ) -> Result<T, PeerError> {
+        self.handle().query(|replica, _| read(replica)).await.map_err(|_| from_status(stopping()))
     }
 
     async fn read_state_db<T: Send + 'static>(
         &self,
         mut read: impl FnMut(&Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, Status> {
+    ) -> Result<T, PeerError> {
         let store = self.state_db.store.clone();
         let read = self.handle().read_state(move |conn| read(conn, &store)).await;
+        let cause = Cause::Refused(Refusal::DataLoss);
         read.map_err(|error| match &error {
-            StorageError::CorruptRecord(record, _) => Status::data_loss(format!("{error} ({record})")),
-            _ => Status::data_loss(error.to_string()),
+            StorageError::CorruptRecord(record, _) => PeerError::new(cause, format!("{error} ({record})")),
+            _ => PeerError::new(cause, error.to_string()),
         })
     }
 
-    async fn propose(&self, proposal: Proposal) -> Result<Applied, Status> {
-        self.handle().request(proposal).await.map(Applied::of_jobs).map_err(|error| self.status(&error))
+    async fn propose(&self, proposal: Proposal) -> Result<Applied, PeerError> {
+        self.handle().request(proposal).await.map(Applied::of_jobs).map_err(|error| from_status(self.status(&error)))
     }
 
-    async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, Status> {
-        with_timeout(&self.context, CHANGE_MAX, self.handle().request(Proposal::of(op))).await
+    async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, PeerError> {
+        with_timeout(&self.context, CHANGE_MAX, self.handle().request(Proposal::of(op))).await.map_err(from_status)
     }
 }
 

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     access::{Caller, Gate, Wait},
+    api::call::peer_error::to_status,
     net::listener::{self, Services},
 };
 
@@ -52,7 +53,9 @@ impl Node for ForCaller {
     }
 
     fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply> {
-        Box::pin(async move { bulk::prepare(&self.fan_out.forwarder, &self.caller, &request)?.run().await })
+        Box::pin(async move {
+            bulk::prepare(&self.fan_out.forwarder, &self.caller, &request)?.run().await.map_err(to_status)
+        })
     }
 
     fn retry_dependents(&self, request: wire::RetryDependentsRequest) -> Answer<'_, wire::BulkReply> {

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
-use raftdeck_cross_group::{LocalGroup as _, lookups::readings_for, unexpected};
+use futures_util::{TryFutureExt as _, future::BoxFuture};
+use raftdeck_cross_group::{LocalGroup as _, lookups::readings_for};
 use raftdeck_diagnosis::waiting::Inspection;
 use raftdeck_jobs::{JobId, Op, Reply};
 use raftdeck_platform::cluster_time;
@@ -20,7 +20,11 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::call::{CHANGE_MAX, scope, until_readable, with_timeout},
+    api::call::{
+        CHANGE_MAX,
+        peer_error::{to_status, unexpected},
+        scope, until_readable, with_timeout,
+    },
     handle::Proposal,
 };
 
@@ -41,15 +45,18 @@ impl Leader {
 
     /// Says what would become of an operation, without executing it.
     pub(super) async fn predict(&self, request: call::Request, caller: &Caller) -> Result<Prediction, Status> {
-        self.group.must_lead()?;
+        self.group.must_lead().map_err(to_status)?;
         let mut proposal = stream::prepare(&self.group, request, caller)?.0.proposal;
-        self.group.read_barrier(0).await?;
+        self.group.read_barrier(0).await.map_err(to_status)?;
         if let Op::Submit(submit) = &mut proposal.op
             && submit.needs_check()
         {
-            submit.read = Some(Box::pin(readings_for(&self.forwarder, &self.group, submit)).await?);
+            submit.read = Some(Box::pin(readings_for(&self.forwarder, &self.group, submit)).await.map_err(to_status)?);
         }
-        self.group.query(|replica| replica.predict(proposal.into_call(), cluster_time::unix_ms())).await
+        self.group
+            .query(|replica| replica.predict(proposal.into_call(), cluster_time::unix_ms()))
+            .await
+            .map_err(to_status)
     }
 
     /// Executes an operation that has passed its checks.
@@ -75,7 +82,8 @@ impl Leader {
                     false => self.group.propose(proposal).await,
                 }
             };
-            self.complete(&details, call.run(&self.group.context, decided, outcome_of_jobs).await?).await
+            self.complete(&details, call.run(&self.group.context, decided.map_err(to_status), outcome_of_jobs).await?)
+                .await
         })
     }
 
@@ -83,7 +91,14 @@ impl Leader {
     async fn check_own(&self, jobs: &[JobId], caller: &Caller) -> Result<(), Status> {
         until_readable(&self.group.context, 0).await?;
         for id in jobs {
-            if self.group.look_up(*id).await?.job().is_some_and(|job| !caller.principal.may_use(&job.queue)) {
+            if self
+                .group
+                .look_up(*id)
+                .await
+                .map_err(to_status)?
+                .job()
+                .is_some_and(|job| !caller.principal.may_use(&job.queue))
+            {
                 return Err(no_job(*id));
             }
         }
@@ -130,12 +145,12 @@ impl Leader {
             if !job.state.is_final() && request.wait_ms > 0 {
                 drop(job); // Its payload is not held during the wait.
                 self.group.waiters.wait(id, Duration::from_millis(request.wait_ms)).await;
-                self.group.must_lead()?;
+                self.group.must_lead().map_err(to_status)?;
                 (job, applied) = self.group.find_existing(id).await?;
             }
             let mut shown = job_to_wire(&job, true);
             if !job.state.is_final() {
-                self.add_relatives(&mut shown, caller).await?;
+                self.add_relatives(&mut shown, caller).await.map_err(to_status)?;
                 let executors = crate::status::problems::executors(&self.group.context);
                 let elsewhere = self.group.context.problems.workers_outside(self.group.id());
                 let reason = self.group.read_machine(move |machine| {
@@ -149,7 +164,7 @@ impl Leader {
                     .wait_reason(&job)?;
                     Some(if state.placement.is_held() { raftdeck_diagnosis::replica::HELD.to_owned() } else { reason })
                 });
-                shown.wait_reason = reason.await?.unwrap_or_default();
+                shown.wait_reason = reason.await.map_err(to_status)?.unwrap_or_default();
             }
             Ok(wire::GetReply { job: Some(shown), applied })
         })

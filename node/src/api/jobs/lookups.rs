@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use futures_util::{future::BoxFuture, future::join_all};
 use raftdeck_cross_group::{
-    LocalGroup as _, OTHER_GROUP_MAX,
+    LocalGroup as _, OTHER_GROUP_MAX, PeerError,
     lookups::{self, LOOKUPS_MAX},
     schedule_names,
 };
@@ -13,7 +13,6 @@ use raftdeck_jobs::{JobId, Op, Parcel, Parent, Reply, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
 use raftdeck_types::ordered::Collect as _;
-use tonic::Status;
 
 use super::{across::outbox, leader::Leader, operations::Details};
 use crate::{access::Caller, handle::Proposal};
@@ -35,7 +34,7 @@ impl Leader {
         proposal: Proposal,
         mut details: Details,
         caller: &'a Caller,
-    ) -> BoxFuture<'a, Result<Applied, Status>> {
+    ) -> BoxFuture<'a, Result<Applied, PeerError>> {
         Box::pin(async move {
             loop {
                 let applied = match &proposal.op {
@@ -66,7 +65,12 @@ impl Leader {
         })
     }
 
-    async fn submit_checked(&self, submit: &Submit, proposal: &Proposal, caller: &Caller) -> Result<Applied, Status> {
+    async fn submit_checked(
+        &self,
+        submit: &Submit,
+        proposal: &Proposal,
+        caller: &Caller,
+    ) -> Result<Applied, PeerError> {
         let read = lookups::readings_for(&self.forwarder, &self.group, submit).await?;
         let live = read.parents.states.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
         let live = Vec::from_iter(live.filter(|id| id.group() != self.group.id().0));

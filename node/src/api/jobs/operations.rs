@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{
     Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, Failures, Heartbeat, JobId, JobState,
     LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
@@ -32,6 +31,7 @@ use crate::{
     access::Caller,
     api::call::{
         Call, Record,
+        peer_error::unexpected,
         refusal::{invalid, session_refused},
         scope,
     },

@@ -92,7 +92,7 @@ async fn read_payloads(group: &Group, ids: Vec<JobId>) -> Vec<Job> {
     // Each is read alone, so that all corrupt ones are repaired at the same time.
     let reads = ids.into_iter().map(|id| async move {
         let read = group.read_state_db(move |conn, store| store.job(conn, id)).await;
-        read.inspect_err(|status| warn!("job {id} cannot run: {}", status.message())).ok()?
+        read.inspect_err(|error| warn!("job {id} cannot run: {}", error.message)).ok()?
     });
     join_all(reads).await.into_iter().flatten().collect()
 }

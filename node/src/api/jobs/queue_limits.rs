@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
@@ -14,7 +13,7 @@ use super::{
 };
 use crate::{
     access::{Caller, Principal},
-    api::call::refusal::stopping,
+    api::call::{peer_error::unexpected, refusal::stopping},
 };
 
 /// Most keys, and most running jobs, that are looked at while the replica waits.

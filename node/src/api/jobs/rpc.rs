@@ -17,7 +17,10 @@ use super::{
     search::{self, page},
     stream::{self, Answers},
 };
-use crate::access::{Caller, Wait};
+use crate::{
+    access::{Caller, Wait},
+    api::call::peer_error::to_status,
+};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -93,7 +96,7 @@ impl Jobs for JobsService {
         let claim = request.get_ref().claim.clone().unwrap_or_default();
         let available = if self.router.passes_on(&request) {
             operations::prepare(self.router.first(), claim.clone(), &caller)?;
-            claims::await_in_any(&self.forwarder, &caller, claim).await?
+            claims::await_in_any(&self.forwarder, &caller, claim).await.map_err(to_status)?
         } else {
             let group = self.router.for_groups(&request, GroupSet::of_queues(&claim.queues, self.router.count()))?;
             group.until_claimable(request.into_inner(), &caller).await?

@@ -3,7 +3,7 @@
 //! The rules of a time zone are looked up here, in the database of this release, and become part of the log.
 
 use bytes::Bytes;
-use raftdeck_cross_group::{LocalGroup as _, unexpected};
+use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{
     Backoff, ChangeSchedule, Extras, Fire, Invalid, JobId, Jobs, Name, NewJob, Op, Reply, RunOutcome, RunRefusal,
     RunSchedule, Schedule, ScheduleChange, ScheduleOutcome, ScheduleRefusal, ScheduleState, SetSchedule, Timing, Zone,
@@ -22,7 +22,10 @@ use super::{
     operations::{Details, Serve},
     options::{add_to_wire, options},
 };
-use crate::api::call::refusal::invalid;
+use crate::api::call::{
+    peer_error::{to_status, unexpected},
+    refusal::invalid,
+};
 
 const CATCH_UP_MS_DEFAULT: u64 = 60 * 60 * 1000;
 
@@ -167,7 +170,9 @@ impl Group {
     ) -> Result<Vec<wire::ScheduleStatus>, Status> {
         let ids = Vec::from_iter(schedules.iter().map(|status| JobId(status.last_job.unwrap_or(0))));
         let lookups = self.read_jobs(move |jobs, applied| ids.iter().map(|id| jobs.look_up(*id, applied)).collect());
-        for (status, lookup) in schedules.iter_mut().zip(self.completed(lookups.await?).await?) {
+        for (status, lookup) in
+            schedules.iter_mut().zip(self.completed(lookups.await.map_err(to_status)?).await.map_err(to_status)?)
+        {
             if let Some(job) = lookup.job() {
                 (status.last_state, status.last_attempt) = (job.state.number().into(), job.attempt);
                 status.last_error = brief_error(job);
@@ -180,7 +185,7 @@ impl Group {
         &self,
         read: impl FnOnce(&Jobs) -> T + Send + 'static,
     ) -> Result<(T, u64), Status> {
-        self.read_jobs(move |jobs, applied| (read(jobs), applied)).await
+        self.read_jobs(move |jobs, applied| (read(jobs), applied)).await.map_err(to_status)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use futures_util::future::BoxFuture;
-use raftdeck_cross_group::{LocalGroup as _, unexpected};
+use futures_util::{TryFutureExt as _, future::BoxFuture};
+use raftdeck_cross_group::LocalGroup as _;
 use raftdeck_jobs::{Free, FreeCursor, Holding, Jobs, Op, Reply, SetShare, Share};
 use raftdeck_replica::group::{Applied, audited::outcome_of_jobs};
 use raftdeck_shared::{
@@ -19,7 +19,10 @@ use tonic::{Request, Response, Status};
 use super::{Forwarder, group::Group};
 use crate::{
     access::Caller,
-    api::call::{self, Call, Record, refusal::stopping},
+    api::{
+        call::peer_error::{to_status, unexpected},
+        call::{self, Call, Record, refusal::stopping},
+    },
     handle::Proposal,
 };
 
@@ -41,7 +44,7 @@ impl Shares for SharesService {
         call::until_readable(&group.context, 0).await?;
         let users =
             group.read_jobs(move |jobs, _| jobs.holders().into_iter().map(|user| usage(jobs, user, id)).collect());
-        Ok(Response::new(wire::ListSharesReply { users: users.await? }))
+        Ok(Response::new(wire::ListSharesReply { users: users.await.map_err(to_status)? }))
     }
 
     async fn set_share(&self, request: Request<wire::Share>) -> Answer<wire::SetShareReply> {
@@ -54,7 +57,7 @@ impl Shares for SharesService {
         }
         let op = Op::SetShare(SetShare { user: user.as_str().into(), share: Share { memory_bytes, jobs } });
         op.validate().map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
-        group.must_lead()?;
+        group.must_lead().map_err(to_status)?;
         let change = wire::ShareChange { user, memory_bytes, jobs, ..Default::default() };
         match propose_audited(group, &caller, op, change).await?.reply {
             Reply::ShareSet(Ok(())) => Ok(Response::new(wire::SetShareReply {})),
@@ -72,7 +75,7 @@ impl Shares for SharesService {
         let from =
             from.map_err(|_| Status::invalid_argument("cursor is malformed, expected that of the last reply"))?;
         let first = Free { user: user.as_str().into(), terminates_jobs: jobs, from };
-        group.must_lead()?;
+        group.must_lead().map_err(to_status)?;
         let change = wire::ShareChange { user, frees_keys: true, frees_jobs: jobs, ..Default::default() };
         free(group, &caller, first, change).await.map(Response::new)
     }
@@ -105,7 +108,9 @@ fn propose_audited<'a>(
         let mut record =
             Record::new(context, caller, wire::OperatorRequest { share: Some(change), ..Default::default() });
         let proposal = Proposal { audit: record.replicate(context), ..Proposal::of(op) };
-        Call::begin(context, caller, 0, Some(record))?.run(context, group.propose(proposal), outcome_of_jobs).await
+        Call::begin(context, caller, 0, Some(record))?
+            .run(context, group.propose(proposal).map_err(to_status), outcome_of_jobs)
+            .await
     })
 }
 
@@ -128,7 +133,7 @@ fn free<'a>(
             let op = Op::Free(step.clone());
             let applied = match unrecorded.take() {
                 Some(change) => propose_audited(group, caller, op, change).await,
-                None => group.propose_own(op).await,
+                None => group.propose_own(op).await.map_err(to_status),
             };
             let freed = match applied.map(|applied| applied.reply) {
                 Ok(Reply::Freed(freed)) => freed,

@@ -1,6 +1,5 @@
 //! Workers: their registrations, their reports, and their list.
 
-use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
@@ -13,7 +12,7 @@ use super::{
     group::Group,
     operations::{Details, Serve},
 };
-use crate::api::call::refusal::stopping;
+use crate::api::call::{peer_error::unexpected, refusal::stopping};
 
 /// Together, these keep the list within one message.
 const LISTED_MAX: usize = 1000;

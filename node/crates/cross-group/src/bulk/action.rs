@@ -7,7 +7,7 @@ use raftdeck_shared::wire;
 use raftdeck_users::audit::Outcome;
 use tokio::sync::{oneshot, watch};
 
-use crate::{Caller as _, Host, PeerError, PeerRequest, ask};
+use crate::{Caller as _, Cause, Host, PeerError, PeerRequest, ask};
 
 /// How long a step is repeated while its group has no leader or no room, the time for one attempt, and the pause between two.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ impl<H: Host> Action<H> {
         loop {
             self.caller.check_current()?;
             match ask(host, group, Some(&self.caller), request, ATTEMPT_TIMEOUT).await {
-                Err(PeerError::Retryable(_) | PeerError::NoRoom(_) | PeerError::Unknown(_))
+                Err(PeerError { cause: Cause::NotDone(_) | Cause::NoRoom | Cause::Unknown(_), .. })
                     if host.now() < deadline => {}
                 outcome => return outcome,
             }

@@ -15,13 +15,12 @@ use raftdeck_shared::{
 };
 use raftdeck_types::ordered::Order as _;
 use tokio::sync::watch;
-use tonic::Status;
 
 use super::{
     action::{Action, Counts, REFUSALS_MAX},
     steps::{Begin, Retried, RetrySelected, Select, Selected, Start, Stepped},
 };
-use crate::{AsOf, Caller as _, Host, PeerError, dependents, search};
+use crate::{AsOf, Caller as _, Cause, Host, PeerError, dependents, search};
 
 /// Retries in a second, unless the request has a rate. Thousands of jobs that start together may cause the next outage.
 const RETRY_RATE: u32 = 100;
@@ -58,13 +57,11 @@ impl<H: Host> Run<H> {
         caller: H::Caller,
         request: &wire::BulkRequest,
         arguments: Vec<String>,
-    ) -> Result<Run<H>, Status> {
-        let invalid = |error: raftdeck_shared::client::BulkError| Status::invalid_argument(error.to_string());
+    ) -> Result<Run<H>, PeerError> {
+        let invalid = |error: raftdeck_shared::client::BulkError| PeerError::invalid(error.to_string());
         let action: BulkAction = request.action.parse().map_err(invalid)?;
         if action != BulkAction::Retry && (request.rate > 0 || request.force || request.dependents) {
-            return Err(Status::invalid_argument(format!(
-                "rate, force and dependents are for retry, not for {action}"
-            )));
+            return Err(PeerError::invalid(format!("rate, force and dependents are for retry, not for {action}")));
         }
         let query = action.selection(search::parse(&request.query)?).map_err(invalid)?;
         let query = caller.confine(query)?;
@@ -87,7 +84,7 @@ impl<H: Host> Run<H> {
         self.steps.counts.subscribe()
     }
 
-    pub fn run(mut self) -> BoxFuture<'static, Result<BulkReply, Status>> {
+    pub fn run(mut self) -> BoxFuture<'static, Result<BulkReply, PeerError>> {
         Box::pin(async move {
             let outcome = self.run_in_all_groups().await;
             let Counts { done, skipped } = *self.steps.counts.borrow();
@@ -97,17 +94,16 @@ impl<H: Host> Run<H> {
                 Ok(()) => {
                     Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
                 }
-                Err(status) if self.has_begun => Err(Status::unknown(format!(
+                Err(error) if self.has_begun => Err(PeerError::unknown(format!(
                     "{} stopped after at least {done} jobs: {}",
-                    self.action,
-                    status.message()
+                    self.action, error.message
                 ))),
-                Err(status) => Err(status),
+                Err(error) => Err(error),
             }
         })
     }
 
-    async fn run_in_all_groups(&mut self) -> Result<(), Status> {
+    async fn run_in_all_groups(&mut self) -> Result<(), PeerError> {
         let groups = GroupSet::of_queues(&self.query.queues(), self.steps.host.group_count());
         let is_meant = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
         let meant = Vec::from_iter(groups.iter().filter(is_meant));
@@ -118,8 +114,8 @@ impl<H: Host> Run<H> {
         for (group, start) in meant.into_iter().zip(starts) {
             match start {
                 Ok(start) => started.push((group, start)),
-                Err(PeerError::OlderPeer(status) | PeerError::Refused(status)) => return Err(status),
-                Err(error) => outcome = Err(error.into()),
+                Err(error @ PeerError { cause: Cause::OlderPeer | Cause::Refused(_), .. }) => return Err(error),
+                Err(error) => outcome = Err(error),
             }
         }
         if let Some((group, _)) = started.first() {
@@ -166,7 +162,7 @@ impl<H: Host> Run<H> {
         }
     }
 
-    async fn run_in(&mut self, group: GroupId, mut select: Select) -> Result<(), Status> {
+    async fn run_in(&mut self, group: GroupId, mut select: Select) -> Result<(), PeerError> {
         loop {
             let Selected { selection, uncounted, next } = self.steps.ask(group, &select).await?;
             self.reply.index = selection.read.index;
@@ -188,7 +184,7 @@ impl<H: Host> Run<H> {
     }
 
     /// Returns the number of jobs to which the action was done, or `None` if the selection is outdated.
-    async fn act(&mut self, group: GroupId, selection: Selection) -> Result<Option<u64>, Status> {
+    async fn act(&mut self, group: GroupId, selection: Selection) -> Result<Option<u64>, PeerError> {
         if selection.jobs.is_empty() {
             return Ok(Some(0));
         }
@@ -200,7 +196,7 @@ impl<H: Host> Run<H> {
             BulkAction::Suspend => BulkChange::Other(JobChange::Suspend),
             BulkAction::Unsuspend => BulkChange::Other(JobChange::Unsuspend),
             BulkAction::Retry => return self.retry(group, selection).await.map(Some),
-            other => return Err(Status::unimplemented(format!("this node cannot {other} jobs"))),
+            other => return Err(PeerError::new(Cause::OlderPeer, format!("this node cannot {other} jobs"))),
         };
         let stepped: Option<Stepped> = self.steps.ask(group, &BulkStep { change, selection }).await?;
         let Some(Stepped { done, index }) = stepped else { return Ok(None) };
@@ -212,7 +208,7 @@ impl<H: Host> Run<H> {
         if self.request.rate == 0 { RETRY_RATE } else { self.request.rate }
     }
 
-    async fn retry(&mut self, group: GroupId, selection: Selection) -> Result<u64, Status> {
+    async fn retry(&mut self, group: GroupId, selection: Selection) -> Result<u64, PeerError> {
         let host = &self.steps.host;
         host.sleep(self.next_retry.saturating_sub(host.now())).await;
         let started = host.now();
@@ -231,7 +227,7 @@ impl<H: Host> Run<H> {
     }
 
     /// A child is newer than its parent, so its turn comes first. It comes again, the oldest job first, as long as that helps.
-    async fn retry_held_back(&mut self) -> Result<(), Status> {
+    async fn retry_held_back(&mut self) -> Result<(), PeerError> {
         let mut has_helped = self.steps.counts.borrow().done > 0;
         while has_helped && !self.held_back.is_empty() {
             has_helped = false;

@@ -11,10 +11,9 @@ use raftdeck_replica::{group::Replica, scheduler::Proposal};
 use raftdeck_shared::client::BulkAction;
 use raftdeck_state_machine::{Feature, LogFormat};
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 
 use crate::{
-    Caller as _, Host, Kind, LocalGroup, PeerRequest,
+    Caller as _, Cause, Host, Kind, LocalGroup, PeerError, PeerRequest,
     lookups::retry_of,
     search::{self, Collector, SLICE, Search},
     unexpected,
@@ -43,7 +42,12 @@ impl PeerRequest for Begin {
 
     type Reply = Start;
 
-    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        host: &H,
+        group: &H::Group,
+        _: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         let now_ms = host.unix_ms();
         let read = group.read_jobs(move |jobs, applied| Start {
@@ -132,10 +136,10 @@ impl PeerRequest for Select {
         host: &H,
         group: &H::Group,
         caller: Option<&H::Caller>,
-    ) -> Result<Self::Reply, Status> {
+    ) -> Result<Self::Reply, PeerError> {
         let query = search::parse(&self.query)?;
         let query = self.action.parse().and_then(|action: BulkAction| action.selection(query));
-        let query = query.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let query = query.map_err(|error| PeerError::invalid(error.to_string()))?;
         let query = match caller {
             Some(caller) => caller.confine(query)?,
             None => query,
@@ -146,7 +150,7 @@ impl PeerRequest for Select {
         let until = host.now() + SLICE;
         while !group.query(Replica::has_room_for_bulk_step).await? {
             if host.now() >= until {
-                return Err(Status::resource_exhausted("the state database of the leader is behind"));
+                return Err(PeerError::new(Cause::NoRoom, "the state database of the leader is behind"));
             }
             host.sleep(PAUSE).await;
         }
@@ -175,7 +179,7 @@ impl PeerRequest for BulkStep {
 
     type Reply = Option<Stepped>;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         if !group.read_machine(|machine| machine.format().has(Feature::BulkSteps)).await? {
             return change_by_id(group, self).await.map(Some);
         }
@@ -188,7 +192,7 @@ impl PeerRequest for BulkStep {
 }
 
 /// Uses the operations that members of earlier releases know. They do not notice a change since the selection.
-async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: BulkStep) -> Result<Stepped, Status> {
+async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: BulkStep) -> Result<Stepped, PeerError> {
     const AT_ONCE: usize = 64;
     let ops = match change {
         BulkChange::Cancel => selection.jobs.iter().map(|&job| Op::Cancel(Cancel { job })).collect(),
@@ -234,7 +238,12 @@ impl PeerRequest for RetrySelected {
 
     type Reply = Retried;
 
-    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        host: &H,
+        group: &H::Group,
+        _: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         let RetrySelected { selection, force } = self;
         group.read_barrier(selection.read.index).await?;
         let retries =
@@ -257,7 +266,7 @@ async fn retry_one<H: Host>(
     id: JobId,
     selected_at: u64,
     force: bool,
-) -> Result<Retrial, Status> {
+) -> Result<Retrial, PeerError> {
     loop {
         let lookup = group.look_up(id).await?;
         let Some(job) = lookup.job() else { return Ok(Retrial::Skipped) };

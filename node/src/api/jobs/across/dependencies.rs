@@ -6,14 +6,13 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::{join, join_all};
-use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerRequest, ask};
+use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerError, PeerRequest, ask};
 use raftdeck_jobs::{Condition, Job, JobId, JobState, Jobs, Name};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire;
 use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use tonic::Status;
 
 use crate::{access::Caller, api::jobs::leader::Leader};
 
@@ -49,7 +48,12 @@ impl PeerRequest for ReadTree {
 
     type Reply = Vec<Branch>;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        _: &H,
+        group: &H::Group,
+        caller: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         let queues = Queues::of(caller);
         group.read_jobs(move |jobs, _| tree(jobs, &queues, self.job, self.depth)).await
@@ -66,7 +70,12 @@ impl PeerRequest for ReadChildren {
 
     type Reply = Vec<u64>;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        _: &H,
+        group: &H::Group,
+        caller: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         let queues = Queues::of(caller);
         group.read_jobs(move |jobs, _| shown(jobs.children(self.0), &queues)).await
@@ -88,7 +97,7 @@ impl Queues {
 
 impl Leader {
     /// Fills in the dependencies and dependents of a live job.
-    pub(crate) async fn add_relatives(&self, job: &mut wire::Job, caller: &Caller) -> Result<(), Status> {
+    pub(crate) async fn add_relatives(&self, job: &mut wire::Job, caller: &Caller) -> Result<(), PeerError> {
         let id = JobId(job.id);
         let queues = Queues::of(Some(caller));
         let own = self.group.read_jobs(move |jobs, _| {

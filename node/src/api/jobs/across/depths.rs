@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use raftdeck_cross_group::{Caller as _, Host, Kind, LocalGroup as _, PeerRequest, ask};
+use raftdeck_cross_group::{Caller as _, Host, Kind, LocalGroup as _, PeerError, PeerRequest, ask};
 use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
 use raftdeck_shared::groups::GroupSet;
@@ -13,7 +13,10 @@ use serde::{Deserialize, Serialize};
 use tonic::Status;
 
 use super::forward::{Forwarder, LEADER_MAX};
-use crate::{access::Caller, api::call::scope};
+use crate::{
+    access::Caller,
+    api::call::{peer_error::to_status, scope},
+};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ReadDepths(WantedQueues);
@@ -24,7 +27,12 @@ impl PeerRequest for ReadDepths {
 
     type Reply = Vec<QueueDepth>;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, caller: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        _: &H,
+        group: &H::Group,
+        caller: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         let own = caller.and_then(|caller| caller.queues().cloned());
         group.read_jobs(move |jobs, _| of_group(jobs, &self.0, own.as_ref())).await
@@ -43,7 +51,7 @@ impl Forwarder {
         };
         let request = ReadDepths(wanted.clone());
         let asks = Vec::from_iter(groups.iter().map(|group| ask(self, group, Some(caller), &request, LEADER_MAX)));
-        let mut parts = try_join_all(asks).await?.concat();
+        let mut parts = try_join_all(asks).await.map_err(to_status)?.concat();
         parts.order_by(|a, b| a.name.cmp(&b.name));
         Ok(parts.chunk_by(|a, b| a.name == b.name).map(sum).collect())
     }

@@ -6,14 +6,13 @@
 use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
-use raftdeck_cross_group::{Kind, LocalGroup as _, is_not_done};
+use raftdeck_cross_group::{Kind, LocalGroup as _, PeerError};
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
 use raftdeck_platform::cluster_time;
 use raftdeck_shared::wire::{Problem, forward_request::Method};
 use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
-use tonic::Status;
 
 use super::{
     encoding::{self, pack},
@@ -38,7 +37,7 @@ pub(super) struct Reply {
     workers: BusyWorkers,
 }
 
-pub(super) async fn answer(group: &Group, request: Request) -> Result<Reply, Status> {
+pub(super) async fn answer(group: &Group, request: Request) -> Result<Reply, PeerError> {
     group.must_lead()?;
     let problems = group.context.problems.tracker().of_group(group.id().0).iter().map(Problem::encode_to_vec).collect();
     let mut workers = BusyWorkers::new();
@@ -64,11 +63,11 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
         let reply = match ask(&forwarder, &group, Request { wants_workers }).await {
             Ok(reply) => reply,
             // Without an answer, also from an older release, what is known stays.
-            Err(status) => {
+            Err(error) => {
                 let now = *replica_state.borrow();
                 let still_follows = follows && now.in_touch && now.leader == leader;
                 if still_follows
-                    && is_not_done(&status)
+                    && error.is_not_done()
                     && let Some(leader) = leader
                     && let Some(address) = context.book.find(leader)
                 {
@@ -87,7 +86,7 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
     }
 }
 
-async fn ask(forwarder: &Forwarder, group: &Group, request: Request) -> Result<Reply, Status> {
+async fn ask(forwarder: &Forwarder, group: &Group, request: Request) -> Result<Reply, PeerError> {
     if group.leads() {
         return answer(group, request).await;
     }

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use prost::Message;
-use raftdeck_cross_group::Kind;
+use raftdeck_cross_group::{Cause, Kind, PeerError, Unknown};
 use serde::{Serialize, de::DeserializeOwned};
 use tonic::Status;
+
+use crate::api::call::peer_error::from_status;
 
 pub(super) fn pack(value: &impl Serialize) -> Vec<u8> {
     raftdeck_state_machine::encode(value, 64)
@@ -14,8 +16,9 @@ pub(super) fn message<T: Message + Default>(bytes: impl bytes::Buf) -> Result<T,
     T::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-pub(super) fn reply<T: DeserializeOwned>(bytes: Bytes) -> Result<T, Status> {
-    raftdeck_state_machine::decode(&message::<Bytes>(bytes)?).map_err(|error| Status::internal(error.to_string()))
+pub(super) fn reply<T: DeserializeOwned>(bytes: Bytes) -> Result<T, PeerError> {
+    raftdeck_state_machine::decode(&message::<Bytes>(bytes).map_err(from_status)?)
+        .map_err(|error| PeerError::new(Cause::Unknown(Unknown::Internal), error.to_string()))
 }
 
 /// A request begins with one byte for the version of its encoding, and one for its kind.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::BoxFuture, future::join_all, stream::FuturesUnordered};
-use raftdeck_cross_group::{Host, OTHER_GROUP_MAX, PeerError, ask, claims, is_not_done, is_unknown};
+use raftdeck_cross_group::{Cause, Host, OTHER_GROUP_MAX, PeerError, ask, claims};
 use raftdeck_jobs::{Op, SessionId};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
@@ -28,7 +28,13 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::{call::Call, jobs::stream},
+    api::{
+        call::{
+            Call,
+            peer_error::{from_status, is_not_done, to_status},
+        },
+        jobs::stream,
+    },
 };
 
 /// Time for each of the steps of an event, after which a group gets it later.
@@ -49,7 +55,7 @@ impl FanOut {
         let joins = GroupId::all(self.forwarder.router.count())
             .map(|group| ask(&self.forwarder, group, Some(caller), &request, OTHER_GROUP_MAX));
         let joined = join_all(Vec::from_iter(joins)).await;
-        if joined.iter().any(|joined| matches!(joined, Err(PeerError::OlderPeer(_)))) {
+        if joined.iter().any(|joined| matches!(joined, Err(PeerError { cause: Cause::OlderPeer, .. }))) {
             return Err(self.forwarder.router.session_without_group());
         }
         if joined.iter().any(|joined| matches!(joined, Ok(false))) {
@@ -61,7 +67,7 @@ impl FanOut {
             .reduce(Result::or)
             .expect("a group has queues")
             .map(|_| session.0)
-            .map_err(|error| without_count(error.into()))
+            .map_err(|error| without_count(to_status(error)))
     }
 
     /// Executes an operation in the groups that it concerns.
@@ -113,7 +119,7 @@ impl FanOut {
             (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn, caller).await,
             (Err(why), _) => Err(Status::invalid_argument(why)),
             (Ok(groups), Request::Claim(claim)) => {
-                claims::claim(&self.forwarder, caller, groups, claim, turn).await.map(Outcome::Claim)
+                claims::claim(&self.forwarder, caller, groups, claim, turn).await.map(Outcome::Claim).map_err(to_status)
             }
             (Ok(groups), request @ Request::Heartbeat(_)) => self.renew_in(groups, &request, caller).await,
             (Ok(groups), Request::Event(event)) => self.send_event_in(groups, event, caller).await,
@@ -199,8 +205,8 @@ impl FanOut {
             return Err(predictions
                 .into_iter()
                 .find_map(|(_, prediction)| prediction.err())
-                .expect("no scope is empty")
-                .into());
+                .map(to_status)
+                .expect("no scope is empty"));
         }
         let sends = up.iter().map(|group| {
             timeout(self.forwarder.limit(EVENT_STEP_MAX), self.forwarder.send(group, request.clone(), caller))
@@ -216,7 +222,7 @@ impl FanOut {
             let partly = |status: Status| {
                 Status::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), status.message()))
             };
-            ask(&self.forwarder, *keeper, None, &keep, LEADER_MAX).await.map_err(|error| partly(error.into()))?;
+            ask(&self.forwarder, *keeper, None, &keep, LEADER_MAX).await.map_err(|error| partly(to_status(error)))?;
         }
         Ok(parts::sum(request, self.forwarder.router.count(), outcomes))
     }
@@ -245,7 +251,7 @@ impl FanOut {
             self.forwarder.predict(group, caller, &part(group), self.forwarder.limit(LEADER_MAX)).await
         });
         let predictions: Vec<Prediction> =
-            join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
+            join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>().map_err(to_status)?;
         let is_begun = predictions.contains(&Prediction::Done);
         let mut outcomes = Vec::new();
         // The group that would refuse says why.
@@ -288,4 +294,8 @@ fn all_done(outcomes: Vec<(GroupId, Result<Outcome, Status>)>, is_begun: bool) -
 fn without_count(mut status: Status) -> Status {
     status.metadata_mut().remove(GROUPS_HEADER);
     status
+}
+
+fn is_unknown(status: &Status) -> bool {
+    from_status(status.clone()).is_unknown()
 }

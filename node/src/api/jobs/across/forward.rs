@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
-use raftdeck_cross_group::{Host as _, LocalGroup as _, is_not_done};
+use raftdeck_cross_group::{Host as _, LocalGroup as _, PeerError};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls,
@@ -19,7 +19,10 @@ use tonic::{Code, Status};
 use crate::{
     access::Caller,
     api::{
-        call::CHANGE_MAX,
+        call::{
+            CHANGE_MAX,
+            peer_error::{from_status, is_not_done},
+        },
         jobs::{leader::Leader, peers::Peers, routing::Router},
     },
 };
@@ -152,7 +155,7 @@ impl Forwarder {
         request: &wire::ForwardRequest,
         timeout: Duration,
         wait: Duration,
-    ) -> Result<Bytes, Status> {
+    ) -> Result<Bytes, PeerError> {
         let group = GroupId(request.group);
         let place = if wait.is_zero() { self.peers.place_to_read() } else { self.peers.place_to_wait() };
         let reply = match place {
@@ -161,7 +164,7 @@ impl Forwarder {
             }
             _ => Box::pin(self.client_of(group, None, !wait.is_zero()).forward_alone(request, timeout, wait)).await,
         };
-        reply.map_err(|error| not_done_in(group, error))
+        reply.map_err(|error| from_status(not_done_in(group, error)))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt as _, future::BoxFuture};
 use raftdeck_cross_group::{Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
 use raftdeck_jobs::{JobId, Name};
 use raftdeck_platform::cluster_time;
@@ -18,7 +18,6 @@ use raftdeck_shared::{
 };
 use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::Outcome;
-use tonic::Status;
 
 use super::{
     encoding::{self, pack},
@@ -29,7 +28,7 @@ use super::{
 use crate::{
     access::Caller,
     api::{
-        call::{Record, audit::RECORD_MAX, scope},
+        call::{Record, audit::RECORD_MAX, peer_error::from_status, scope},
         jobs::group::Group,
     },
 };
@@ -45,8 +44,8 @@ impl Host for Forwarder {
         self.router.count()
     }
 
-    fn group(&self, group: GroupId) -> Result<&Group, Status> {
-        Ok(self.router.group(group)?)
+    fn group(&self, group: GroupId) -> Result<&Group, PeerError> {
+        Ok(self.router.group(group).map_err(from_status)?)
     }
 
     fn volatile_state(&self) -> &VolatileState {
@@ -81,7 +80,7 @@ impl Host for Forwarder {
         timeout: Duration,
     ) -> Result<R::Reply, PeerError> {
         let request = self.request(group, caller, Method::Inquiry, &pack(&(R::KIND, request)));
-        Ok(encoding::reply(self.transmit_packed(R::SINCE, request, timeout).await?)?)
+        encoding::reply(self.transmit_packed(R::SINCE, request, timeout).await?)
     }
 
     async fn claim(
@@ -90,7 +89,7 @@ impl Host for Forwarder {
         caller: &Caller,
         claim: &wire::ClaimRequest,
     ) -> Result<wire::ClaimReply, PeerError> {
-        let outcome = self.send(group, Request::Claim(claim.clone()), caller).await?;
+        let outcome = self.send(group, Request::Claim(claim.clone()), caller).await.map_err(from_status)?;
         Ok(wire::ClaimRequest::reply(outcome).unwrap_or_default())
     }
 
@@ -101,11 +100,12 @@ impl Host for Forwarder {
         call: &Request,
         timeout: Duration,
     ) -> Result<Prediction, PeerError> {
-        let here = async { Box::pin(self.leader_here(group)?.predict(call.clone(), caller)).await };
+        let here =
+            async { Box::pin(self.leader_here(group)?.predict(call.clone(), caller)).await }.map_err(from_status);
         let there = |left| async move {
             let call = wire::Call { number: 0, group: group.0, request: Some(call.clone()) };
             let request = older_peers::prediction(self, group, caller, &call);
-            Ok(encoding::reply(self.read(&request, left, Duration::ZERO).await?)?)
+            encoding::reply(self.read(&request, left, Duration::ZERO).await?)
         };
         at_leader(self, group, timeout, here, there).await
     }
@@ -116,18 +116,18 @@ impl Host for Forwarder {
         caller: &Caller,
         request: wire::AwaitJobsRequest,
     ) -> Result<bool, PeerError> {
-        let own = self.router.group(group)?;
+        let own = self.router.group(group).map_err(from_status)?;
         if own.leads() {
-            return Ok(own.until_claimable(request, caller).await?);
+            return own.until_claimable(request, caller).await.map_err(from_status);
         }
         let wait = Duration::from_millis(request.claim.as_ref().map_or(0, |claim| claim.wait_ms));
         let reply =
             self.read(&self.request(group, Some(caller), Method::AwaitJobs, &request), FIND_LEADER_MAX, wait).await?;
-        Ok(encoding::message::<wire::AwaitJobsReply>(reply)?.available)
+        Ok(encoding::message::<wire::AwaitJobsReply>(reply).map_err(from_status)?.available)
     }
 
-    async fn retry_unindexed(&self, caller: &Caller, parents: &[JobId]) -> Result<Revived, Status> {
-        Box::pin(older_peers::retry_dependents(self, caller, parents)).await
+    async fn retry_unindexed(&self, caller: &Caller, parents: &[JobId]) -> Result<Revived, PeerError> {
+        Box::pin(older_peers::retry_dependents(self, caller, parents)).await.map_err(from_status)
     }
 
     async fn audit(&self, group: GroupId, caller: &Caller, asked: wire::OperatorRequest, outcome: Outcome) {
@@ -159,15 +159,15 @@ impl Forwarder {
 }
 
 impl raftdeck_cross_group::Caller for Caller {
-    fn check_current(&self) -> Result<(), Status> {
-        Caller::check_current(self)
+    fn check_current(&self) -> Result<(), PeerError> {
+        Caller::check_current(self).map_err(from_status)
     }
 
     fn queues(&self) -> Option<&BTreeSet<Name>> {
         self.principal.queues()
     }
 
-    fn confine(&self, query: Query) -> Result<Query, Status> {
-        self.logged(scope::confine_query(query, &self.principal))
+    fn confine(&self, query: Query) -> Result<Query, PeerError> {
+        self.logged(scope::confine_query(query, &self.principal)).map_err(from_status)
     }
 }

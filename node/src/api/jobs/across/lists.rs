@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_cross_group::{AsOf, Host as _, is_not_done, search::SLICE};
+use raftdeck_cross_group::{AsOf, Host as _, search::SLICE};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},
@@ -22,7 +22,10 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::jobs::search::{self, page, position::Position},
+    api::{
+        call::peer_error::{is_not_done, to_status},
+        jobs::search::{self, page, position::Position},
+    },
 };
 
 /// How long a caller that can do without a group waits for one that did not answer the last time.
@@ -157,7 +160,7 @@ impl FanOut {
         let until = Instant::now() + SLICE;
         let next_group = |before_id| groups.iter().filter(|group| job_id_offset(*group) < before_id).last();
         let mut before_id = if request.before_id == 0 { u64::MAX } else { request.before_id };
-        let mut as_of = AsOf::parse(&request.as_of)?;
+        let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;
         let mut summary = wire::JobSummary::default();
         let mut reply = ListReply::default();
         while let Some(group) = next_group(before_id) {
@@ -172,7 +175,7 @@ impl FanOut {
                 Some(part) => {
                     let counted = part.summary.unwrap_or_default();
                     if !counted.as_of.is_empty() {
-                        as_of = AsOf::parse(&counted.as_of)?;
+                        as_of = AsOf::parse(&counted.as_of).map_err(to_status)?;
                     }
                     summary.append(counted);
                     reply.scanned += part.scanned;

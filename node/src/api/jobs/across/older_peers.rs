@@ -18,7 +18,13 @@ use super::{
     forward::{Forwarder, not_done},
     requests::{Receive, misaddressed},
 };
-use crate::{access::Caller, api::call::CHANGE_MAX};
+use crate::{
+    access::Caller,
+    api::call::{
+        CHANGE_MAX,
+        peer_error::{from_status, to_status},
+    },
+};
 
 /// The format of the first release with peer requests. Earlier ones lack the whole RPC.
 const PEER_REQUESTS_SINCE: LogFormat = LogFormat(4);
@@ -32,8 +38,8 @@ fn cluster_format(forwarder: &Forwarder) -> LogFormat {
 pub(super) fn classify(forwarder: &Forwarder, group: GroupId, since: LogFormat, status: Status) -> PeerError {
     let may_be_unknown = since > cluster_format(forwarder).max(PEER_REQUESTS_SINCE);
     match status.code() {
-        Code::InvalidArgument | Code::Unimplemented if may_be_unknown => PeerError::OlderPeer(older_leader(group)),
-        _ => status.into(),
+        Code::InvalidArgument | Code::Unimplemented if may_be_unknown => from_status(older_leader(group)),
+        _ => from_status(status),
     }
 }
 
@@ -59,22 +65,27 @@ pub(super) async fn deliver(
     forwarder: &Forwarder,
     to: GroupId,
     parcel: &Parcel,
-    refusal: Status,
+    refusal: PeerError,
     timeout: Duration,
-) -> Result<(), Status> {
+) -> Result<(), PeerError> {
     let (Parcel::Commands(messages) | Parcel::Reminders(messages) | Parcel::Results(messages, _)) = parcel else {
         return Err(refusal);
     };
     let request = wire::DeliverRequest { messages: pack(messages).into() };
-    forwarder.client_of(to, None, false).deliver(request, forwarder.limit(timeout)).await.map_err(not_done)
+    forwarder
+        .client_of(to, None, false)
+        .deliver(request, forwarder.limit(timeout))
+        .await
+        .map_err(not_done)
+        .map_err(from_status)
 }
 
 /// The other end of [`deliver`].
 pub(crate) async fn receive(forwarder: &Forwarder, request: &wire::DeliverRequest) -> Result<(), Status> {
     let messages = decode(&request.messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let parcel = Parcel::Commands(messages);
-    let to = parcel.to(forwarder.router.count() as u64).ok_or_else(misaddressed)?;
-    serve(forwarder, GroupId(to), None, Receive(parcel)).await
+    let to = parcel.to(forwarder.router.count() as u64).ok_or_else(|| to_status(misaddressed()))?;
+    serve(forwarder, GroupId(to), None, Receive(parcel)).await.map_err(to_status)
 }
 
 /// Finds the dependents as the client of such a release does.

@@ -3,11 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use raftdeck_cross_group::{LocalGroup as _, PeerError, ask};
+use raftdeck_cross_group::{Cause, LocalGroup as _, PeerError, ask};
 use raftdeck_jobs::{Courier, Parcel, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
 use tracing::debug;
 
 use super::{forward::Forwarder, older_peers, requests::Receive};
@@ -66,8 +65,8 @@ impl Outbox {
                 None => Ok(()),
             }
         };
-        if let Err(status) = delivery.await {
-            debug!("commands for group {} stay in the outbox: {}", to.0, status.message());
+        if let Err(error) = delivery.await {
+            debug!("commands for group {} stay in the outbox: {}", to.0, error.message);
             sleep(PAUSE).await;
         }
         to.0
@@ -80,9 +79,11 @@ pub(crate) async fn send_parcel(
     to: GroupId,
     parcel: &Parcel,
     timeout: Duration,
-) -> Result<(), Status> {
+) -> Result<(), PeerError> {
     match ask(forwarder, to, None, &Receive(parcel.clone()), timeout).await {
-        Err(PeerError::OlderPeer(refusal)) => older_peers::deliver(forwarder, to, parcel, refusal, timeout).await,
-        received => Ok(received?),
+        Err(refusal) if refusal.cause == Cause::OlderPeer => {
+            older_peers::deliver(forwarder, to, parcel, refusal, timeout).await
+        }
+        received => received,
     }
 }

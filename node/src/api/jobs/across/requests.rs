@@ -1,12 +1,11 @@
 //! Requests that only add an entry to the log of a group.
 
-use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerRequest};
+use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerError, PeerRequest};
 use raftdeck_jobs::{MESSAGES_MAX, Name, Op, Parcel, Relay, Reply, SessionId};
 use raftdeck_replica::group;
 use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::{Note, Outcome};
 use serde::{Deserialize, Serialize};
-use tonic::Status;
 
 /// Opens a session of all groups. The reply is false if another session has its id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,7 +17,7 @@ impl PeerRequest for JoinSession {
 
     type Reply = bool;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         let JoinSession(session) = self;
         let applied = group.propose_own(Op::JoinSession(SessionId::shared(session.owner(), session.0))).await?;
         Ok(matches!(applied.reply, Reply::SessionOpened { .. }))
@@ -38,7 +37,7 @@ impl PeerRequest for KeepEvent {
 
     type Reply = ();
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.propose_own(Op::Relay(Relay::Keep { event: self.event, groups: self.groups })).await.map(drop)
     }
 }
@@ -53,7 +52,12 @@ impl PeerRequest for Receive {
 
     type Reply = ();
 
-    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        host: &H,
+        group: &H::Group,
+        _: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         let Receive(parcel) = self;
         if parcel.to(host.group_count() as u64) != Some(group.id().0) {
             return Err(misaddressed());
@@ -73,8 +77,8 @@ impl PeerRequest for Receive {
     }
 }
 
-pub(super) fn misaddressed() -> Status {
-    Status::invalid_argument(format!("expected at most {MESSAGES_MAX} commands for one group"))
+pub(super) fn misaddressed() -> PeerError {
+    PeerError::invalid(format!("expected at most {MESSAGES_MAX} commands for one group"))
 }
 
 /// Adds the start or the end of a bulk action to the audit log.
@@ -87,7 +91,7 @@ impl PeerRequest for AddToAudit {
 
     type Reply = ();
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.commit(group::Op::Record(Box::new((self.0, self.1)))).await.map(drop)
     }
 }

@@ -7,7 +7,6 @@ use raftdeck_cross_group::{
     Kind, LocalGroup as _, PeerRequest,
     bulk::steps::{Begin, RetrySelected, Select},
     dependents::{AwaitedAs, FindDependents},
-    is_not_done,
     lookups::{ReadLock, ReadParents},
     retention::{CountKept, TrimOldest},
     schedule_names::UseOfName,
@@ -30,7 +29,10 @@ use super::{
 };
 use crate::{
     access::Caller,
-    api::jobs::{leader::Leader, search::page},
+    api::{
+        call::peer_error::{is_not_done, to_status},
+        jobs::{leader::Leader, search::page},
+    },
 };
 
 impl Forwarder {
@@ -103,7 +105,9 @@ async fn predict(leader: &Leader, call: &[u8], caller: &Caller) -> Result<Vec<u8
 async fn answer_any(leader: &Leader, packed: &[u8], caller: &Caller) -> Result<Vec<u8>, Status> {
     let answer = match encoding::kind(packed)? {
         Kind::WrappedPrediction => return predict(leader, &encoding::request::<Vec<u8>>(packed)?, caller).await,
-        Kind::Diagnosis => return Ok(pack(&diagnosis::answer(&leader.group, encoding::request(packed)?).await?)),
+        Kind::Diagnosis => {
+            return Ok(pack(&diagnosis::answer(&leader.group, encoding::request(packed)?).await.map_err(to_status)?));
+        }
         Kind::Parents => answer::<ReadParents>,
         Kind::Lock => answer::<ReadLock>,
         Kind::ScheduleName => answer::<UseOfName>,
@@ -133,6 +137,10 @@ fn answer<'a, R: PeerRequest>(
 ) -> BoxFuture<'a, Result<Vec<u8>, Status>> {
     Box::pin(async move {
         let request: R = encoding::request(packed)?;
-        Ok(pack(&raftdeck_cross_group::serve(&leader.forwarder, leader.group.id(), Some(caller), request).await?))
+        Ok(pack(
+            &raftdeck_cross_group::serve(&leader.forwarder, leader.group.id(), Some(caller), request)
+                .await
+                .map_err(to_status)?,
+        ))
     })
 }

@@ -5,7 +5,7 @@ use std::{ops::ControlFlow, time::Instant};
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use raftdeck_cross_group::{
-    AsOf, LocalGroup as _,
+    AsOf, LocalGroup as _, PeerError,
     search::{Collector, SLICE, Search, Step},
 };
 use raftdeck_jobs::{Job, JobId};
@@ -26,7 +26,7 @@ use super::{
 use crate::{
     access::Caller,
     api::{
-        call::until_readable,
+        call::{peer_error::to_status, until_readable},
         jobs::{
             convert::{ERROR_CHARS, job_to_wire},
             group::Group,
@@ -48,35 +48,39 @@ pub(crate) fn list<'a>(
     Box::pin(async move {
         let query = query_of(request, &caller.principal)?;
         let limit = limit_of(request)?;
-        let mut as_of = AsOf::parse(&request.as_of)?;
+        let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;
         until_readable(&group.context, request.min_index).await?;
         let has_other_groups = group.group_count() > 1;
         let before = match (request.before_id, request.before_ms) {
             (0, _) => JobId(u64::MAX),
             (id, Some(submitted_at_ms @ 1..)) if has_other_groups && group_of_job(id) != group.id() => {
-                position::seek(group, Position { submitted_at_ms, id }).await?
+                position::seek(group, Position { submitted_at_ms, id }).await.map_err(to_status)?
             }
             (id, _) => JobId(id),
         };
         let search =
             Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(cluster_time::unix_ms) };
         let mut reply = if request.summary {
-            count(&search, before, as_of).await?
+            count(&search, before, as_of).await.map_err(to_status)?
         } else {
             let step = |before, rows| search.step(before, rows);
-            page(step, before, limit, Instant::now() + SLICE, legacy::takes_empty_page(request)).await?
+            page(step, before, limit, Instant::now() + SLICE, legacy::takes_empty_page(request))
+                .await
+                .map_err(to_status)?
         };
         reply.next_before_ms = Some(0);
         if has_other_groups && reply.next_before > 0 && !request.summary {
-            match position::time_before(group, JobId(reply.next_before)).await? {
+            match position::time_before(group, JobId(reply.next_before)).await.map_err(to_status)? {
                 Some(time_ms) => reply.next_before_ms = Some(time_ms),
                 None => reply.next_before = 0,
             }
         }
         reply.more = reply.next_before > 0;
         let own = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
-        reply.discarded =
-            group.read_state_db(move |conn, store| store.count_discarded(conn, &own, DISCARDED_MAX)).await?;
+        reply.discarded = group
+            .read_state_db(move |conn, store| store.count_discarded(conn, &own, DISCARDED_MAX))
+            .await
+            .map_err(to_status)?;
         Ok(reply)
     })
 }
@@ -120,13 +124,13 @@ impl Collector for Rows {
 }
 
 /// Takes steps until the page is full, or `until` has passed and the caller can continue after the page.
-async fn page<Next: Future<Output = Result<Step<Rows>, Status>>>(
+async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
     step: impl Fn(JobId, Rows) -> Next,
     mut before: JobId,
     limit: usize,
     until: Instant,
     may_be_empty: bool,
-) -> Result<wire::ListReply, Status> {
+) -> Result<wire::ListReply, PeerError> {
     let mut reply = wire::ListReply::default();
     let mut first_index = None;
     loop {
@@ -173,7 +177,7 @@ impl Collector for Counted {
 }
 
 /// Counts jobs for one slice of time.
-async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Result<wire::ListReply, Status> {
+async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Result<wire::ListReply, PeerError> {
     let until = Instant::now() + SLICE;
     let mut reply = wire::ListReply::default();
     let mut tally = Tally::default();

@@ -2,10 +2,9 @@
 
 use std::{collections::VecDeque, convert::Infallible, sync::Mutex};
 
-use raftdeck_cross_group::LocalGroup as _;
+use raftdeck_cross_group::{LocalGroup as _, PeerError};
 use raftdeck_jobs::{Job, JobId, Jobs};
 use raftdeck_replica::storage::jobs::search::newest_finished;
-use tonic::Status;
 
 use crate::api::jobs::group::Group;
 
@@ -43,14 +42,14 @@ fn newest_in_memory(jobs: &Jobs, before: JobId) -> Option<Position> {
 }
 
 /// When the newest job with an id below `before` was submitted, if there is one.
-pub(super) async fn time_before(group: &Group, before: JobId) -> Result<Option<u64>, Status> {
+pub(super) async fn time_before(group: &Group, before: JobId) -> Result<Option<u64>, PeerError> {
     let in_memory = group.read_jobs(move |jobs, _| newest_in_memory(jobs, before)).await?;
     let on_disk = group.read_state_db(move |conn, _| newest_finished(conn, before)).await?;
     Ok(in_memory.max(on_disk.as_ref().map(of)).map(|newest| newest.submitted_at_ms))
 }
 
 /// The id below which a group has the jobs that are older than a position.
-pub(super) async fn seek(group: &Group, position: Position) -> Result<JobId, Status> {
+pub(super) async fn seek(group: &Group, position: Position) -> Result<JobId, PeerError> {
     let in_memory =
         group.read_jobs(move |jobs, _| bisect(position, |id| Ok::<_, Infallible>(newest_in_memory(jobs, id))));
     let Ok(in_memory) = in_memory.await?;

@@ -5,11 +5,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use raftdeck_cross_group::{Cause, PeerError, Refusal};
 use raftdeck_jobs::Name;
 use raftdeck_replica::group::Machine;
 use raftdeck_shared::query::Query;
 use raftdeck_users::{Denial, Forwarded, Grant, Proof, Users};
-use tonic::Status;
 
 /// No token expires here, so any time will do.
 const NOW_MS: u64 = 0;
@@ -44,14 +44,14 @@ impl KnownUsers {
         *self.lock() = (machine.service().users.clone(), machine.applied());
     }
 
-    pub(super) fn authenticate(&self, name: &'static str) -> Result<Caller, Status> {
+    pub(super) fn authenticate(&self, name: &'static str) -> Result<Caller, PeerError> {
         let (users, index) = &*self.lock();
         let grant = users.authenticate(name, Proof::Token(token_of(name)), NOW_MS).map_err(denied)?;
         Ok(Caller { known: self.clone(), name, grant, users_index: *index, is_outdated: false })
     }
 
     /// Takes the caller of another node.
-    pub(super) fn review(&self, Caller { name, grant, users_index, .. }: Caller) -> Result<Caller, Status> {
+    pub(super) fn review(&self, Caller { name, grant, users_index, .. }: Caller) -> Result<Caller, PeerError> {
         let (users, index) = &*self.lock();
         let forwarded = Forwarded { user: name.into(), proof: Some(Proof::Token(token_of(name))), grant, users_index };
         let grant = users.review(&forwarded, *index, NOW_MS).map_err(denied)?;
@@ -59,18 +59,20 @@ impl KnownUsers {
     }
 }
 
-fn denied(denial: Denial) -> Status {
+fn denied(denial: Denial) -> PeerError {
     match denial {
-        Denial::Behind => Status::failed_precondition("the leader has older users"),
-        Denial::Disabled | Denial::InvalidToken => Status::unauthenticated(format!("{denial:?}")),
+        Denial::Behind => PeerError::not_done("the leader has older users"),
+        Denial::Disabled | Denial::InvalidToken => {
+            PeerError::new(Cause::Refused(Refusal::Unauthenticated), format!("{denial:?}"))
+        }
     }
 }
 
 impl raftdeck_cross_group::Caller for Caller {
-    fn check_current(&self) -> Result<(), Status> {
+    fn check_current(&self) -> Result<(), PeerError> {
         let (users, _) = &*self.known.lock();
         if self.is_outdated || !users.confirms(self.name, Proof::Token(token_of(self.name)), &self.grant, NOW_MS) {
-            return Err(Status::permission_denied("the permissions have changed"));
+            return Err(PeerError::new(Cause::Refused(Refusal::Denied), "the permissions have changed"));
         }
         Ok(())
     }
@@ -79,10 +81,10 @@ impl raftdeck_cross_group::Caller for Caller {
         (!self.grant.queues.is_empty()).then_some(&self.grant.queues)
     }
 
-    fn confine(&self, query: Query) -> Result<Query, Status> {
+    fn confine(&self, query: Query) -> Result<Query, PeerError> {
         let named = query.queues();
         if let Some(queue) = named.iter().find(|queue| !self.may_use(queue)) {
-            return Err(Status::permission_denied(format!("{} may not use {queue}", self.name)));
+            return Err(PeerError::new(Cause::Refused(Refusal::Denied), format!("{} may not use {queue}", self.name)));
         }
         Ok(match self.queues() {
             Some(own) if named.is_empty() => query.in_queues(own.iter().map(Name::as_str)),

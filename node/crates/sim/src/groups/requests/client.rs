@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use raftdeck_cross_group::{Host as _, LocalGroup as _, Pending, bulk, claims, lookups::readings_for};
+use raftdeck_cross_group::{
+    Cause, Host as _, LocalGroup as _, NotDone, PeerError, Pending, bulk, claims, lookups::readings_for,
+};
 use raftdeck_jobs::{Cancel, IfFailed, Job, JobId, JobOption, JobState, NewJob, Op, Reply, Submit};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group;
@@ -10,7 +12,6 @@ use raftdeck_shared::{groups::GroupSet, wire};
 use raftdeck_types::{Role, ordered::Collect as _};
 use raftdeck_users::{Change, Grant, Token};
 use rand::RngExt as _;
-use tonic::Status;
 
 use super::{
     caller::token_of,
@@ -149,7 +150,7 @@ impl Client {
             submit.read = Some(readings_for(&host, group, &submit).await?);
             match group.propose_own(Op::Submit(submit)).await?.reply {
                 Reply::Submitted(Ok(made)) => Ok(made[0].id),
-                other => Err(Status::aborted(format!("{other:?}"))),
+                other => Err(PeerError::new(Cause::NotDone(NotDone::Superseded), format!("{other:?}"))),
             }
         };
         self.at_leader(id, work).await
@@ -186,7 +187,7 @@ impl Client {
         via: NodeId,
         user: &'static str,
         request: wire::BulkRequest,
-    ) -> Result<wire::BulkReply, Status> {
+    ) -> Result<wire::BulkReply, PeerError> {
         let work = move |host: Process| async move {
             let caller = host.users.authenticate(user)?;
             bulk::Run::new(host, caller, &request, Vec::new())?.run().await
@@ -199,7 +200,7 @@ impl Client {
         via: NodeId,
         user: &'static str,
         claim: wire::ClaimRequest,
-    ) -> Result<Vec<JobId>, Status> {
+    ) -> Result<Vec<JobId>, PeerError> {
         let groups = GroupSet::of_queues(&claim.queues, self.group_count);
         let turn = self.draw(self.group_count).await;
         let work = move |host: Process| async move {

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard};
 
-use raftdeck_cross_group::LocalGroup;
+use raftdeck_cross_group::{Cause, LocalGroup, PeerError, Refusal};
 use raftdeck_raft::{GroupId, NodeId, RoleKind};
 use raftdeck_replica::{
     group::{self, Applied, Refused, Replica},
@@ -11,7 +11,6 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::cluster::JobSettings;
 use tokio_rusqlite::rusqlite::Connection;
-use tonic::Status;
 
 use super::runtime::Runtime;
 use crate::cluster::Steer;
@@ -45,7 +44,7 @@ impl Group {
         *self.published() = Published { led_term, retention: scheduler.retention_rules().clone() };
     }
 
-    async fn request(&self, proposal: Proposal<group::Op>) -> Result<Applied<group::Reply>, Status> {
+    async fn request(&self, proposal: Proposal<group::Op>) -> Result<Applied<group::Reply>, PeerError> {
         let Group { node, id, .. } = *self;
         let sent = self.runtime.with(move |world| {
             let ticket = world.group(id).propose_for_program(node, proposal);
@@ -53,8 +52,8 @@ impl Group {
         });
         let ticket = sent.await.ok_or_else(stopping)?;
         self.runtime.until(move |world| world.group(id).take_outcome(ticket)).await.map_err(|refused| match refused {
-            Refused::Unknown => Status::unknown(refused.to_string()),
-            _ => Status::failed_precondition(refused.to_string()),
+            Refused::Unknown => PeerError::unknown(refused.to_string()),
+            _ => PeerError::not_done(refused.to_string()),
         })
     }
 }
@@ -68,15 +67,15 @@ impl LocalGroup for Group {
         self.published().led_term
     }
 
-    fn redirect(&self) -> Status {
-        Status::failed_precondition(format!("{} does not lead", self.node))
+    fn redirect(&self) -> PeerError {
+        PeerError::not_done(format!("{} does not lead", self.node))
     }
 
     fn retention(&self) -> JobSettings {
         self.published().retention.clone()
     }
 
-    async fn read_barrier(&self, _min_index: u64) -> Result<(), Status> {
+    async fn read_barrier(&self, _min_index: u64) -> Result<(), PeerError> {
         let Group { node, id, .. } = *self;
         let sent = self.runtime.with(move |world| {
             let ticket = world.group(id).steer(node, Steer::Read);
@@ -87,7 +86,10 @@ impl LocalGroup for Group {
         if is_confirmed { Ok(()) } else { Err(self.redirect()) }
     }
 
-    async fn query<T: Send + 'static>(&self, read: impl FnOnce(&Replica) -> T + Send + 'static) -> Result<T, Status> {
+    async fn query<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Replica) -> T + Send + 'static,
+    ) -> Result<T, PeerError> {
         let Group { node, id, .. } = *self;
         self.runtime.with(move |world| world.group(id).replica(node).map(read)).await.ok_or_else(stopping)
     }
@@ -95,21 +97,23 @@ impl LocalGroup for Group {
     async fn read_state_db<T: Send + 'static>(
         &self,
         read: impl FnMut(&Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
-    ) -> Result<T, Status> {
+    ) -> Result<T, PeerError> {
         let Group { node, id, .. } = *self;
         let outcome = self.runtime.with(move |world| world.group(id).read_state(node, read)).await;
-        outcome.ok_or_else(stopping)?.map_err(|error| Status::data_loss(error.to_string()))
+        outcome
+            .ok_or_else(stopping)?
+            .map_err(|error| PeerError::new(Cause::Refused(Refusal::DataLoss), error.to_string()))
     }
 
-    async fn propose(&self, Proposal { op, session, wait, user, audit }: Proposal) -> Result<Applied, Status> {
+    async fn propose(&self, Proposal { op, session, wait, user, audit }: Proposal) -> Result<Applied, PeerError> {
         Ok(self.request(Proposal { op: op.into(), session, wait, user, audit }).await?.of_jobs())
     }
 
-    async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, Status> {
+    async fn commit(&self, op: group::Op) -> Result<Applied<group::Reply>, PeerError> {
         self.request(Proposal::of(op)).await
     }
 }
 
-pub(super) fn stopping() -> Status {
-    Status::unknown("the node has ended")
+pub(super) fn stopping() -> PeerError {
+    PeerError::unknown("the node has ended")
 }

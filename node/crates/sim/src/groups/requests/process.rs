@@ -7,7 +7,7 @@ use std::{
 };
 
 use raftdeck_cross_group::{
-    Host, LocalGroup as _, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, VolatileState, at_leader, is_not_done,
+    Cause, Host, LocalGroup as _, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, Unknown, VolatileState, at_leader,
     serve, timeout, unexpected,
 };
 use raftdeck_jobs::{Claim, JobId, Op, Reply, SessionCall, SessionId};
@@ -18,7 +18,6 @@ use raftdeck_shared::{
     wire::{self, call::Request},
 };
 use raftdeck_users::audit::Outcome;
-use tonic::Status;
 
 use super::{
     caller::{Caller, KnownUsers},
@@ -75,17 +74,17 @@ impl Processes {
         &self,
         node: NodeId,
         work: impl FnOnce(Process) -> Work,
-    ) -> Result<T, Status> {
-        let process = self.lock().get(&node).cloned().ok_or_else(|| Status::failed_precondition("the node is down"))?;
+    ) -> Result<T, PeerError> {
+        let process = self.lock().get(&node).cloned().ok_or_else(|| PeerError::not_done("the node is down"))?;
         let outcome = process.runtime.clone().spawn(Some(node), work(process));
         outcome.await.map_err(|_| stopping())?
     }
 }
 
 impl Process {
-    async fn travel(&self) -> Result<(), Status> {
+    async fn travel(&self) -> Result<(), PeerError> {
         match self.runtime.with(World::travel_ms).await {
-            None => return Err(Status::unavailable("the connection has broken")),
+            None => return Err(PeerError::new(Cause::Unknown(Unknown::Unreachable), "the connection has broken")),
             Some(0) => {}
             Some(ms) => self.runtime.sleep(ms).await,
         }
@@ -107,17 +106,17 @@ impl Process {
                 self.travel().await?;
                 let outcome = peers.run(leader, &work).await;
                 self.travel().await?;
-                if !outcome.as_ref().is_err_and(is_not_done) {
+                if !outcome.as_ref().is_err_and(PeerError::is_not_done) {
                     return outcome;
                 }
                 self.runtime.sleep(0).await;
             }
         };
-        let silent = || Status::failed_precondition(format!("group {} has not answered", group.0));
-        Ok(timeout(self, time, attempts).await.ok_or_else(silent)??)
+        let silent = || PeerError::not_done(format!("group {} has not answered", group.0));
+        timeout(self, time, attempts).await.ok_or_else(silent)?
     }
 
-    async fn prediction(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<Prediction, Status> {
+    async fn prediction(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<Prediction, PeerError> {
         let group = self.group(group)?;
         group.must_lead()?;
         self.users.review(caller)?;
@@ -126,7 +125,7 @@ impl Process {
         group.query(move |replica| replica.predict(claim.into_call(), unix_ms)).await
     }
 
-    async fn claim_here(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<wire::ClaimReply, Status> {
+    async fn claim_here(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<wire::ClaimReply, PeerError> {
         self.users.review(caller)?;
         let applied = self.group(group)?.propose(claim).await?;
         let Reply::Claimed(jobs) = applied.reply else { return Err(unexpected(&applied.reply)) };
@@ -156,7 +155,7 @@ impl Host for Process {
         self.groups.len()
     }
 
-    fn group(&self, group: GroupId) -> Result<&Group, Status> {
+    fn group(&self, group: GroupId) -> Result<&Group, PeerError> {
         Ok(&self.groups[group.position()])
     }
 
@@ -190,7 +189,7 @@ impl Host for Process {
         caller: Option<&Caller>,
         request: &R,
         timeout: Duration,
-    ) -> impl Pending<R::Reply, PeerError> {
+    ) -> impl Pending<R::Reply> {
         self.forward(group, timeout, move |leader| {
             let caller = caller.map(|caller| leader.users.review(caller.clone())).transpose();
             let request = request.clone();
@@ -232,7 +231,7 @@ impl Host for Process {
         Ok(self.forward(group, OTHER_GROUP_MAX, work).await? == Prediction::Ready)
     }
 
-    async fn retry_unindexed(&self, _: &Caller, _: &[JobId]) -> Result<Revived, Status> {
+    async fn retry_unindexed(&self, _: &Caller, _: &[JobId]) -> Result<Revived, PeerError> {
         unreachable!("all groups have the newest format")
     }
 

@@ -1,11 +1,11 @@
 //! Users change while one node does not learn of it.
 
 use futures_util::future::join;
+use raftdeck_cross_group::{Cause, Refusal};
 use raftdeck_jobs::JobState;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire::BulkRequest;
 use raftdeck_users::{Change, Token};
-use tonic::Code;
 
 use crate::{
     groups::requests::{
@@ -51,7 +51,7 @@ async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
         check(outcome.is_err(), "a leader refuses what was checked against older rights", (user, outcome))?;
     }
     let outcome = client.claim(stale, REVOKED, claim_of(&queues)).await;
-    let is_told = outcome.as_ref().is_err_and(|status| status.code() == Code::Unauthenticated);
+    let is_told = outcome.as_ref().is_err_and(|error| error.cause == Cause::Refused(Refusal::Unauthenticated));
     check(is_told, "a revoked worker is told so", outcome)?;
     client.runtime.with(World::heal).await;
     client.runtime.sleep(REST_MS).await;
