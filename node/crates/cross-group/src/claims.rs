@@ -8,6 +8,7 @@ use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,
     groups::GroupSet,
+    operations::OperationRequest as _,
     wire::{AwaitJobsRequest, ClaimReply, ClaimRequest, call::Request},
 };
 use raftdeck_types::ordered::Order as _;
@@ -60,7 +61,7 @@ pub async fn claim<H: Host>(
     for (group, prediction) in predictions {
         // A claim that is sent again gets what it has got there, and nothing else.
         if prediction == Prediction::Done {
-            return host.claim(group, caller, &claiming.claim).await;
+            return claiming.claim_in(group).await;
         }
         let reply = claiming.claim_now(group).await?;
         if !reply.jobs.is_empty() {
@@ -142,9 +143,14 @@ impl<'a, H: Host> Claiming<'a, H> {
         }
     }
 
+    async fn claim_in(&self, group: GroupId) -> Result<ClaimReply, PeerError> {
+        let outcome = self.host.send(group, self.caller, Request::Claim(self.claim.clone())).await?;
+        Ok(ClaimRequest::reply(outcome).unwrap_or_default())
+    }
+
     /// A group that has lost its leader, or has no room on its disks, has no jobs for now.
     async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, PeerError> {
-        match self.host.claim(group, self.caller, &self.claim).await {
+        match self.claim_in(group).await {
             Err(PeerError { cause: Cause::NotDone(_) | Cause::NoRoom, .. }) => {
                 self.host.sleep(SILENT_MAX).await;
                 Ok(ClaimReply::default())

@@ -23,6 +23,9 @@ use crate::{
 /// Time for another group to answer. A client waits two seconds for a node.
 pub const OTHER_GROUP_MAX: Duration = Duration::from_secs(1);
 
+/// How long a node looks for the leader of a group before it tells the caller that nothing was done.
+pub const LEADER_MAX: Duration = Duration::from_millis(1500);
+
 /// One node. Clones share everything.
 pub trait Host: Clone + Send + Sync + 'static {
     type Group: LocalGroup;
@@ -57,13 +60,13 @@ pub trait Host: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Pending<R::Reply>;
 
-    /// Executes a claim in one group. Like the next two, it travels as its client has sent it.
-    fn claim(
+    /// Executes an operation at the leader of one group. Like the next two, it travels as its client has sent it.
+    fn send(
         &self,
         group: GroupId,
         caller: &Self::Caller,
-        claim: &wire::ClaimRequest,
-    ) -> impl Pending<wire::ClaimReply>;
+        call: wire::call::Request,
+    ) -> impl Pending<wire::answer::Outcome>;
 
     /// Asks what would become of a call in one group.
     fn predict(

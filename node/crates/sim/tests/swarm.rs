@@ -122,6 +122,7 @@ fn seeds_make_requests_that_span_groups() {
         "differing-files",
         "held-cluster",
         "size-bound",
+        "bulk-submit-over-groups",
     ] {
         assert!(outcome.counts.reached.contains_key(what), "no {what} in {:?}", outcome.counts);
     }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{TryFutureExt as _, future::BoxFuture};
-use raftdeck_cross_group::{LocalGroup as _, lookups::readings_for};
+use raftdeck_cross_group::{LocalGroup as _, dependencies::add_relatives, lookups::readings_for};
 use raftdeck_diagnosis::waiting::Inspection;
 use raftdeck_jobs::{JobId, Op, Reply};
 use raftdeck_platform::cluster_time;
@@ -150,7 +150,7 @@ impl Leader {
             }
             let mut shown = job_to_wire(&job, true);
             if !job.state.is_final() {
-                self.add_relatives(&mut shown, caller).await.map_err(to_status)?;
+                add_relatives(&self.forwarder, &self.group, &mut shown, caller).await.map_err(to_status)?;
                 let executors = crate::status::problems::executors(&self.group.context);
                 let elsewhere = self.group.context.problems.workers_outside(self.group.id());
                 let reason = self.group.read_machine(move |machine| {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
-use raftdeck_cross_group::{Caller as _, Host, Kind, LocalGroup as _, PeerError, PeerRequest, ask};
+use raftdeck_cross_group::{Caller as _, Host, Kind, LEADER_MAX, LocalGroup as _, PeerError, PeerRequest, ask};
 use raftdeck_http::{QueueDepth, WantedQueues};
 use raftdeck_jobs::{JobState, Jobs, Name};
 use raftdeck_shared::groups::GroupSet;
@@ -12,7 +12,7 @@ use raftdeck_types::ordered::Order as _;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::forward::{Forwarder, LEADER_MAX};
+use super::forward::Forwarder;
 use crate::{
     access::Caller,
     api::call::{peer_error::to_status, scope},

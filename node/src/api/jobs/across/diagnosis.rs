@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use prost::Message as _;
-use raftdeck_cross_group::{Kind, LocalGroup as _, PeerError};
+use raftdeck_cross_group::{Kind, LEADER_MAX, LocalGroup as _, PeerError};
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
 use raftdeck_platform::cluster_time;
 use raftdeck_shared::wire::{Problem, forward_request::Method};
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::{
     encoding::{self, pack},
-    forward::{Forwarder, LEADER_MAX},
+    forward::Forwarder,
 };
 use crate::{api::jobs::group::Group, status::problems::has_replica};
 

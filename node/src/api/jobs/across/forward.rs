@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use prost::Message;
-use raftdeck_cross_group::{Host as _, LocalGroup as _, PeerError};
+use raftdeck_cross_group::{Host as _, LEADER_MAX, LocalGroup as _, PeerError};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     calls,
@@ -26,9 +26,6 @@ use crate::{
         jobs::{leader::Leader, peers::Peers, routing::Router},
     },
 };
-
-/// How long a node looks for the leader of a group before it tells the caller that nothing was done.
-pub(crate) const LEADER_MAX: Duration = Duration::from_millis(1500);
 
 /// A larger read gets its own RPC, so that it does not delay the calls on a stream.
 const STREAMED_BYTES_MAX: usize = 64 << 10;

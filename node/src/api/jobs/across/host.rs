@@ -4,14 +4,15 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{TryFutureExt as _, future::BoxFuture};
-use raftdeck_cross_group::{Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader};
+use raftdeck_cross_group::{
+    Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, ask, at_leader, requests::AddToAudit,
+};
 use raftdeck_jobs::{JobId, Name};
 use raftdeck_platform::cluster_time;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
     client::Revived,
-    operations::OperationRequest as _,
     query::Query,
     task,
     wire::{self, call::Request, forward_request::Method},
@@ -23,7 +24,6 @@ use super::{
     encoding::{self, pack},
     forward::{Forwarder, not_done_in},
     older_peers,
-    requests::AddToAudit,
 };
 use crate::{
     access::Caller,
@@ -83,14 +83,8 @@ impl Host for Forwarder {
         encoding::reply(self.transmit_packed(R::SINCE, request, timeout).await?)
     }
 
-    async fn claim(
-        &self,
-        group: GroupId,
-        caller: &Caller,
-        claim: &wire::ClaimRequest,
-    ) -> Result<wire::ClaimReply, PeerError> {
-        let outcome = self.send(group, Request::Claim(claim.clone()), caller).await.map_err(from_status)?;
-        Ok(wire::ClaimRequest::reply(outcome).unwrap_or_default())
+    async fn send(&self, group: GroupId, caller: &Caller, call: Request) -> Result<wire::answer::Outcome, PeerError> {
+        Forwarder::send(self, group, call, caller).await.map_err(from_status)
     }
 
     async fn predict(

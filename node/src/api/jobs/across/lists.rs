@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_cross_group::{AsOf, Host as _, search::SLICE};
+use raftdeck_cross_group::{AsOf, Host as _, LEADER_MAX, search::SLICE};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},
@@ -15,11 +15,7 @@ use raftdeck_types::ordered::Order as _;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{
-    fan_out::FanOut,
-    forward::{LEADER_MAX, not_done_in},
-    older_peers::older_leader,
-};
+use super::{fan_out::FanOut, forward::not_done_in, older_peers::older_leader};
 use crate::{
     access::Caller,
     api::{

@@ -1,6 +1,5 @@
 //! Makes several groups behave as one: for callers that name no group, and for jobs that wait for those of another group.
 
-mod dependencies;
 mod depths;
 pub(super) mod diagnosis;
 mod encoding;
@@ -11,6 +10,5 @@ mod lists;
 pub(super) mod older_peers;
 pub(super) mod outbox;
 mod reads;
-mod requests;
 mod serve;
 pub(super) mod trim;

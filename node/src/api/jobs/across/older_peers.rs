@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use raftdeck_cross_group::{Host as _, Kind, PeerError, serve};
+use raftdeck_cross_group::{
+    Host as _, Kind, PeerError,
+    requests::{Receive, misaddressed},
+    serve,
+};
 use raftdeck_jobs::{JobId, Parcel};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
@@ -16,7 +20,6 @@ use tonic::{Code, Status};
 use super::{
     encoding::pack,
     forward::{Forwarder, not_done},
-    requests::{Receive, misaddressed},
 };
 use crate::{
     access::Caller,

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use raftdeck_cross_group::{Cause, LocalGroup as _, PeerError, ask};
+use raftdeck_cross_group::{Cause, LocalGroup as _, PeerError, ask, requests::Receive};
 use raftdeck_jobs::{Courier, Parcel, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::{forward::Forwarder, older_peers, requests::Receive};
+use super::{forward::Forwarder, older_peers};
 use crate::api::{call::CHANGE_MAX, jobs::group::Group};
 
 /// Pause between a change of the group and the next look into its outbox.

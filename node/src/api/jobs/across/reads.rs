@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, future::try_join_all, stream::FuturesUnordered};
 use prost::Message;
-use raftdeck_cross_group::Host as _;
+use raftdeck_cross_group::{Host as _, LEADER_MAX};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,
@@ -15,10 +15,7 @@ use raftdeck_shared::{
 };
 use tonic::{Code, Status};
 
-use super::{
-    fan_out::FanOut,
-    forward::{LEADER_MAX, not_done_in},
-};
+use super::{fan_out::FanOut, forward::not_done_in};
 use crate::access::Caller;
 
 impl FanOut {

@@ -6,8 +6,10 @@ use prost::Message as _;
 use raftdeck_cross_group::{
     Kind, LocalGroup as _, PeerRequest,
     bulk::steps::{Begin, RetrySelected, Select},
+    dependencies::{ReadChildren, ReadTree},
     dependents::{AwaitedAs, FindDependents},
     lookups::{ReadLock, ReadParents},
+    requests::{AddToAudit, JoinSession, KeepEvent, Receive},
     retention::{CountKept, TrimOldest},
     schedule_names::UseOfName,
 };
@@ -20,12 +22,10 @@ use raftdeck_shared::{
 use tonic::Status;
 
 use super::{
-    dependencies::{ReadChildren, ReadTree},
     depths::ReadDepths,
     diagnosis,
     encoding::{self, message, pack},
     forward::Forwarder,
-    requests::{AddToAudit, JoinSession, KeepEvent, Receive},
 };
 use crate::{
     access::Caller,

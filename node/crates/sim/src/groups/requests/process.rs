@@ -7,15 +7,15 @@ use std::{
 };
 
 use raftdeck_cross_group::{
-    Cause, Host, LocalGroup as _, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, Unknown, VolatileState, at_leader,
-    serve, timeout, unexpected,
+    Cause, Host, LocalGroup as _, OTHER_GROUP_MAX, PeerError, PeerRequest, Pending, Refusal, Unknown, VolatileState,
+    at_leader, serve, timeout, unexpected,
 };
-use raftdeck_jobs::{Claim, JobId, Op, Reply, SessionCall, SessionId};
+use raftdeck_jobs::{Claim, JobId, NewJob, Op, Reply, SessionCall, SessionId, Submit};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::Prediction, scheduler::Proposal};
 use raftdeck_shared::{
     client::Revived,
-    wire::{self, call::Request},
+    wire::{self, answer, call::Request},
 };
 use raftdeck_users::audit::Outcome;
 
@@ -116,35 +116,57 @@ impl Process {
         timeout(self, time, attempts).await.ok_or_else(silent)?
     }
 
-    async fn prediction(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<Prediction, PeerError> {
+    async fn prediction(self, group: GroupId, caller: Caller, call: Proposal) -> Result<Prediction, PeerError> {
         let group = self.group(group)?;
         group.must_lead()?;
         self.users.review(caller)?;
         group.read_barrier(0).await?;
         let unix_ms = self.unix_ms();
-        group.query(move |replica| replica.predict(claim.into_call(), unix_ms)).await
+        group.query(move |replica| replica.predict(call.into_call(), unix_ms)).await
     }
 
-    async fn claim_here(self, group: GroupId, caller: Caller, claim: Proposal) -> Result<wire::ClaimReply, PeerError> {
+    async fn execute(self, group: GroupId, caller: Caller, proposal: Proposal) -> Result<answer::Outcome, PeerError> {
         self.users.review(caller)?;
-        let applied = self.group(group)?.propose(claim).await?;
-        let Reply::Claimed(jobs) = applied.reply else { return Err(unexpected(&applied.reply)) };
-        let jobs = jobs.iter().map(|job| wire::ClaimedJob { id: job.id.0, ..Default::default() }).collect();
-        Ok(wire::ClaimReply { jobs, index: applied.index.0 })
+        let applied = self.group(group)?.propose(proposal).await?;
+        match applied.reply {
+            Reply::Claimed(jobs) => {
+                let jobs = jobs.iter().map(|job| wire::ClaimedJob { id: job.id.0, ..Default::default() }).collect();
+                Ok(answer::Outcome::Claim(wire::ClaimReply { jobs, index: applied.index.0 }))
+            }
+            Reply::Submitted(Ok(jobs)) => {
+                let jobs = jobs.iter().map(|job| wire::Submitted { id: job.id.0, ..Default::default() }).collect();
+                Ok(answer::Outcome::SubmitBulk(wire::SubmitBulkReply { jobs }))
+            }
+            Reply::SessionRefused(why) => Err(PeerError::new(Cause::Refused(Refusal::Session), why.to_string())),
+            other => Err(unexpected(&other)),
+        }
     }
 }
 
-fn proposal_of(request: &wire::ClaimRequest) -> Proposal {
-    let claim = Claim {
-        worker: request.worker.as_str().into(),
-        queues: request.queues.iter().map(Into::into).collect(),
-        handlers: request.handlers.iter().map(Into::into).collect(),
-        max_jobs: request.max_jobs,
-        lease_ms: request.lease_ms,
-        round_robin: request.round_robin,
+fn proposal_of(request: &Request) -> Proposal {
+    let (op, session) = match request {
+        Request::Claim(request) => {
+            let claim = Claim {
+                worker: request.worker.as_str().into(),
+                queues: request.queues.iter().map(Into::into).collect(),
+                handlers: request.handlers.iter().map(Into::into).collect(),
+                max_jobs: request.max_jobs,
+                lease_ms: request.lease_ms,
+                round_robin: request.round_robin,
+            };
+            (Op::Claim(claim), request.session)
+        }
+        Request::SubmitBulk(request) => {
+            let jobs = request.jobs.iter().map(|job| {
+                let (queue, handler) = (job.queue.as_str().into(), job.handler.as_str().into());
+                (NewJob { queue, handler, ..NewJob::default() }, Vec::new())
+            });
+            (Op::Submit(Submit::with_options(jobs.collect())), request.session)
+        }
+        _ => unreachable!("the stories send only claims and bulks"),
     };
-    let session = request.session.map(|call| SessionCall { session: SessionId(call.id), seq: call.seq });
-    Proposal { session, ..Proposal::of(Op::Claim(claim)) }
+    let session = session.map(|call| SessionCall { session: SessionId(call.id), seq: call.seq });
+    Proposal { session, ..Proposal::of(op) }
 }
 
 impl Host for Process {
@@ -197,14 +219,15 @@ impl Host for Process {
         })
     }
 
-    async fn claim(
-        &self,
-        group: GroupId,
-        caller: &Caller,
-        claim: &wire::ClaimRequest,
-    ) -> Result<wire::ClaimReply, PeerError> {
-        self.forward(group, 2 * OTHER_GROUP_MAX, |leader| leader.claim_here(group, caller.clone(), proposal_of(claim)))
-            .await
+    async fn send(&self, group: GroupId, caller: &Caller, call: Request) -> Result<answer::Outcome, PeerError> {
+        let work = |leader: Process| leader.execute(group, caller.clone(), proposal_of(&call));
+        match self.forward(group, 2 * OTHER_GROUP_MAX, work).await {
+            // A silent leader may have got the bulk.
+            Err(error) if error.is_not_done() && matches!(call, Request::SubmitBulk(_)) => {
+                Err(PeerError::unknown(error.message))
+            }
+            outcome => outcome,
+        }
     }
 
     async fn predict(
@@ -214,8 +237,7 @@ impl Host for Process {
         call: &Request,
         timeout: Duration,
     ) -> Result<Prediction, PeerError> {
-        let Request::Claim(claim) = call else { unreachable!("the algorithms predict only claims") };
-        let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(claim));
+        let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(call));
         at_leader(self, group, timeout, work(self.clone()), |left| self.forward(group, left, work)).await
     }
 
@@ -226,7 +248,7 @@ impl Host for Process {
         caller: &Caller,
         request: wire::AwaitJobsRequest,
     ) -> Result<bool, PeerError> {
-        let claim = request.claim.unwrap_or_default();
+        let claim = Request::Claim(request.claim.unwrap_or_default());
         let work = |leader: Process| leader.prediction(group, caller.clone(), proposal_of(&claim));
         Ok(self.forward(group, OTHER_GROUP_MAX, work).await? == Prediction::Ready)
     }

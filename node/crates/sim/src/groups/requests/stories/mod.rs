@@ -8,6 +8,7 @@ mod retention;
 mod rights;
 mod schedule_names;
 mod size_bound;
+mod submit_bulk;
 
 use super::client::{Client, REST_MS};
 use crate::violation::Violation;
@@ -21,5 +22,6 @@ pub(super) async fn tell_all(client: Client) -> Result<(), Violation> {
     pipeline::tell(&client).await?;
     retention::tell(&client).await?;
     certificates::tell(&client).await?;
-    size_bound::tell(&client).await
+    size_bound::tell(&client).await?;
+    submit_bulk::tell(&client).await
 }

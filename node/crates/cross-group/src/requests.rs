@@ -1,15 +1,16 @@
 //! Requests that only add an entry to the log of a group.
 
-use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerError, PeerRequest};
 use raftdeck_jobs::{MESSAGES_MAX, Name, Op, Parcel, Relay, Reply, SessionId};
 use raftdeck_replica::group;
 use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::{Note, Outcome};
 use serde::{Deserialize, Serialize};
 
+use crate::{Host, Kind, LocalGroup as _, PeerError, PeerRequest};
+
 /// Opens a session of all groups. The reply is false if another session has its id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct JoinSession(pub(super) SessionId);
+pub struct JoinSession(pub SessionId);
 
 impl PeerRequest for JoinSession {
     const KIND: Kind = Kind::JoinSession;
@@ -26,9 +27,9 @@ impl PeerRequest for JoinSession {
 
 /// Keeps an event in the outbox, for groups that did not answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct KeepEvent {
-    pub(super) event: Name,
-    pub(super) groups: Vec<u64>,
+pub struct KeepEvent {
+    pub event: Name,
+    pub groups: Vec<u64>,
 }
 
 impl PeerRequest for KeepEvent {
@@ -44,7 +45,7 @@ impl PeerRequest for KeepEvent {
 
 /// Executes a parcel from the outbox of another group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Receive(pub(super) Parcel);
+pub struct Receive(pub Parcel);
 
 impl PeerRequest for Receive {
     const KIND: Kind = Kind::Receive;
@@ -77,13 +78,13 @@ impl PeerRequest for Receive {
     }
 }
 
-pub(super) fn misaddressed() -> PeerError {
+pub fn misaddressed() -> PeerError {
     PeerError::invalid(format!("expected at most {MESSAGES_MAX} commands for one group"))
 }
 
 /// Adds the start or the end of a bulk action to the audit log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct AddToAudit(pub(super) Note, pub(super) Outcome);
+pub struct AddToAudit(pub Note, pub Outcome);
 
 impl PeerRequest for AddToAudit {
     const KIND: Kind = Kind::Audit;

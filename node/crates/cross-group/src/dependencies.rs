@@ -6,15 +6,13 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::{join, join_all};
-use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerError, PeerRequest, ask};
 use raftdeck_jobs::{Condition, Job, JobId, JobState, Jobs, Name};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire;
 use raftdeck_state_machine::LogFormat;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
-use crate::{access::Caller, api::jobs::leader::Leader};
+use crate::{Caller, Host, Kind, LocalGroup as _, PeerError, PeerRequest, ask};
 
 /// Most dependencies, and most dependents, that are shown.
 const SHOWN_MAX: usize = 50;
@@ -24,7 +22,7 @@ const GROUP_MAX: Duration = Duration::from_millis(500);
 
 /// A line of the tree.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Branch {
+pub struct Branch {
     depth: u32,
     name: String,
     handler: String,
@@ -37,7 +35,7 @@ pub(super) struct Branch {
 
 /// Asks for a job with what it waits for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct ReadTree {
+pub struct ReadTree {
     job: JobId,
     depth: u32,
 }
@@ -62,7 +60,7 @@ impl PeerRequest for ReadTree {
 
 /// Asks for the jobs that wait for a job of another group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct ReadChildren(JobId);
+pub struct ReadChildren(JobId);
 
 impl PeerRequest for ReadChildren {
     const KIND: Kind = Kind::Children;
@@ -86,7 +84,7 @@ impl PeerRequest for ReadChildren {
 struct Queues(Option<BTreeSet<Name>>);
 
 impl Queues {
-    fn of(caller: Option<&impl raftdeck_cross_group::Caller>) -> Queues {
+    fn of(caller: Option<&impl Caller>) -> Queues {
         Queues(caller.and_then(|caller| caller.queues().cloned()))
     }
 
@@ -95,51 +93,53 @@ impl Queues {
     }
 }
 
-impl Leader {
-    /// Fills in the dependencies and dependents of a live job.
-    pub(crate) async fn add_relatives(&self, job: &mut wire::Job, caller: &Caller) -> Result<(), PeerError> {
-        let id = JobId(job.id);
-        let queues = Queues::of(Some(caller));
-        let own = self.group.read_jobs(move |jobs, _| {
-            let job = jobs.job(id).filter(|job| !job.state.is_final())?;
-            let mut tree = Vec::new();
-            add_conditions(jobs, &queues, &job, 0, &mut tree);
-            Some((tree, shown(jobs.dependents(&job), &queues), Vec::from_iter(jobs.watchers(id))))
-        });
-        let Some((tree, own, watchers)) = own.await? else { return Ok(()) };
-        let request = ReadChildren(id);
-        let asks =
-            watchers.into_iter().map(|group| ask(&self.forwarder, GroupId(group), Some(caller), &request, GROUP_MAX));
-        let (tree, others) = join(self.with_other_groups(tree, caller), join_all(Vec::from_iter(asks))).await;
-        job.dependents = own.into_iter().chain(others.into_iter().flatten().flatten()).take(SHOWN_MAX).collect();
-        let to_wire = |Branch { depth, name, handler, state, finished, total, .. }| wire::Dependency {
-            depth,
-            name,
-            handler,
-            state: state.map_or(0, |state| state.number().into()),
-            finished,
-            total,
-        };
-        job.dependencies = tree.into_iter().map(to_wire).collect();
-        Ok(())
-    }
+/// Fills in the dependencies and dependents of a live job.
+pub async fn add_relatives<H: Host>(
+    host: &H,
+    group: &H::Group,
+    job: &mut wire::Job,
+    caller: &H::Caller,
+) -> Result<(), PeerError> {
+    let id = JobId(job.id);
+    let queues = Queues::of(Some(caller));
+    let own = group.read_jobs(move |jobs, _| {
+        let job = jobs.job(id).filter(|job| !job.state.is_final())?;
+        let mut tree = Vec::new();
+        add_conditions(jobs, &queues, &job, 0, &mut tree);
+        Some((tree, shown(jobs.dependents(&job), &queues), Vec::from_iter(jobs.watchers(id))))
+    });
+    let Some((tree, own, watchers)) = own.await? else { return Ok(()) };
+    let request = ReadChildren(id);
+    let asks = watchers.into_iter().map(|group| ask(host, GroupId(group), Some(caller), &request, GROUP_MAX));
+    let (tree, others) = join(with_other_groups(host, tree, caller), join_all(Vec::from_iter(asks))).await;
+    job.dependents = own.into_iter().chain(others.into_iter().flatten().flatten()).take(SHOWN_MAX).collect();
+    let to_wire = |Branch { depth, name, handler, state, finished, total, .. }| wire::Dependency {
+        depth,
+        name,
+        handler,
+        state: state.map_or(0, |state| state.number().into()),
+        finished,
+        total,
+    };
+    job.dependencies = tree.into_iter().map(to_wire).collect();
+    Ok(())
+}
 
-    async fn with_other_groups(&self, mut tree: Vec<Branch>, caller: &Caller) -> Vec<Branch> {
-        let end = Instant::now() + self.group.limit(GROUP_MAX);
-        let mut silent = Vec::new();
-        for place in 0..SHOWN_MAX {
-            let Some(&Branch { depth, remote: Some(job), .. }) = tree.get(place) else { continue };
-            if silent.contains(&job.group()) || Instant::now() > end + self.group.limit(GROUP_MAX) {
-                continue;
-            }
-            match ask(&self.forwarder, GroupId(job.group()), Some(caller), &ReadTree { job, depth }, GROUP_MAX).await {
-                Ok(part) => drop(tree.splice(place..=place, part)),
-                Err(_) => silent.push(job.group()),
-            }
+async fn with_other_groups<H: Host>(host: &H, mut tree: Vec<Branch>, caller: &H::Caller) -> Vec<Branch> {
+    let end = host.now() + host.limit(GROUP_MAX);
+    let mut silent = Vec::new();
+    for place in 0..SHOWN_MAX {
+        let Some(&Branch { depth, remote: Some(job), .. }) = tree.get(place) else { continue };
+        if silent.contains(&job.group()) || host.now() > end + host.limit(GROUP_MAX) {
+            continue;
         }
-        tree.truncate(SHOWN_MAX);
-        tree
+        match ask(host, GroupId(job.group()), Some(caller), &ReadTree { job, depth }, GROUP_MAX).await {
+            Ok(part) => drop(tree.splice(place..=place, part)),
+            Err(_) => silent.push(job.group()),
+        }
     }
+    tree.truncate(SHOWN_MAX);
+    tree
 }
 
 /// The ids of the first jobs that the caller may see.

@@ -1,0 +1,240 @@
+//! Serves the operations of a caller that names no group: this node sends them to their groups and merges the replies.
+//!
+//! The session of such a caller is open in every group under one id. Each group runs its part of a call once, so a call that is
+//! sent again, to any node, completes what is missing. A group that was down when the session was opened says that it has expired,
+//! and the caller opens another.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use raftdeck_jobs::SessionId;
+use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Prediction;
+use raftdeck_shared::{
+    client::parts,
+    groups::{GroupSet, Scope},
+    operations::OperationRequest as _,
+    wire::{self, answer::Outcome, call::Request},
+};
+use raftdeck_types::ordered::Order as _;
+
+use crate::{
+    Cause, Host, LEADER_MAX, NotDone, OTHER_GROUP_MAX, PeerError, Pending, Refusal, ask, claims,
+    requests::{JoinSession, KeepEvent},
+    timeout,
+};
+
+/// Time for each of the steps of an event, after which a group gets it later.
+const EVENT_STEP_MAX: Duration = Duration::from_millis(600);
+
+/// Opens a session in all groups that answer. It fails if any leader runs a release without such sessions.
+pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: SessionId) -> Result<(), PeerError> {
+    // Also in group 1: all nodes are its members, so it knows whether one runs an older release.
+    let request = JoinSession(session);
+    let joins = GroupId::all(host.group_count()).map(|group| ask(host, group, Some(caller), &request, OTHER_GROUP_MAX));
+    let joined = join_all(Vec::from_iter(joins)).await;
+    let mut errors = joined.iter().filter_map(|joined| joined.as_ref().err());
+    if let Some(error) = errors.find(|error| error.cause == Cause::OlderPeer) {
+        return Err(error.clone());
+    }
+    if joined.iter().any(|joined| matches!(joined, Ok(false))) {
+        return Err(PeerError::new(Cause::NotDone(NotDone::Superseded), "the id of the session is in use"));
+    }
+    joined.into_iter().skip(1).reduce(Result::or).expect("a group has queues").map(drop)
+}
+
+/// Executes a checked operation in the groups that it concerns. `turn` chooses among partitions, and must be the same for all
+/// attempts at a call of a session.
+pub async fn execute<H: Host>(
+    host: &H,
+    caller: &H::Caller,
+    request: Request,
+    turn: usize,
+) -> Result<Outcome, PeerError> {
+    let scope = Scope::of(&request, host.group_count());
+    let only_group = match &scope {
+        Ok(Scope::Any(groups)) => groups.in_turn(turn).next(),
+        Ok(Scope::Each(groups) | Scope::Split(groups)) => groups.only(),
+        Err(_) => None,
+    };
+    match only_group {
+        Some(group) => host.send(group, caller, request).await,
+        // This future is large. Without the box, every call would allocate and copy it.
+        None => Box::pin(FanOut { host, caller }.execute_in_several(scope, request, turn)).await,
+    }
+}
+
+struct FanOut<'a, H: Host> {
+    host: &'a H,
+    caller: &'a H::Caller,
+}
+
+impl<H: Host> FanOut<'_, H> {
+    fn send(&self, group: GroupId, request: Request) -> impl Pending<Outcome> {
+        self.host.send(group, self.caller, request)
+    }
+
+    async fn execute_in_several(
+        &self,
+        scope: Result<Scope, String>,
+        request: Request,
+        turn: usize,
+    ) -> Result<Outcome, PeerError> {
+        let groups = scope.map(|(Scope::Any(groups) | Scope::Each(groups) | Scope::Split(groups))| groups);
+        match (groups, request) {
+            (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn).await,
+            (Err(why), _) => Err(PeerError::invalid(why)),
+            (Ok(groups), Request::Claim(claim)) => {
+                claims::claim(self.host, self.caller, groups, claim, turn).await.map(Outcome::Claim)
+            }
+            (Ok(groups), request @ Request::Heartbeat(_)) => self.renew_in(groups, &request).await,
+            (Ok(groups), Request::Event(event)) => self.send_event_in(groups, event).await,
+            (Ok(groups), request @ Request::ChangeSchedule(_)) => self.change_schedule_in(groups, request).await,
+            (Ok(groups), request) => self.send_to_each(groups, &request).await,
+        }
+    }
+
+    /// These operations change nothing when they are done again, so a caller whose session has expired in one group may repeat them.
+    async fn send_to_each(&self, groups: GroupSet, request: &Request) -> Result<Outcome, PeerError> {
+        let count = self.host.group_count();
+        let sends = groups.iter().map(|group| self.send(group, parts::part(request, group, count)));
+        let outcomes = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(sends)).await));
+        let mut errors = outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().err());
+        if let Some(refusal) = errors.find(|error| error.cause == Cause::Refused(Refusal::Session)) {
+            return Err(refusal.clone());
+        }
+        // A worker repeats its registration, and must not stop because one group is down.
+        let is_down = |error: &PeerError| error.is_not_done() || error.is_unknown();
+        let may_miss = matches!(request, Request::Register(_)) && outcomes.iter().any(|(_, outcome)| outcome.is_ok());
+        let outcomes = outcomes.into_iter().filter(|(_, outcome)| !(may_miss && outcome.as_ref().is_err_and(is_down)));
+        Ok(parts::sum(request, count, all_done(outcomes.collect(), false)?))
+    }
+
+    /// A worker must not give up the jobs of all groups because one is down. The leases of that one get no outcome.
+    async fn renew_in(&self, groups: GroupSet, request: &Request) -> Result<Outcome, PeerError> {
+        let count = self.host.group_count();
+        let parts = Vec::from_iter(groups.iter().map(|group| (group, parts::part(request, group, count))));
+        let sends = parts.iter().map(|(group, part)| async {
+            let sent = timeout(self.host, self.host.limit(OTHER_GROUP_MAX), self.send(*group, part.clone())).await;
+            sent.unwrap_or_else(|| Err(PeerError::unknown(format!("group {} does not answer", group.0))))
+        });
+        let outcomes = join_all(Vec::from_iter(sends)).await;
+        let may_miss = outcomes.iter().any(Result::is_ok);
+        let filled = parts.iter().zip(outcomes).map(|((_, part), outcome)| match (part, outcome) {
+            (Request::Heartbeat(part), Err(error)) if may_miss && (error.is_not_done() || error.is_unknown()) => {
+                let renewals = vec![wire::LeaseRenewal::default(); part.leases.len()];
+                Ok(Outcome::Heartbeat(wire::HeartbeatLeasesReply { renewals, ..Default::default() }))
+            }
+            (_, outcome) => outcome,
+        });
+        Ok(parts::sum(request, count, filled.collect::<Result<_, _>>()?))
+    }
+
+    /// Only the group that has the schedule finds it. No other is waited for.
+    async fn change_schedule_in(&self, groups: GroupSet, request: Request) -> Result<Outcome, PeerError> {
+        let mut sends: FuturesUnordered<_> = groups.iter().map(|group| self.send(group, request.clone())).collect();
+        let mut errors = Vec::new();
+        while let Some(outcome) = sends.next().await {
+            match outcome {
+                Ok(outcome) => return Ok(outcome),
+                Err(error) => errors.push(error),
+            }
+        }
+        let weight = |error: &PeerError| {
+            (error.is_unknown(), error.cause != Cause::Refused(Refusal::NotFound), !error.is_not_done())
+        };
+        Err(errors.into_iter().max_by_key(weight).expect("no scope is empty"))
+    }
+
+    /// A group that does not answer gets the event through the outbox of one that does.
+    async fn send_event_in(&self, groups: GroupSet, event: wire::EventRequest) -> Result<Outcome, PeerError> {
+        let request = &Request::Event(event.clone());
+        let asks =
+            groups.iter().map(|group| self.host.predict(group, self.caller, request, self.host.limit(EVENT_STEP_MAX)));
+        let predictions = Vec::from_iter(groups.iter().zip(join_all(Vec::from_iter(asks)).await));
+        if let Some((group, _)) =
+            predictions.iter().find(|(_, prediction)| matches!(prediction, Ok(Prediction::Refused)))
+        {
+            self.send(*group, request.clone()).await?;
+        }
+        let up: GroupSet =
+            predictions.iter().filter(|(_, prediction)| prediction.is_ok()).map(|(group, _)| *group).collect();
+        if up.iter().next().is_none() {
+            return Err(predictions
+                .into_iter()
+                .find_map(|(_, prediction)| prediction.err())
+                .expect("no scope is empty"));
+        }
+        let sends = up
+            .iter()
+            .map(|group| timeout(self.host, self.host.limit(EVENT_STEP_MAX), self.send(group, request.clone())));
+        let sent = up.iter().zip(join_all(Vec::from_iter(sends)).await);
+        let (done, outcomes): (Vec<_>, Vec<_>) = sent.filter_map(|(group, sent)| Some((group, sent?.ok()?))).unzip();
+        let missing = Vec::from_iter(groups.iter().filter(|group| !done.contains(group)).map(|group| group.0));
+        let keeper = done
+            .first()
+            .ok_or_else(|| PeerError::unknown("no group has confirmed the event; its outcome is unknown"))?;
+        if !missing.is_empty() {
+            let keep = KeepEvent { event: event.name.into(), groups: missing };
+            let partly = |error: PeerError| {
+                PeerError::unknown(format!("done in {}; {}", GroupSet::from_iter(done.clone()), error.message))
+            };
+            ask(self.host, *keeper, None, &keep, LEADER_MAX).await.map_err(partly)?;
+        }
+        Ok(parts::sum(request, self.host.group_count(), outcomes))
+    }
+
+    /// Submits a bulk with jobs of several groups. No group gets its part until all have said that they would take theirs.
+    async fn submit_parts(&self, bulk: wire::SubmitBulkRequest, turn: usize) -> Result<Outcome, PeerError> {
+        let group_of = |job| {
+            Ok(GroupSet::of_new_job(job, self.host.group_count())?.in_turn(turn).next().expect("a job has a group"))
+        };
+        let homes: Vec<GroupId> =
+            bulk.jobs.iter().map(group_of).collect::<Result<_, String>>().map_err(PeerError::invalid)?;
+        let groups = GroupSet::from_iter(homes.iter().copied());
+        let part = |group| {
+            let jobs = bulk.jobs.iter().zip(&homes).filter(|(_, home)| **home == group).map(|(job, _)| job.clone());
+            Request::SubmitBulk(wire::SubmitBulkRequest { jobs: jobs.collect(), session: bulk.session })
+        };
+        let asks = groups.iter().map(|group| async move {
+            self.host.predict(group, self.caller, &part(group), self.host.limit(LEADER_MAX)).await
+        });
+        let predictions: Vec<Prediction> =
+            join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
+        let is_begun = predictions.contains(&Prediction::Done);
+        let mut outcomes = Vec::new();
+        // The group that would refuse says why.
+        for (group, _) in groups.iter().zip(predictions).filter(|(_, prediction)| *prediction == Prediction::Refused) {
+            outcomes.push((group, self.send(group, part(group)).await));
+            if outcomes.iter().any(|(_, outcome)| outcome.is_err()) {
+                return Err(all_done(outcomes, is_begun).expect_err("one has failed"));
+            }
+        }
+        let rest: GroupSet = groups.iter().filter(|group| outcomes.iter().all(|(sent, _)| sent != group)).collect();
+        let sends = rest.iter().map(|group| self.send(group, part(group)));
+        outcomes.extend(rest.iter().zip(join_all(Vec::from_iter(sends)).await));
+        outcomes.order_by_key(|(group, _)| *group);
+        let made = all_done(outcomes, is_begun)?
+            .into_iter()
+            .filter_map(wire::SubmitBulkRequest::reply)
+            .flat_map(|reply| reply.jobs);
+        let mut places = Vec::from_iter(0..homes.len());
+        places.order_by_key(|place| homes[*place]);
+        let mut jobs = Vec::from_iter(places.into_iter().zip(made));
+        jobs.order_by_key(|(place, _)| *place);
+        Ok(Outcome::SubmitBulk(wire::SubmitBulkReply { jobs: jobs.into_iter().map(|(_, job)| job).collect() }))
+    }
+}
+
+/// Returns the replies of all groups. If one has failed while another may have done its part, the outcome is unknown.
+fn all_done(outcomes: Vec<(GroupId, Result<Outcome, PeerError>)>, is_begun: bool) -> Result<Vec<Outcome>, PeerError> {
+    let is_begun = is_begun || outcomes.iter().any(|(_, outcome)| outcome.is_ok());
+    let errors = outcomes.iter().filter_map(|(group, outcome)| Some((group.0, outcome.as_ref().err()?)));
+    match errors.max_by_key(|(_, error)| error.is_unknown()) {
+        Some((group, error)) if is_begun => {
+            Err(PeerError::unknown(format!("done in some groups only; in group {group}: {}", error.message)))
+        }
+        Some((_, error)) => Err(error.clone()),
+        None => Ok(outcomes.into_iter().flat_map(|(_, outcome)| outcome).collect()),
+    }
+}
