@@ -8,10 +8,7 @@ use raftdeck_shared::wire::{self, answer::Outcome, call::Request};
 use tokio::{net::TcpListener, sync::watch};
 use tonic::Status;
 
-use super::{
-    across::{fan_out::FanOut, forward::Forwarder},
-    bulk,
-};
+use super::{across::forward::Forwarder, bulk};
 use crate::{
     access::{Caller, Gate, Wait},
     api::call::peer_error::to_status,
@@ -19,7 +16,7 @@ use crate::{
 };
 
 struct ForCaller {
-    fan_out: FanOut,
+    forwarder: Forwarder,
     caller: Caller,
 }
 
@@ -33,41 +30,39 @@ impl Node for ForCaller {
             Request::Claim(claim) => self.caller.begin_wait(&mut claim.wait_ms),
             _ => Wait::Uncounted,
         };
-        let outcome: Answer<'_, Outcome> = match self.fan_out.forwarder.router.count() {
-            1 => self.fan_out.forwarder.send(GroupId::FIRST, request, &self.caller),
-            _ => self.fan_out.execute(request, &self.caller),
+        let outcome: Answer<'_, Outcome> = match self.forwarder.router.count() {
+            1 => self.forwarder.send(GroupId::FIRST, request, &self.caller),
+            _ => self.forwarder.execute(request, &self.caller),
         };
         Box::pin(async move { wait.end_with(outcome.await?) })
     }
 
     fn get(&self, request: wire::GetRequest) -> Answer<'_, wire::GetReply> {
-        Box::pin(self.fan_out.get(request, &self.caller))
+        Box::pin(self.forwarder.get(request, &self.caller))
     }
 
     fn list<'a>(&'a self, request: &'a wire::ListRequest) -> Answer<'a, wire::ListReply> {
-        Box::pin(self.fan_out.list(request, &self.caller))
+        Box::pin(self.forwarder.list(request, &self.caller))
     }
 
     fn schedules<'a>(&'a self, name: &'a str) -> Answer<'a, wire::SchedulesReply> {
-        Box::pin(self.fan_out.schedules(name, &self.caller))
+        Box::pin(self.forwarder.schedules(name, &self.caller))
     }
 
     fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply> {
-        Box::pin(async move {
-            bulk::prepare(&self.fan_out.forwarder, &self.caller, &request)?.run().await.map_err(to_status)
-        })
+        Box::pin(async move { bulk::prepare(&self.forwarder, &self.caller, &request)?.run().await.map_err(to_status) })
     }
 
     fn retry_dependents(&self, request: wire::RetryDependentsRequest) -> Answer<'_, wire::BulkReply> {
-        Box::pin(bulk::retry_dependents(&self.fan_out.forwarder, &self.caller, request))
+        Box::pin(bulk::retry_dependents(&self.forwarder, &self.caller, request))
     }
 
     fn queues<'a>(&'a self, wanted: &'a WantedQueues) -> Answer<'a, Vec<QueueDepth>> {
-        Box::pin(self.fan_out.forwarder.queue_depths(wanted, &self.caller))
+        Box::pin(self.forwarder.queue_depths(wanted, &self.caller))
     }
 
     fn readiness(&self) -> Result<(), String> {
-        crate::status::health::readiness(&self.fan_out.forwarder.router.first().context)
+        crate::status::health::readiness(&self.forwarder.router.first().context)
     }
 }
 
@@ -76,7 +71,7 @@ pub(crate) async fn serve(listener: TcpListener, forwarder: Forwarder, gate: Gat
     let hosts = (!gate.has_tls()).then(|| forwarder.router.first().context.cluster.hosts());
     let router = raftdeck_http::router(move |request| {
         let caller = request.extensions().get().cloned().unwrap_or_else(Caller::nobody);
-        Arc::new(ForCaller { fan_out: FanOut { forwarder: forwarder.clone() }, caller })
+        Arc::new(ForCaller { forwarder: forwarder.clone(), caller })
     });
     let routes = vec![browser::keep_out(router, hosts).into()];
     let services =

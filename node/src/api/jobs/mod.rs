@@ -3,8 +3,7 @@
 //! | part | its job |
 //! |---|---|
 //! | `Router` (`routing`) | finds the group of a request |
-//! | `FanOut` (`across`) | serves a request that names no group; `raftdeck_cross_group::fan_out` splits the operations |
-//! | `Forwarder` (`across::forward`) | brings a request to the leader of a group, here or on another node |
+//! | `Forwarder` (`across`) | brings a request to the leader of a group, or to those of several if it names no group |
 //! | `Leader` (`leader`, `lookups`) | executes it there, after `operations` has converted it |
 //! | `Group` (`group`) | reads this node's replica, and proposes to it |
 //!

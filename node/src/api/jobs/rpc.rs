@@ -11,7 +11,7 @@ use raftdeck_shared::{
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{
-    across::{fan_out::FanOut, forward::Forwarder},
+    across::forward::Forwarder,
     operations::{self, Serve},
     routing::Router,
     search::{self, page},
@@ -28,13 +28,11 @@ type Answer<T> = Result<Response<T>, Status>;
 pub(crate) struct JobsService {
     router: Router,
     forwarder: Forwarder,
-    fan_out: FanOut,
 }
 
 impl JobsService {
     pub(crate) fn new(forwarder: &Forwarder) -> JobsService {
-        let fan_out = FanOut { forwarder: forwarder.clone() };
-        JobsService { router: forwarder.router.clone(), forwarder: forwarder.clone(), fan_out }
+        JobsService { router: forwarder.router.clone(), forwarder: forwarder.clone() }
     }
 
     /// Executes an operation that came as a request of its own.
@@ -42,7 +40,7 @@ impl JobsService {
         Box::pin(async move {
             let caller = Caller::of(&request);
             if self.router.passes_on(&request) {
-                let outcome = self.fan_out.execute(request.into_inner().into_call(), &caller).await?;
+                let outcome = self.forwarder.execute(request.into_inner().into_call(), &caller).await?;
                 let reply = O::reply(outcome).ok_or_else(|| Status::unknown("a node replied to another operation"))?;
                 return Ok(Response::new(reply));
             }
@@ -81,7 +79,7 @@ impl Jobs for JobsService {
         let caller = Caller::of(&request);
         let session = if self.router.passes_on(&request) {
             self.router.check_shared_session(&request)?;
-            self.fan_out.open_shared_session(&caller).await?
+            self.forwarder.open_shared_session(&caller).await?
         } else {
             let group = self.router.named(&request).ok_or_else(|| self.router.session_without_group())?;
             self.forwarder.leader_here(group)?.open_session(&caller).await?
@@ -108,7 +106,7 @@ impl Jobs for JobsService {
     async fn get(&self, request: Request<wire::GetRequest>) -> Answer<wire::GetReply> {
         let caller = Caller::of(&request);
         if self.router.passes_on(&request)
-            && let Some(answer) = unless_older(self.fan_out.get(*request.get_ref(), &caller).await)
+            && let Some(answer) = unless_older(self.forwarder.get(*request.get_ref(), &caller).await)
         {
             return answer;
         }
@@ -122,7 +120,7 @@ impl Jobs for JobsService {
         // What is wrong with the query is said before any redirect.
         search::query_of(asked, &caller.principal)?;
         if self.router.passes_on(&request) {
-            let merged = self.fan_out.list(asked, &caller).await;
+            let merged = self.forwarder.list(asked, &caller).await;
             // An older leader would ignore the query, so the caller is not sent there.
             if !asked.query.is_empty() {
                 return merged.map(Response::new);
@@ -137,7 +135,7 @@ impl Jobs for JobsService {
     async fn limits(&self, request: Request<wire::LimitsRequest>) -> Answer<wire::LimitsReply> {
         let caller = Caller::of(&request);
         if self.router.passes_on(&request)
-            && let Some(answer) = unless_older(self.fan_out.limits(&caller).await)
+            && let Some(answer) = unless_older(self.forwarder.limits(&caller).await)
         {
             return answer;
         }
@@ -147,7 +145,7 @@ impl Jobs for JobsService {
     async fn workers(&self, request: Request<wire::WorkersRequest>) -> Answer<wire::WorkersReply> {
         let caller = Caller::of(&request);
         if self.router.passes_on(&request)
-            && let Some(answer) = unless_older(self.fan_out.workers(&caller).await)
+            && let Some(answer) = unless_older(self.forwarder.workers(&caller).await)
         {
             return answer;
         }
@@ -157,7 +155,7 @@ impl Jobs for JobsService {
     async fn schedules(&self, request: Request<wire::SchedulesRequest>) -> Answer<wire::SchedulesReply> {
         let caller = Caller::of(&request);
         if self.router.passes_on(&request)
-            && let Some(answer) = unless_older(self.fan_out.schedules(&request.get_ref().name, &caller).await)
+            && let Some(answer) = unless_older(self.forwarder.schedules(&request.get_ref().name, &caller).await)
         {
             return answer;
         }

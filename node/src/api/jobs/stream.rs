@@ -37,7 +37,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{
-    across::{fan_out::FanOut, forward::Forwarder},
+    across::forward::Forwarder,
     group::Group,
     leader::Leader,
     operations::{self, Details, Prepared, Serve},
@@ -295,10 +295,10 @@ impl CallStream {
                 self.waits.insert(call.number, caller.begin_wait(&mut claim.wait_ms));
             }
             if let Some(request) = self.for_all_groups(call) {
-                let fan_out = FanOut { forwarder: self.forwarder.clone() };
+                let forwarder = self.forwarder.clone();
                 let caller = Arc::clone(caller);
                 let number = call.number;
-                self.lookups.push(Box::pin(async move { (number, fan_out.execute(request, &caller).await) }));
+                self.lookups.push(Box::pin(async move { (number, forwarder.execute(request, &caller).await) }));
                 return false;
             }
             let named = if call.group == 0 { self.named } else { Some(GroupId(call.group)) };

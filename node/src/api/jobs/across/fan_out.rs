@@ -20,19 +20,14 @@ use crate::{
     },
 };
 
-#[derive(Clone, Debug)]
-pub(crate) struct FanOut {
-    pub(crate) forwarder: Forwarder,
-}
-
-impl FanOut {
+impl Forwarder {
     /// Opens a session in all groups that answer.
     pub(crate) async fn open_shared_session(&self, caller: &Caller) -> Result<u64, Status> {
         let owner = caller.principal.user().map_or(SessionOwner::NONE, |user| SessionOwner::named(user));
         let session = SessionId::shared(owner, uuid::Uuid::new_v4().as_u64_pair().1);
-        match fan_out::open_session(&self.forwarder, caller, session).await {
+        match fan_out::open_session(self, caller, session).await {
             Ok(()) => Ok(session.0),
-            Err(error) if error.cause == Cause::OlderPeer => Err(self.forwarder.router.session_without_group()),
+            Err(error) if error.cause == Cause::OlderPeer => Err(self.router.session_without_group()),
             Err(error) => Err(without_count(to_status(error))),
         }
     }
@@ -46,18 +41,18 @@ impl FanOut {
         Box::pin(async move {
             let session = *request.session();
             if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
-                return Err(self.forwarder.router.session_without_group());
+                return Err(self.router.session_without_group());
             }
             let _quota = self.check(&mut request, caller)?;
-            let turn = self.forwarder.router.turn(session);
-            let outcome = fan_out::execute(&self.forwarder, caller, request, turn).await;
+            let turn = self.router.turn(session);
+            let outcome = fan_out::execute(self, caller, request, turn).await;
             outcome.map_err(|error| without_count(to_status(error)))
         })
     }
 
     /// Refuses what is wrong with any part before a group has done its own, and confines a claim to the queues of its caller.
     fn check(&self, request: &mut Request, caller: &Caller) -> Result<Call, Status> {
-        let (prepared, _) = stream::prepare(self.forwarder.router.first(), request.clone(), caller)?;
+        let (prepared, _) = stream::prepare(self.router.first(), request.clone(), caller)?;
         if let (Request::Claim(asked), Op::Claim(confined)) = (request, prepared.proposal.op) {
             asked.queues = confined.queues.iter().map(ToString::to_string).collect();
         }

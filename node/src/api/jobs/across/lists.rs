@@ -15,7 +15,10 @@ use raftdeck_types::ordered::Order as _;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{fan_out::FanOut, forward::not_done_in, older_peers::older_leader};
+use super::{
+    forward::{Forwarder, not_done_in},
+    older_peers::older_leader,
+};
 use crate::{
     access::Caller,
     api::{
@@ -37,10 +40,10 @@ struct Part {
     end: Option<Position>,
 }
 
-impl FanOut {
+impl Forwarder {
     pub(crate) async fn list(&self, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let query = search::query_of(request, &caller.principal)?;
-        let groups = GroupSet::of_queues(&query.queues(), self.forwarder.router.count());
+        let groups = GroupSet::of_queues(&query.queues(), self.router.count());
         if request.summary {
             self.count(groups, request, caller).await
         } else {
@@ -88,7 +91,7 @@ impl FanOut {
             }
         }
         if let Some(last) = page.jobs.last() {
-            self.forwarder.peers.page_ends.remember(position(last));
+            self.peers.page_ends.remember(position(last));
         }
         Ok(ListReply {
             more: next.is_some(),
@@ -113,7 +116,7 @@ impl FanOut {
         if submitted_at_ms > 0 || has_one_group {
             return Ok(Some(Position { submitted_at_ms, id }));
         }
-        if let Some(known) = self.forwarder.peers.page_ends.find(id) {
+        if let Some(known) = self.peers.page_ends.find(id) {
             return Ok(Some(known));
         }
         Ok(self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job.as_ref().map(position))
@@ -194,14 +197,13 @@ impl FanOut {
 
     /// Asks the leader of one group for one slice.
     async fn list_in(&self, group: GroupId, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
-        let forwarder = &self.forwarder;
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
-        let is_silent = request.skip_unavailable && forwarder.volatile_state().silent_since(group).is_some();
-        let timeout = forwarder.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
-        let client = forwarder.client_of(group, Some(caller), false);
-        let reply = client.forward::<ListReply>(Method::List, &request, timeout, forwarder.limit(LEADER_MAX)).await;
+        let is_silent = request.skip_unavailable && self.volatile_state().silent_since(group).is_some();
+        let timeout = self.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
+        let client = self.client_of(group, Some(caller), false);
+        let reply = client.forward::<ListReply>(Method::List, &request, timeout, self.limit(LEADER_MAX)).await;
         let reply = reply.map_err(|error| not_done_in(group, error));
-        forwarder.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), forwarder.now());
+        self.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), self.now());
         match reply? {
             reply if reply.next_before_ms.is_none() && !request.query.is_empty() => Err(older_leader(group)),
             reply => Ok(reply),

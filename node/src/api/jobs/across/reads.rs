@@ -15,16 +15,16 @@ use raftdeck_shared::{
 };
 use tonic::{Code, Status};
 
-use super::{fan_out::FanOut, forward::not_done_in};
+use super::forward::{Forwarder, not_done_in};
 use crate::access::Caller;
 
-impl FanOut {
+impl Forwarder {
     pub(crate) async fn get(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
-        let group = GroupSet::of_job(request.id, self.forwarder.router.count()).only().expect("a job has one group");
+        let group = GroupSet::of_job(request.id, self.router.count()).only().expect("a job has one group");
         let wait = Duration::from_millis(request.wait_ms).min(CLAIM_WAIT_MAX);
-        let client = self.forwarder.client_of(group, Some(caller), !wait.is_zero());
+        let client = self.client_of(group, Some(caller), !wait.is_zero());
         let request = wire::GetRequest { min_index: 0, ..request };
-        let reply = client.forward(Method::Get, &request, 2 * self.forwarder.limit(LEADER_MAX), wait).await;
+        let reply = client.forward(Method::Get, &request, 2 * self.limit(LEADER_MAX), wait).await;
         reply.map_err(|error| not_done_in(group, error))
     }
 
@@ -56,7 +56,7 @@ impl FanOut {
         request: &wire::SchedulesRequest,
         caller: &Caller,
     ) -> Result<wire::SchedulesReply, Status> {
-        let groups = GroupSet::all(self.forwarder.router.count());
+        let groups = GroupSet::all(self.router.count());
         let mut replies: FuturesUnordered<_> =
             groups.iter().map(|group| self.read_in(group, Method::Schedules, request, caller)).collect();
         let mut errors = Vec::new();
@@ -76,7 +76,7 @@ impl FanOut {
         caller: &Caller,
         add: fn(&mut Reply, Reply),
     ) -> Result<Reply, Status> {
-        let groups = GroupSet::all(self.forwarder.router.count());
+        let groups = GroupSet::all(self.router.count());
         let reads = Vec::from_iter(groups.iter().map(|group| self.read_in(group, method, request, caller)));
         let mut replies = try_join_all(reads).await?.into_iter();
         let mut sum = replies.next().expect("a group has queues");
@@ -91,8 +91,8 @@ impl FanOut {
         request: &impl Message,
         caller: &Caller,
     ) -> Result<Reply, Status> {
-        let client = self.forwarder.client_of(group, Some(caller), false);
-        let reply = client.forward(method, request, self.forwarder.limit(LEADER_MAX), Duration::ZERO).await;
+        let client = self.client_of(group, Some(caller), false);
+        let reply = client.forward(method, request, self.limit(LEADER_MAX), Duration::ZERO).await;
         reply.map_err(|error| not_done_in(group, error))
     }
 }
