@@ -74,6 +74,7 @@ pub struct NodeContext {
     pub is_stopping: Arc<AtomicBool>,
     /// It stops, and its executor has not ended yet.
     pub finishes_jobs: Arc<AtomicBool>,
+    /// The driver of group 1 publishes these two.
     pub table: SharedTable,
     pub standing: tokio::sync::watch::Sender<Standing>,
     /// One for each group.

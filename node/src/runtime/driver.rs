@@ -37,6 +37,7 @@ use super::{
     ticks::Ticks,
 };
 use crate::{
+    context::NodeContext,
     handle::{FromCaller, FromPeer, Inbox, Waiter},
     net::transport::Outbox,
 };
@@ -90,7 +91,7 @@ impl Driver {
             outbox,
             publisher,
             faults,
-            config: setup.config.subscribe(),
+            config: setup.context.config.subscribe(),
             setup,
             callers: HashMap::new(),
             last_ticket: Ticket::OWN.0,
@@ -106,7 +107,7 @@ impl Driver {
     /// # Errors
     /// The disk failed, or the state on it is wrong. It is then unknown what is on the disk, so the process must end.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
-        let mut ticks = Ticks::new(self.setup.started, self.setup.cluster.timing);
+        let mut ticks = Ticks::new(self.setup.context.started.into(), self.setup.context.cluster.timing);
         let mut stops = stop.clone();
         let mut stopped = std::pin::pin!(async move { stops.wait_for(|stop| *stop).await.is_ok() });
         let mut fault_changes = self.faults.changed();
@@ -284,11 +285,12 @@ impl Driver {
 
     /// With several groups, tells the scheduler what the other drivers of this node have published.
     fn follow_table(&mut self) {
-        if self.setup.cluster.groups.count == 1 || self.now_ms() < self.placed_ms + PLACE_EVERY_MS {
+        if self.setup.context.cluster.groups.count == 1 || self.now_ms() < self.placed_ms + PLACE_EVERY_MS {
             return;
         }
         self.placed_ms = self.now_ms();
-        let Setup { taken, table, standing, .. } = &*self.setup;
+        let Setup { taken, context, .. } = &*self.setup;
+        let NodeContext { table, standing, .. } = &**context;
         taken.set(self.disk.group, self.scheduler.replica().memory_use().bytes);
         if let Some(table) = &*table.borrow() {
             let others = Vec::from_iter(taken.beside(self.disk.group));

@@ -69,7 +69,11 @@ impl Publisher {
                 self.publish_cluster(replica, inbox, outbox);
             }
         }
-        self.observer.record_events(replica.group(), Duration::from_millis(self.setup.cluster.timing.tick_ms), events);
+        self.observer.record_events(
+            replica.group(),
+            Duration::from_millis(self.setup.context.cluster.timing.tick_ms),
+            events,
+        );
         self.log_changes(replica);
 
         let raft = replica.raft();
@@ -130,10 +134,10 @@ impl Publisher {
             self.setup.publish_config(&state.placement);
         }
         if let Some(table) = state.placement.table()
-            && self.setup.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())
+            && self.setup.context.table.borrow().as_ref().map(Table::epoch) != Some(table.epoch())
         {
-            self.setup.standing.send_replace(Standing::of(replica));
-            self.setup.table.send_replace(Some(table.clone()));
+            self.setup.context.standing.send_replace(Standing::of(replica));
+            self.setup.context.table.send_replace(Some(table.clone()));
         }
         // The term is compared too, because a truncation may have put another entry at the same index.
         let log = replica.raft().log();
@@ -148,7 +152,7 @@ impl Publisher {
         if raft.is_second_copy() && !std::mem::replace(&mut self.known.is_second_copy, true) {
             error!("this replica is a second copy of its group: it keeps its data and halts; {EXPORT_FIRST}");
             if replica.group() == GroupId::FIRST {
-                self.setup.standing.send_replace(Standing::of(replica));
+                self.setup.context.standing.send_replace(Standing::of(replica));
             }
         }
         let was_superseded = std::mem::replace(&mut self.known.is_superseded, raft.is_superseded());

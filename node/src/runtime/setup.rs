@@ -3,41 +3,37 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_placement::Placement;
-use raftdeck_platform::{address_book::AddressBook, clock::wall_ms, resources::memory::Taken};
-use raftdeck_raft::{Config, GroupId, Membership, NodeId, StorageId};
+use raftdeck_platform::{clock::wall_ms, resources::memory::Taken};
+use raftdeck_raft::{Config, GroupId, Membership, StorageId};
 use raftdeck_replica::{
-    group::{LogCompaction, bootstrap::Standing},
+    codec::membership,
+    group::LogCompaction,
     scheduler::SnapshotGate,
-    scheduler::{Budget, Pacing, Settings},
+    scheduler::{Pacing, Settings},
 };
 use raftdeck_shared::cluster::ClusterFile;
 use raftdeck_types::{duration::millis, ordered::Collect as _};
-use tokio::{sync::watch, time::Instant};
 
-use super::config::SharedConfig;
-use crate::handle::SharedTable;
+use crate::context::NodeContext;
 
 #[derive(Debug)]
 pub(crate) struct Setup {
-    pub(crate) cluster: Arc<ClusterFile>,
-    pub(crate) node: NodeId,
+    pub(crate) context: Arc<NodeContext>,
     pub(crate) storage: StorageId,
-    pub(crate) started: Instant,
-    pub(crate) budget: Budget,
     pub(crate) taken: Taken,
-    pub(crate) snapshot_gate: SnapshotGate,
-    pub(crate) config: SharedConfig,
-    pub(crate) book: Arc<AddressBook>,
-    /// The driver of group 1 publishes these two.
-    pub(crate) table: SharedTable,
-    pub(crate) standing: watch::Sender<Standing>,
+    snapshot_gate: SnapshotGate,
 }
 
 impl Setup {
+    pub(crate) fn new(context: Arc<NodeContext>) -> Setup {
+        let storage = membership::storage_id(&context.storage_id).expect("the storage makes its own ids");
+        Setup { storage, taken: Taken::new(context.handles.len()), snapshot_gate: SnapshotGate::default(), context }
+    }
+
     pub(crate) fn settings(&self, group: GroupId, bootstrap: Membership) -> Settings {
-        let (ClusterFile { timing, log, nodes, .. }, budget) = (&*self.cluster, &self.budget);
+        let (ClusterFile { timing, log, nodes, .. }, budget) = (&*self.context.cluster, &self.context.budget);
         // The seeds must differ between replicas and between runs of a node, or elections would tie for ever.
-        let seed = wall_ms() ^ (group.0 << 56) ^ (self.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
+        let seed = wall_ms() ^ (group.0 << 56) ^ (self.context.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
         let mut config = Config {
             heartbeat_ticks: self.ticks(timing.heartbeat_ms),
             election_ticks_min: self.ticks(timing.election_min_ms),
@@ -49,24 +45,24 @@ impl Setup {
                 .filter(|node| node.joins && group == GroupId::FIRST)
                 .map(|node| node.id)
                 .collect_set(),
-            ..Config::new(self.node, self.storage, bootstrap, seed)
+            ..Config::new(self.context.node, self.storage, bootstrap, seed)
         };
         config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());
         let pacing = Pacing {
             leader_wait_ms: millis(timing.stretch(Duration::from_millis(Pacing::DEFAULT.leader_wait_ms))),
-            scrub_bytes_per_s: self.cluster.disk.scrub_bytes_per_s() / budget.replicas,
+            scrub_bytes_per_s: self.context.cluster.disk.scrub_bytes_per_s() / budget.replicas,
             // In slow motion, a job gets its own entry at once, even while time stands.
             batches: !timing.is_slow_motion(),
             ..Pacing::DEFAULT
         };
         Settings {
             group,
-            has_other_groups: self.cluster.groups.count > 1,
+            has_other_groups: self.context.cluster.groups.count > 1,
             raft: config,
             tick_ms: timing.tick_ms,
             compaction: LogCompaction::new(log.keep_entries, budget.log_bytes()),
-            guard: self.config.borrow().guard(),
-            config: Some(self.config.borrow().clone()),
+            guard: self.context.config.borrow().guard(),
+            config: Some(self.context.config.borrow().clone()),
             budget: *budget,
             snapshot_gate: self.snapshot_gate.clone(),
             pacing,
@@ -75,11 +71,11 @@ impl Setup {
 
     /// Passes the settings and the addresses of the log on to the rest of the node.
     pub(crate) fn publish_config(&self, stored: &Placement) {
-        self.book.follow_moves(&stored.config().addresses);
-        self.config.send_modify(|config| config.set_stored(stored));
+        self.context.book.follow_moves(&stored.config().addresses);
+        self.context.config.send_modify(|config| config.set_stored(stored));
     }
 
     fn ticks(&self, ms: u64) -> u32 {
-        u32::try_from(ms.div_ceil(self.cluster.timing.tick_ms)).unwrap_or(u32::MAX)
+        u32::try_from(ms.div_ceil(self.context.cluster.timing.tick_ms)).unwrap_or(u32::MAX)
     }
 }

@@ -3,10 +3,8 @@
 use std::{path::PathBuf, sync::Arc};
 
 use raftdeck_placement::{Placement, Table};
-use raftdeck_platform::resources::memory::Taken;
 use raftdeck_raft::{GroupId, Index, Membership, Restart};
 use raftdeck_replica::{
-    codec::membership,
     first_table::first_table,
     group::bootstrap::Start,
     scheduler::Scheduler,
@@ -57,13 +55,13 @@ pub(super) fn start(
     let files: Arc<dyn Files> = Arc::new(storage.directory);
     // Only the drivers keep the outbox, so the streams to the peers end with them.
     let outbox = Outbox::new(node.me.clone(), Arc::clone(book), Arc::clone(links), Arc::clone(handles));
-    let setup = Arc::new(setup(&node.context));
+    let setup = Arc::new(Setup::new(Arc::clone(&node.context)));
     let stored = groups[0].machine.service().placement.clone();
     setup.publish_config(&stored);
     let joins = node.entry.joins || groups[0].found.joins;
     let first_table = if joins || count == 1 { None } else { bootstrap_table(cluster, &stored, &groups[0].found)? };
     let beginning =
-        Start { node: setup.node, storage: setup.storage, first_table: first_table.as_ref(), stored: &stored };
+        Start { node: node.entry.id, storage: setup.storage, first_table: first_table.as_ref(), stored: &stored };
 
     let mut drivers = Vec::new();
     let mut parts = Vec::new();
@@ -72,7 +70,7 @@ pub(super) fn start(
             1 if !joins => Membership::of(cluster.founders().map(|node| node.id)),
             _ => beginning.first_members(group, last_index(&opened.found) == 0),
         };
-        let (scheduler, disk) = load(&node.context, &setup, group, opened, bootstrap, &log, &files);
+        let (scheduler, disk) = load(&setup, group, opened, bootstrap, &log, &files);
         parts.push(parts_of(&node.context, &disk, client));
         let gaps = Gaps::new(Arc::clone(journal), cluster.timing);
         let publisher = Publisher::new(Arc::clone(&setup), Arc::clone(observer), Arc::clone(latencies), gaps);
@@ -83,22 +81,6 @@ pub(super) fn start(
     let (stop, stops) = watch::channel(false);
     let task = task::spawn(run_drivers(drivers, log, stops));
     Ok((Drivers { stop, task, data: node.data.clone() }, parts))
-}
-
-fn setup(context: &NodeContext) -> Setup {
-    Setup {
-        cluster: Arc::clone(&context.cluster),
-        node: context.node,
-        storage: membership::storage_id(&context.storage_id).expect("the storage makes its own ids"),
-        started: context.started.into(),
-        budget: context.budget,
-        taken: Taken::new(context.handles.len()),
-        snapshot_gate: Default::default(),
-        config: context.config.clone(),
-        book: Arc::clone(&context.book),
-        table: context.table.clone(),
-        standing: context.standing.clone(),
-    }
 }
 
 /// The placement table from which a founder bootstraps its groups. `first` is the log of group 1.
@@ -116,7 +98,6 @@ fn last_index(found: &Found) -> u64 {
 
 /// Restores a replica from what its files contain.
 fn load(
-    context: &NodeContext,
     setup: &Setup,
     group: GroupId,
     opened: OpenedGroup,
@@ -124,6 +105,7 @@ fn load(
     log: &Arc<LogWriter>,
     files: &Arc<dyn Files>,
 ) -> (Scheduler, Disk) {
+    let context = &setup.context;
     let end = last_index(&opened.found);
     let OpenedGroup { state, mut state_store, found: Found { hard, start, entries, .. }, machine } = opened;
     let applied = Index(machine.applied());
