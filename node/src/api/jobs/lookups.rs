@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 
 use futures_util::future::{BoxFuture, join_all};
 use raftdeck_cross_group::{
-    LocalGroup as _, OTHER_GROUP_MAX,
+    LocalGroup as _, OTHER_GROUP_MAX, PeerError,
     lookups::{self, LOOKUPS_MAX},
     schedule_names,
 };
 use raftdeck_jobs::{JobId, Op, OutboxBatch, Parent, Reply, Submit};
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
-use tonic::Status;
 
 use super::{across::outbox, leader::Leader, operations::Details};
 use crate::{access::Caller, handle::Proposal};
@@ -34,7 +33,7 @@ impl Leader {
         proposal: Proposal,
         mut details: Details,
         caller: &'a Caller,
-    ) -> BoxFuture<'a, Result<Applied, Status>> {
+    ) -> BoxFuture<'a, Result<Applied, PeerError>> {
         Box::pin(async move {
             loop {
                 let applied = match &proposal.op {
@@ -65,7 +64,12 @@ impl Leader {
         })
     }
 
-    async fn submit_checked(&self, submit: &Submit, proposal: &Proposal, caller: &Caller) -> Result<Applied, Status> {
+    async fn submit_checked(
+        &self,
+        submit: &Submit,
+        proposal: &Proposal,
+        caller: &Caller,
+    ) -> Result<Applied, PeerError> {
         let read = lookups::readings_for(&self.forwarder, &self.group, submit).await?;
         let live = read.parents.states.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
         let live = Vec::from_iter(live.filter(|id| id.group() != self.group.id().0));
@@ -99,7 +103,7 @@ impl Leader {
             };
             (!is_readable).then_some(job)
         };
-        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect()
+        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect::<BTreeSet<_>>()
     }
 
     /// Sends watches ahead of the outbox. If this group fails after the reply, the parents may be deleted before it is back.

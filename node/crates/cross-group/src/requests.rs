@@ -1,16 +1,16 @@
 //! Requests that only add an entry to the log of a group.
 
-use raftdeck_cross_group::{Host, Kind, LocalGroup as _, PeerRequest};
 use raftdeck_jobs::{MESSAGES_MAX, Name, Op, OutboxBatch, Relay, Reply, SessionId};
 use raftdeck_replica::group;
 use raftdeck_state_machine::LogFormat;
 use raftdeck_users::audit::{Note, Outcome};
 use serde::{Deserialize, Serialize};
-use tonic::Status;
+
+use crate::{Host, Kind, LocalGroup as _, PeerError, PeerRequest};
 
 /// Opens a session of all groups. The reply is false if another session has its id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct JoinSession(pub(super) SessionId);
+pub struct JoinSession(pub SessionId);
 
 impl PeerRequest for JoinSession {
     const KIND: Kind = Kind::JoinSession;
@@ -18,7 +18,7 @@ impl PeerRequest for JoinSession {
 
     type Reply = bool;
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         let JoinSession(session) = self;
         let applied = group.propose_own(Op::JoinSession(SessionId::shared(session.owner(), session.0))).await?;
         Ok(matches!(applied.reply, Reply::SessionOpened { .. }))
@@ -27,9 +27,9 @@ impl PeerRequest for JoinSession {
 
 /// Keeps an event in the outbox, for groups that did not answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct KeepEvent {
-    pub(super) event: Name,
-    pub(super) groups: Vec<u64>,
+pub struct KeepEvent {
+    pub event: Name,
+    pub groups: Vec<u64>,
 }
 
 impl PeerRequest for KeepEvent {
@@ -38,14 +38,14 @@ impl PeerRequest for KeepEvent {
 
     type Reply = ();
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.propose_own(Op::Relay(Relay::Keep { event: self.event, groups: self.groups })).await.map(drop)
     }
 }
 
 /// Executes a batch from the outbox of another group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Receive(pub(super) OutboxBatch);
+pub struct Receive(pub OutboxBatch);
 
 impl PeerRequest for Receive {
     const KIND: Kind = Kind::Receive;
@@ -53,7 +53,12 @@ impl PeerRequest for Receive {
 
     type Reply = ();
 
-    async fn answer<H: Host>(self, host: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(
+        self,
+        host: &H,
+        group: &H::Group,
+        _: Option<&H::Caller>,
+    ) -> Result<Self::Reply, PeerError> {
         let Receive(batch) = self;
         if batch.to(host.group_count() as u64) != Some(group.id().0) {
             return Err(misaddressed());
@@ -73,13 +78,13 @@ impl PeerRequest for Receive {
     }
 }
 
-pub(super) fn misaddressed() -> Status {
-    Status::invalid_argument(format!("expected at most {MESSAGES_MAX} commands for one group"))
+pub fn misaddressed() -> PeerError {
+    PeerError::invalid(format!("expected at most {MESSAGES_MAX} commands for one group"))
 }
 
 /// Adds the start or the end of a bulk action to the audit log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct AddToAudit(pub(super) Note, pub(super) Outcome);
+pub struct AddToAudit(pub Note, pub Outcome);
 
 impl PeerRequest for AddToAudit {
     const KIND: Kind = Kind::Audit;
@@ -87,7 +92,7 @@ impl PeerRequest for AddToAudit {
 
     type Reply = ();
 
-    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, Status> {
+    async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         group.commit(group::Op::Record(Box::new((self.0, self.1)))).await.map(drop)
     }
 }
