@@ -196,7 +196,7 @@ mod tests {
             let kill = Kill { nodes: vec!["n2".into(), "n3".into()], hard: false };
             let (_, preview) = kill.plan(&crate::tests::snapshot(3, &statuses), &()).unwrap();
             assert_eq!(preview.warnings, [format!("stopping n2 leaves {affected} without a quorum")]);
-            assert_eq!(preview.partial_failure.unwrap(), "n3 is not reachable at h:3");
+            assert_eq!(preview.partial_failure.unwrap(), "n3 is not reachable at 127.0.0.1:7103");
         }
     }
 }

@@ -26,6 +26,9 @@ fn inject(status: &mut NodeStatus, fault: Fault) {
 fn verdict(change: impl FnOnce(&mut Vec<NodeStatus>)) -> (State, Option<u64>) {
     let mut statuses = healthy(3);
     change(&mut statuses);
+    for status in &mut statuses {
+        status.membership.get_or_insert(wire::Membership { voters: status.voters.clone(), ..Default::default() });
+    }
     let only = Health::of_statuses(&statuses).first().clone();
     let second = Group { id: GroupId(2), ..only.clone() };
     assert_eq!(Health::of_statuses(&with_two_groups(statuses)).groups(), [only.clone(), second]);

@@ -363,7 +363,9 @@ mod tests {
             (status.queues[0].waiting(), status.queues[0].paused, status.log_end()),
             (3, true, (Term(2), Index(4)))
         );
-        assert_eq!(status.membership.as_ref().unwrap().voters, [1, 2, 3]);
+        let membership = status.membership.as_ref().unwrap();
+        assert_eq!(membership.voters, [1, 2]);
+        assert!(membership.learners.iter().map(|learner| learner.node).eq([1, 2, 3]));
         let loss = &status.faults[0];
         assert_eq!(
             (faults::peer(loss), faults::describe(loss).as_str(), loss.effect.map(|e| e.dropped)),
