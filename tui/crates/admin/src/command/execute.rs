@@ -89,6 +89,20 @@ impl Outcome {
         Outcome { text, json, failed: None }
     }
 
+    /// Creates the outcome of a command that reports on each of several nodes.
+    pub(crate) fn of_nodes(nodes: &[impl Serialize], text: String) -> Outcome {
+        #[derive(Serialize)]
+        struct Report<'a, T> {
+            nodes: &'a [T],
+        }
+        Outcome::new(&Report { nodes }, text)
+    }
+
+    /// Ends a command that has handed the terminal to the console or to a child process, and therefore has no report.
+    pub fn after_handover(ended: Result<(), impl Into<Failure>>) -> Result<Outcome, Failure> {
+        ended.map(|()| Outcome::PRINTED).map_err(Into::into)
+    }
+
     /// Prints what a command has done. Fails if a part of it failed.
     pub fn print(self, out: &Out) -> Result<(), Failure> {
         let text = if out.json { &self.json } else { &self.text };
@@ -99,7 +113,7 @@ impl Outcome {
     }
 
     /// The outcomes for several things, of which some may have failed.
-    pub(crate) fn of_each(outcomes: Vec<Result<Outcome, String>>) -> Outcome {
+    pub fn of_each(outcomes: Vec<Result<Outcome, String>>) -> Outcome {
         let (mut done, mut failed) = (Vec::new(), Vec::new());
         for outcome in outcomes {
             match outcome {

@@ -2,7 +2,7 @@
 
 use futures_util::future::LocalBoxFuture;
 use raftdeck_shared::plain::plain;
-use serde_json::json;
+use serde::Serialize;
 
 use super::{context::Context, execute::Outcome, preview::Preview};
 use crate::{failure::Failure, jobs::filter};
@@ -13,6 +13,15 @@ pub(crate) type Step<'a, T> = LocalBoxFuture<'a, Result<T, Failure>>;
 pub(crate) struct Planned<'a> {
     pub(crate) preview: Preview,
     pub(crate) apply: Box<dyn FnOnce(Context) -> Step<'a, Outcome> + 'a>,
+}
+
+#[derive(Serialize)]
+struct DryRun<'a, S> {
+    /// The jobs that match, for a command that selects jobs by a filter.
+    #[serde(flatten)]
+    summary: Option<S>,
+    cluster: Option<String>,
+    preview: &'a Preview,
 }
 
 impl Planned<'_> {
@@ -50,12 +59,10 @@ impl Planned<'_> {
         let cluster = context.cluster_name();
         let mut lines = preview.lines(cluster.as_deref(), "now");
         lines.insert(0, format!("dry run: {}", plain(&preview.question)));
-        let mut json = preview.summary.as_ref().map_or_else(|| json!({}), filter::summary_json);
-        json["cluster"] = json!(cluster);
-        json["preview"] = json!(preview);
+        let report = DryRun { summary: preview.summary.as_ref().map(filter::summary_json), cluster, preview: &preview };
         if let Some(summary) = &preview.summary {
             // Scripts read the count of jobs from stdout.
-            context.out.print(&json, || filter::describe_summary(summary))?;
+            context.out.print(&report, || filter::describe_summary(summary))?;
             if !context.out.json {
                 lines.iter().for_each(|line| context.out.caller.tell(line));
             }
@@ -63,7 +70,7 @@ impl Planned<'_> {
                 return Err(format!("the count is incomplete: {}", preview.now).into());
             }
         } else {
-            context.out.print(&json, || lines.join("\n"))?;
+            context.out.print(&report, || lines.join("\n"))?;
         }
         preview.partial_failure.map_or(Ok(()), |why| Err(why.into()))
     }

@@ -16,7 +16,7 @@ use raftdeck_shared::{
     wire::{ApplyConfigRequest, GetConfigReply, MemberAddress, SetAddressesRequest},
 };
 use raftdeck_text::count;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use self::size_bound::SizeBound;
 use crate::{
@@ -29,6 +29,21 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Show {}
+
+#[derive(Serialize)]
+struct ConfigReport<'a> {
+    version: u64,
+    settings: Vec<Setting<'a>>,
+    members: Vec<Addresses<'a>>,
+    finished_bytes_per_node: Option<u64>,
+    finished_bytes_per_group: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Setting<'a> {
+    setting: &'a str,
+    value: &'a str,
+}
 
 impl Execute for Show {
     const ROLES: Roles = roles::READERS;
@@ -48,14 +63,14 @@ impl Execute for Show {
         lines.extend(values.iter().map(|(setting, value)| format!("{setting} = {value}")));
         lines.push(bound.to_string());
         lines.extend(addresses.iter().map(member_line));
-        let values =
-            Value::from_iter(values.iter().map(|(setting, value)| json!({ "setting": setting, "value": value })));
-        let addresses = Value::from_iter(addresses.iter().map(member_json));
-        let json = json!({
-            "version": config.version, "settings": values, "members": addresses,
-            "finished_bytes_per_node": bound.node_bytes, "finished_bytes_per_group": bound.group_bytes(),
-        });
-        Ok(outcome(&json, &lines))
+        let report = ConfigReport {
+            version: config.version,
+            settings: values.iter().map(|(setting, value)| Setting { setting, value }).collect(),
+            members: addresses.iter().map(Addresses::of).collect(),
+            finished_bytes_per_node: bound.node_bytes,
+            finished_bytes_per_group: bound.group_bytes(),
+        };
+        Ok(outcome(&report, &lines))
     }
 }
 
@@ -63,6 +78,11 @@ impl Execute for Show {
 pub struct Diff {
     /// Cluster file to compare [default: the files with which the nodes run]
     file: Option<PathBuf>,
+}
+
+#[derive(Serialize)]
+struct Differences<T> {
+    differences: Vec<T>,
 }
 
 impl Execute for Diff {
@@ -74,15 +94,23 @@ impl Execute for Diff {
         let changes = Comparison::read(context, path).await?.changes();
         let mut lines = Vec::from_iter(changes.iter().map(|change| difference(change).to_string()));
         lines.push(format!("{} would change", count(changes.len(), "setting")));
-        Ok(outcome(&json!({ "differences": changes }), &lines))
+        Ok(outcome(&Differences { differences: changes }, &lines))
     }
+}
+
+/// A setting in which the file of a node differs from the cluster.
+#[derive(Serialize)]
+struct NodeDifference<'a> {
+    node: &'a str,
+    setting: String,
+    cluster: String,
+    file: String,
 }
 
 async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
     let (config, settings) = read(context).await?;
     let files = config.members.iter().filter_map(|member| member.file.as_ref());
     let handlers: BTreeSet<&String> = files.flat_map(|file| &file.handlers).collect();
-    let mut lines = Vec::new();
     let mut differences = Vec::new();
     for member in &config.members {
         let node = member.address.as_ref().map_or("", |address| address.name.as_str());
@@ -90,21 +118,23 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
             context.out.warn(&plain(&format!("{node} is left out: it is down, or runs an older release")));
             continue;
         };
-        let mut add = |setting: &str, cluster: &str, file: &str| {
-            lines.push(format!("{node}: {setting} is {file} in its file, and {cluster} in the cluster"));
-            differences.push(json!({ "node": node, "setting": setting, "cluster": cluster, "file": file }));
-        };
-        for difference in settings.differences(&ClusterSettings::parse(&file.settings)?) {
-            add(&difference.setting, &difference.cluster, &difference.file);
+        for SettingDifference { setting, cluster, file, .. } in
+            settings.differences(&ClusterSettings::parse(&file.settings)?)
+        {
+            differences.push(NodeDifference { node, setting, cluster, file });
         }
         for handler in handlers.iter().copied().filter(|handler| !file.handlers.contains(handler)) {
-            add(&format!("handlers.{handler}"), "set", "unset");
+            let setting = format!("handlers.{handler}");
+            differences.push(NodeDifference { node, setting, cluster: "set".into(), file: "unset".into() });
         }
     }
+    let mut lines = Vec::from_iter(differences.iter().map(|NodeDifference { node, setting, cluster, file }| {
+        format!("{node}: {setting} is {file} in its file, and {cluster} in the cluster")
+    }));
     if lines.is_empty() {
         lines.push("no differences".to_owned());
     }
-    Ok(outcome(&json!({ "differences": differences }), &lines))
+    Ok(outcome(&Differences { differences }, &lines))
 }
 
 #[derive(Clone, Debug, Args)]
@@ -163,7 +193,7 @@ impl Change for Apply {
         let request = ApplyConfigRequest { cluster_id: plan.cluster_id, settings: plan.wanted.to_toml() };
         context.target()?.client_of_caller()?.apply_config(request, CALL_TIMEOUT).await?;
         let text = format!("{} changed; all nodes follow the settings in the log", count(changes.len(), "setting"));
-        Ok(Outcome::new(&json!({ "differences": changes }), text))
+        Ok(Outcome::new(&Differences { differences: changes }, text))
     }
 }
 
@@ -184,6 +214,11 @@ pub struct Address {
     /// Set the address for jobs over HTTP; '' removes it
     #[arg(long, value_name = "HOST:PORT", group = "addresses")]
     http: Option<String>,
+}
+
+#[derive(Serialize)]
+struct AddressReport<'a> {
+    members: [Addresses<'a>; 1],
 }
 
 impl Change for Address {
@@ -222,7 +257,7 @@ impl Change for Address {
 
     async fn apply(&self, request: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let member = context.target()?.client_of_caller()?.set_addresses(request, CALL_TIMEOUT).await?;
-        Ok(outcome(&json!({ "members": [member_json(&member)] }), &[member_line(&member)]))
+        Ok(outcome(&AddressReport { members: [Addresses::of(&member)] }, &[member_line(&member)]))
     }
 }
 
@@ -262,10 +297,22 @@ fn member_line(member: &MemberAddress) -> String {
     format!("{}: {}", member.name, member.describe_ports())
 }
 
-fn member_json(member: &MemberAddress) -> Value {
-    json!({ "name": member.name, "peer": member.peer, "api": member.api, "etcd": member.etcd, "http": member.http })
+#[derive(Serialize)]
+struct Addresses<'a> {
+    name: &'a str,
+    peer: &'a str,
+    api: &'a str,
+    etcd: &'a str,
+    http: &'a str,
 }
 
-fn outcome(json: &Value, lines: &[String]) -> Outcome {
-    Outcome::new(json, Vec::from_iter(lines.iter().map(|line| plain(line))).join("\n"))
+impl Addresses<'_> {
+    fn of(member: &MemberAddress) -> Addresses<'_> {
+        let MemberAddress { name, peer, api, etcd, http, .. } = member;
+        Addresses { name, peer, api, etcd, http }
+    }
+}
+
+fn outcome(report: &impl Serialize, lines: &[String]) -> Outcome {
+    Outcome::new(report, Vec::from_iter(lines.iter().map(|line| plain(line))).join("\n"))
 }

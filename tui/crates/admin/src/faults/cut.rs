@@ -13,7 +13,7 @@ use raftdeck_shared::{
     wire::{CutFault, OneWayCutFault, fault_spec::Fault},
 };
 use raftdeck_text::{count, format_duration, ms};
-use serde_json::json;
+use serde::Serialize;
 
 use super::timed::{Faults, Set, SetFaults, Timed};
 use crate::{
@@ -41,6 +41,14 @@ impl Cut {
             _ => Ok(sides),
         }
     }
+}
+
+#[derive(Serialize)]
+struct CutReport {
+    cut: Vec<[String; 2]>,
+    one_way: bool,
+    for_ms: u64,
+    effect: Vec<String>,
 }
 
 impl SetFaults for Cut {
@@ -88,8 +96,8 @@ impl SetFaults for Cut {
         let effect = sides.effect(cluster);
         let links = count(cut.len(), "link");
         let text = format!("{links} cut for {} (`heal` ends it sooner)\n{}", format_duration(lasts), effect.join("\n"));
-        let json = json!({ "cut": cut, "one_way": self.one_way, "for_ms": ms(lasts), "effect": effect });
-        Ok(Outcome::new(&json, text))
+        let report = CutReport { cut, one_way: self.one_way, for_ms: ms(lasts), effect };
+        Ok(Outcome::new(&report, text))
     }
 
     fn nodes_mut(&mut self) -> Vec<&mut String> {

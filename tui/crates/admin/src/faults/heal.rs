@@ -6,7 +6,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::{Node, Snapshot};
 use raftdeck_text::count;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     command::{
@@ -52,6 +52,18 @@ impl Heal {
         };
         Ok(cluster.nodes.iter().filter_map(order).collect())
     }
+}
+
+#[derive(Serialize)]
+struct HealReport<'a> {
+    healed: Vec<HealedNode<'a>>,
+    unreachable: Vec<&'a String>,
+}
+
+#[derive(Serialize)]
+struct HealedNode<'a> {
+    node: &'a str,
+    faults: usize,
 }
 
 impl Change for Heal {
@@ -101,7 +113,7 @@ impl Change for Heal {
             match answer {
                 Ok(reply) => {
                     let faults = reply.healed.len();
-                    healed.push(json!({ "node": name, "faults": faults }));
+                    healed.push(HealedNode { node: name, faults });
                     lines.push(format!("{name}: {} healed", count(faults, "fault")));
                 }
                 Err(status) if one_node::refused(&status) => {
@@ -114,7 +126,7 @@ impl Change for Heal {
             }
         }
         lines.extend(unreachable.iter().map(|name| format!("{name}: not reachable")));
-        Ok(Outcome::new(&json!({ "healed": healed, "unreachable": unreachable }), lines.join("\n")))
+        Ok(Outcome::new(&HealReport { healed, unreachable }, lines.join("\n")))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

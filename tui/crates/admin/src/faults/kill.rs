@@ -8,7 +8,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::{Node, Snapshot, Status};
 use raftdeck_shared::wire::{KillFault, fault_spec::Fault};
-use serde_json::json;
+use serde::Serialize;
 use tonic::Code;
 
 use super::timed;
@@ -139,8 +139,15 @@ async fn by_fault(target: &Target, node: &Node) -> Result<u32, String> {
     end_process(target, &node.name, &node.api, before.as_ref()).await
 }
 
+#[derive(Serialize)]
+struct Killed<'a> {
+    node: &'a str,
+    killed: bool,
+    pid: u32,
+}
+
 fn killed(node: &str, pid: u32) -> Outcome {
-    Outcome::new(&json!({ "node": node, "killed": true, "pid": pid }), format!("{node} killed (pid {pid})"))
+    Outcome::new(&Killed { node, killed: true, pid }, format!("{node} killed (pid {pid})"))
 }
 
 /// Kills the process of a node, waits until it is gone, and returns its pid.

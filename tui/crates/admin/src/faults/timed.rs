@@ -22,7 +22,6 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{format_duration, ms, values};
 use serde::Serialize;
-use serde_json::json;
 
 use crate::{
     command::{
@@ -64,6 +63,12 @@ pub(super) fn lasts(text: &str) -> Result<Duration, String> {
 /// Faults, each with the node that gets it.
 pub(super) type Faults = Vec<(NodeId, Fault)>;
 
+#[derive(Serialize)]
+struct FaultsReport {
+    faults: Vec<Set>,
+    for_ms: u64,
+}
+
 /// The arguments of a command that sets faults.
 pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
     /// Returns the arguments that name nodes.
@@ -78,7 +83,7 @@ pub(super) trait SetFaults: Args + Clone + Debug + Send + Sync + 'static {
             format!("{place}: {what} for {} (`heal {id}` ends it sooner)", format_duration(lasts))
         };
         let text = faults.iter().map(line).collect::<Vec<_>>().join("\n");
-        Ok(Outcome::new(&json!({ "faults": faults, "for_ms": ms(lasts) }), text))
+        Ok(Outcome::new(&FaultsReport { faults, for_ms: ms(lasts) }, text))
     }
 }
 

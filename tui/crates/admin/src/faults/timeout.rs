@@ -8,7 +8,6 @@ use raftdeck_shared::{
     ids::GroupId,
     wire::{ElectionTimeoutFault, fault_spec::Fault},
 };
-use serde_json::json;
 
 use super::timed::{Faults, Injection};
 use crate::{
@@ -78,7 +77,7 @@ impl Change for Timeout {
     async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         injection.set(&context.target()?, TIMEOUT).await?;
         let text = format!("election timeout expires now: {}", self.nodes.join(", "));
-        Ok(Outcome::new(&json!({ "nodes": self.nodes }), text))
+        Ok(Outcome::of_nodes(&self.nodes, text))
     }
 }
 

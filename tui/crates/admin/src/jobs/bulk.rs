@@ -1,6 +1,6 @@
 //! The plan of a bulk action: one request, which a node works off.
 
-use std::time::Instant;
+use std::{collections::BTreeMap, time::Instant};
 
 use raftdeck_shared::{
     client::{BulkAction, Client, ClientError},
@@ -8,7 +8,7 @@ use raftdeck_shared::{
     wire::{BulkReply, BulkRequest},
 };
 use raftdeck_text::{ms, span_ms};
-use serde_json::json;
+use serde::Serialize;
 
 use super::text::count_jobs;
 use crate::{
@@ -32,6 +32,14 @@ pub(crate) struct Bulk {
 pub(crate) struct Count {
     pub(crate) jobs: u64,
     pub(crate) as_of: String,
+}
+
+#[derive(Serialize)]
+struct BulkReport {
+    /// The number of changed jobs, in a field that is named after the action, such as `cancelled`.
+    #[serde(flatten)]
+    done: BTreeMap<&'static str, u64>,
+    skipped: u64,
 }
 
 impl Bulk {
@@ -72,6 +80,7 @@ impl Bulk {
     /// Runs an action that has no options of its own.
     pub(crate) async fn run(&self, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let (reply, text) = self.send(self.request(context), client, context).await?;
-        Ok(Outcome::new(&json!({ self.action.participle(): reply.done, "skipped": reply.skipped }), text))
+        let done = BTreeMap::from([(self.action.participle(), reply.done)]);
+        Ok(Outcome::new(&BulkReport { done, skipped: reply.skipped }, text))
     }
 }

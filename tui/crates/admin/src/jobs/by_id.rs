@@ -9,6 +9,7 @@ use raftdeck_shared::{
     wire::Job,
 };
 use raftdeck_text::count;
+use serde::Serialize;
 use tonic::Code;
 
 use super::text::job_state;
@@ -43,6 +44,14 @@ impl Found {
             Found::Unreadable => None,
         }
     }
+}
+
+/// The state of a job after a command, and the index of the log entry that caused it.
+#[derive(Serialize)]
+pub(super) struct JobReport {
+    pub(super) id: u64,
+    pub(super) state: &'static str,
+    pub(super) index: u64,
 }
 
 pub(crate) async fn look_up(client: &Client, ids: &[u64]) -> Result<Vec<Found>, ClientError> {

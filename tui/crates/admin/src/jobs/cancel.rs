@@ -7,7 +7,6 @@ use raftdeck_shared::{
     ids::JobId,
     wire::JobState,
 };
-use serde_json::json;
 
 use super::{
     by_id,
@@ -90,6 +89,6 @@ async fn cancel(client: &Client, id: u64) -> Result<Outcome, String> {
         _ => format!("job {id} {state}"),
     };
     let failed = too_late(id, reply.state());
-    let json = json!({ "id": id, "state": state, "index": reply.index });
-    Ok(Outcome { failed, ..Outcome::new(&json, text) })
+    let report = by_id::JobReport { id, state, index: reply.index };
+    Ok(Outcome { failed, ..Outcome::new(&report, text) })
 }

@@ -7,7 +7,6 @@ use raftdeck_shared::{
     states,
     wire::{ChangeJobRequest, Job, JobState},
 };
-use serde_json::json;
 
 use super::{
     by_id::{self, Found},
@@ -182,7 +181,7 @@ async fn apply(change: BulkAction, plan: JobsPlan, context: &Context) -> Result<
         let request = ChangeJobRequest { id, change: change.to_string(), session: None };
         let reply = client.call(request, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
         let state = job_state(reply.state);
-        Ok(Outcome::new(&json!({ "id": id, "state": state, "index": reply.index }), format!("job {id} {state}")))
+        Ok(Outcome::new(&by_id::JobReport { id, state, index: reply.index }, format!("job {id} {state}")))
     };
     let outcome = match &plan.scope {
         Scope::Ids(ids) => by_id::each(ids, change_one).await,

@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::{EventRequest, LimitsReply};
 use raftdeck_types::{Subject, validation};
-use serde_json::json;
+use serde::Serialize;
 
 use super::text::count_jobs;
 use crate::{
@@ -20,6 +20,13 @@ use crate::{
 pub struct Event {
     /// Name of the event
     name: String,
+}
+
+#[derive(Serialize)]
+struct EventReport<'a> {
+    event: &'a str,
+    waiting: u64,
+    index: u64,
 }
 
 impl Change for Event {
@@ -50,7 +57,7 @@ impl Change for Event {
     async fn apply(&self, request: EventRequest, context: &Context) -> Result<Outcome, Failure> {
         let target = &context.target()?;
         let reply = target.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
-        let json = json!({ "event": self.name, "waiting": reply.waiting, "index": reply.index });
-        Ok(Outcome::new(&json, format!("event {}: {} waited for it", self.name, count_jobs(reply.waiting))))
+        let report = EventReport { event: &self.name, waiting: reply.waiting, index: reply.index };
+        Ok(Outcome::new(&report, format!("event {}: {} waited for it", self.name, count_jobs(reply.waiting))))
     }
 }

@@ -9,7 +9,7 @@ use raftdeck_shared::{
     wire::{DeleteRequest, ListRequest, PurgeRequest},
 };
 use raftdeck_text::count;
-use serde_json::{Value, json};
+use serde::Serialize;
 use tonic::Code;
 
 use super::{
@@ -84,21 +84,18 @@ impl Purge {
         let plain = if request.as_of.is_empty() { self.plain_purge() } else { None };
         match (bulk.send(request, client, context).await, plain) {
             (Ok((reply, text)), plain) => {
-                let mut json = match plain {
-                    Some(plain) => {
-                        to_json(&plain, reply.started_at_ms.saturating_sub(plain.older_than_ms), reply.index)
-                    }
-                    None => json!({}),
-                };
-                json["purged"] = reply.done.into();
-                Ok(Outcome::new(&json, text))
+                let filter = plain.as_ref().map(|plain| {
+                    PurgeFilter::of(plain, reply.started_at_ms.saturating_sub(plain.older_than_ms), reply.index)
+                });
+                Ok(Outcome::new(&PurgedByFilter { filter, purged: reply.done }, text))
             }
             (
                 Err(ClientError::Refused { code: Code::Unimplemented | Code::DataLoss, .. } | ClientError::Unknown(_)),
                 Some(plain),
             ) => {
                 let reply = client.call(plain.clone(), CALL_TIMEOUT).await?;
-                Ok(Outcome::new(&to_json(&plain, reply.before_ms, reply.index), "purged all jobs that match".into()))
+                let filter = PurgeFilter::of(&plain, reply.before_ms, reply.index);
+                Ok(Outcome::new(&filter, "purged all jobs that match".into()))
             }
             (Err(error), _) => Err(error.into()),
         }
@@ -121,17 +118,38 @@ impl Purge {
     }
 }
 
-fn to_json(purge: &PurgeRequest, before_ms: u64, index: u64) -> Value {
-    json!({
-        "queue": (!purge.queue.is_empty()).then_some(&purge.queue),
-        "state": (purge.state != 0).then(|| job_state(purge.state)),
-        "finished_before_ms": before_ms,
-        "index": index,
-    })
+#[derive(Serialize)]
+struct PurgedByFilter<'a> {
+    #[serde(flatten)]
+    filter: Option<PurgeFilter<'a>>,
+    purged: u64,
+}
+
+/// The jobs that a plain purge has deleted.
+#[derive(Serialize)]
+struct PurgeFilter<'a> {
+    queue: Option<&'a str>,
+    state: Option<&'static str>,
+    finished_before_ms: u64,
+    index: u64,
+}
+
+impl PurgeFilter<'_> {
+    fn of(purge: &PurgeRequest, finished_before_ms: u64, index: u64) -> PurgeFilter<'_> {
+        let queue = (!purge.queue.is_empty()).then_some(purge.queue.as_str());
+        let state = (purge.state != 0).then(|| job_state(purge.state));
+        PurgeFilter { queue, state, finished_before_ms, index }
+    }
 }
 
 fn not_finished(ids: &[u64]) -> String {
     format!("{} not finished: nothing to purge", by_id::name(ids))
+}
+
+#[derive(Serialize)]
+struct PurgedById {
+    purged: usize,
+    unfinished: Vec<u64>,
 }
 
 async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
@@ -147,6 +165,6 @@ async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
     if !absent.is_empty() {
         text += &format!("; {} did not exist", by_id::name(&absent));
     }
-    let json = json!({ "purged": purged, "unfinished": unfinished });
-    Ok(Outcome { failed, ..Outcome::new(&json, text) })
+    let report = PurgedById { purged, unfinished };
+    Ok(Outcome { failed, ..Outcome::new(&report, text) })
 }

@@ -10,7 +10,7 @@ use raftdeck_shared::{
     wire::{BulkRequest, Job, JobState as WireState, RetryReply, RetryRequest},
 };
 use raftdeck_text::{count, format_duration};
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     bulk::Bulk,
@@ -91,6 +91,25 @@ impl ForRows for Retry {
     }
 }
 
+#[derive(Serialize)]
+struct RetriedJob<'a> {
+    #[serde(flatten)]
+    job: by_id::JobReport,
+    /// Always null. The field remains because it is part of the released JSON.
+    retry_of: Option<u64>,
+    overrode: bool,
+    dependents: Vec<u64>,
+    refusals: Vec<&'a String>,
+}
+
+#[derive(Serialize)]
+struct RetriedJobs<'a> {
+    retried: u64,
+    skipped: u64,
+    dependents: &'a [u64],
+    refusals: Vec<&'a String>,
+}
+
 impl Retry {
     fn note(&self) -> &'static str {
         if self.force {
@@ -143,11 +162,10 @@ impl Retry {
             text.extend(revived.refused.values().map(|why| format!("\nnot retried: {why}")));
         }
         let dependents = Vec::from_iter(revived.retried.iter().map(|id| id.0));
-        let json = json!({
-            "id": id, "state": job_state(state), "index": index, "retry_of": null, "overrode": overrode, "dependents": dependents,
-            "refusals": Vec::from_iter(revived.refused.values()),
-        });
-        Ok(Outcome::new(&json, text))
+        let job = by_id::JobReport { id, state: job_state(state), index };
+        let refusals = Vec::from_iter(revived.refused.values());
+        let report = RetriedJob { job, retry_of: None, overrode, dependents, refusals };
+        Ok(Outcome::new(&report, text))
     }
 
     async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
@@ -165,8 +183,9 @@ impl Retry {
         }
         let failed = (reply.done == 0 && reply.refused > 0).then(|| "no job was retried".to_owned());
         let refusals = Vec::from_iter(reply.refusals.values());
-        let json = json!({ "retried": reply.done, "skipped": reply.skipped, "dependents": reply.dependents, "refusals": refusals });
-        Ok(Outcome { failed, ..Outcome::new(&json, text) })
+        let report =
+            RetriedJobs { retried: reply.done, skipped: reply.skipped, dependents: &reply.dependents, refusals };
+        Ok(Outcome { failed, ..Outcome::new(&report, text) })
     }
 
     /// Says how long the rate makes the retry take, if that is a second or more.

@@ -30,9 +30,11 @@ use raftdeck_shared::{
     wire::{Fence, Job, NewJob, Submitted},
 };
 use raftdeck_text::{add_bytes, excerpt, values};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::{
+    by_id::JobReport,
     moment::Moment,
     options::JobArgs,
     submission,
@@ -355,12 +357,12 @@ async fn finish(
             };
             // Scripts read the bare id.
             let text = if out.caller.is_command_line() { label } else { format!("job {label} submitted") };
-            out.print(&to_json(job, known.as_ref(), file), || text)?;
+            out.print(&report(job, known.as_ref(), file), || text)?;
             continue;
         };
         let ended = wait_final(client, job, deadline).await?;
         let (id, state) = (job.id, job_state(ended.state));
-        out.print(&to_json(job, Some(&ended), file), || match job_output(&ended) {
+        out.print(&report(job, Some(&ended), file), || match job_output(&ended) {
             Some(bytes) => {
                 let shown = excerpt(bytes, 0, &format!("raftdeck job {id} --output"));
                 format!("{label} completed in attempt {}: {shown}", ended.attempt)
@@ -375,21 +377,36 @@ async fn finish(
     incomplete.map_or(Ok(()), |message| Err(message.into()))
 }
 
-fn to_json(job: &Submitted, ended: Option<&Job>, file: Option<String>) -> Value {
-    let now = ended.map_or(job.state, |ended| ended.state);
-    let mut json = json!({ "id": job.id, "state": job_state(now), "index": job.index });
-    if let Some(ended) = ended {
-        add_bytes(&mut json, "result", job_output(ended));
-        json["error"] = (!ended.error.is_empty()).then_some(ended.error.as_str()).into();
-        json["attempt"] = ended.attempt.into();
-    }
-    if job.duplicate {
-        json["duplicate"] = true.into();
-    }
-    if let Some(file) = file {
-        json["file"] = file.into();
-    }
-    json
+#[derive(Serialize)]
+struct SubmitReport<'a> {
+    #[serde(flatten)]
+    job: JobReport,
+    #[serde(flatten)]
+    progress: Option<JobProgress<'a>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    duplicate: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    file: Option<String>,
+}
+
+/// What has become of a job that was read after its submit.
+#[derive(Serialize)]
+struct JobProgress<'a> {
+    /// The field `result`, and also `result_base64` if the result is not text.
+    #[serde(flatten)]
+    result: Value,
+    error: Option<&'a str>,
+    attempt: u32,
+}
+
+fn report<'a>(job: &Submitted, ended: Option<&'a Job>, file: Option<String>) -> SubmitReport<'a> {
+    let state = job_state(ended.map_or(job.state, |ended| ended.state));
+    let progress = ended.map(|ended| {
+        let mut result = Value::Null;
+        add_bytes(&mut result, "result", job_output(ended));
+        JobProgress { result, error: (!ended.error.is_empty()).then_some(ended.error.as_str()), attempt: ended.attempt }
+    });
+    SubmitReport { job: JobReport { id: job.id, state, index: job.index }, progress, duplicate: job.duplicate, file }
 }
 
 pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> Result<Job, Failure> {
@@ -420,7 +437,7 @@ mod tests {
     fn submitted_jobs_have_exact_json() {
         let submitted =
             Submitted { id: 17, state: JobState::Available.number().into(), index: 42, ..Default::default() };
-        let json = |ended, file| to_json(&submitted, ended, file).to_string();
+        let json = |ended, file| serde_json::to_string(&report(&submitted, ended, file)).unwrap();
         assert_eq!(json(None, None), r#"{"id":17,"state":"available","index":42}"#);
         let state = JobState::Completed.number().into();
         let ended = Job { state, result: "hi".into(), attempt: 1, ..Job::default() };

@@ -11,7 +11,7 @@ use raftdeck_shared::{
     plain::escaped,
 };
 use raftdeck_text::{count, excerpt::one_line};
-use serde_json::json;
+use serde::Serialize;
 
 use super::range::Range;
 use crate::{
@@ -30,6 +30,11 @@ pub struct Delete {
     range: Range,
     #[command(flatten)]
     group: InGroup,
+}
+
+#[derive(Serialize)]
+struct Deleted {
+    deleted: i64,
 }
 
 impl Change for Delete {
@@ -77,7 +82,7 @@ impl Change for Delete {
             Some(revision) if context.is_confirmed() => self.delete_counted(&keys, revision).await?,
             _ => keys.delete(self.range.keys()).await?,
         };
-        Ok(Outcome::new(&json!({ "deleted": deleted }), format!("{deleted} deleted")))
+        Ok(Outcome::new(&Deleted { deleted }, format!("{deleted} deleted")))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

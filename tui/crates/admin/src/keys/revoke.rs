@@ -4,7 +4,7 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::wire::FindKeysRequest;
 use raftdeck_text::count;
-use serde_json::json;
+use serde::Serialize;
 
 use super::rows;
 use crate::{
@@ -41,6 +41,11 @@ pub enum Attached {
     Unknown,
 }
 
+#[derive(Serialize)]
+struct Revoked<'a> {
+    lease: &'a str,
+}
+
 impl Change for Revoke {
     const ROLES: Roles = roles::USERS_OF_JOBS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
@@ -70,7 +75,7 @@ impl Change for Revoke {
         let condition = Condition::if_confirmed(shown, context);
         condition.check(&format!("the keys of lease {lease}"), attached(&target, self.lease)).await?;
         target.keys()?.revoke(self.lease).await?;
-        Ok(Outcome::new(&json!({ "lease": lease }), format!("lease {lease} revoked")))
+        Ok(Outcome::new(&Revoked { lease: &lease }, format!("lease {lease} revoked")))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

@@ -24,7 +24,7 @@ use raftdeck_shared::{
     },
 };
 use raftdeck_text::{count, duration, format_duration, ms};
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     checks, drain,
@@ -86,6 +86,20 @@ pub enum Newcomer {
     /// It runs in the directory of the cluster, or will.
     Local,
     Remote(Box<AddMemberRequest>),
+}
+
+#[derive(Serialize)]
+struct Added {
+    node: String,
+    id: u64,
+    role: &'static str,
+    api: String,
+    peer: String,
+    pid: Option<u32>,
+    took_ms: u64,
+    /// How many replicas the node has received, in a cluster with several groups.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replicas: Option<usize>,
 }
 
 impl Change for Add {
@@ -195,13 +209,7 @@ impl Change for Add {
         let pid = own.and_then(|own| own.directory.process(&own.node)).map(|process| process.pid);
         let process = pid.map_or_else(String::new, |pid| format!(", pid {pid}"));
         let text = format!("{name} added {how} in {took_ms} ms (api {api}, peer {peer}{process})");
-        let mut json = json!({
-            "node": name, "id": id, "role": role, "api": api, "peer": peer, "pid": pid, "took_ms": took_ms,
-        });
-        if let Some(replicas) = replicas {
-            json["replicas"] = replicas.into();
-        }
-        Ok(Outcome::new(&json, text))
+        Ok(Outcome::new(&Added { node: name, id, role, api, peer, pid, took_ms, replicas }, text))
     }
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{ids::NodeId, wire::place_request::Change as Placing};
 use raftdeck_text::{count, duration, ms};
-use serde_json::json;
+use serde::Serialize;
 
 use super::checks;
 use crate::{
@@ -43,6 +43,14 @@ pub struct CheckedNode {
     name: String,
     is_draining: bool,
     replicas: usize,
+}
+
+#[derive(Serialize)]
+struct DrainReport {
+    node: String,
+    drained: bool,
+    moved: usize,
+    took_ms: u64,
 }
 
 impl Change for Drain {
@@ -101,7 +109,7 @@ impl Change for Drain {
         } else {
             format!("{name} drained in {took_ms} ms: {} moved", count(moved, "replica"))
         };
-        Ok(Outcome::new(&json!({ "node": name, "drained": !self.undo, "moved": moved, "took_ms": took_ms }), text))
+        Ok(Outcome::new(&DrainReport { node: name, drained: !self.undo, moved, took_ms }, text))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

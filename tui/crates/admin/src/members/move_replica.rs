@@ -9,7 +9,7 @@ use raftdeck_shared::{
     wire::{ReplicaMove, place_request::Change as Placing},
 };
 use raftdeck_text::{duration, ms};
-use serde_json::json;
+use serde::Serialize;
 
 use super::checks;
 use crate::{
@@ -42,6 +42,15 @@ pub struct CheckedMove {
     request: ReplicaMove,
     from: String,
     to: String,
+}
+
+#[derive(Serialize)]
+struct Moved<'a> {
+    group: u64,
+    from: &'a str,
+    to: &'a str,
+    stays: bool,
+    took_ms: u64,
 }
 
 impl Change for Move {
@@ -97,7 +106,7 @@ impl Change for Move {
             .await?;
         let took_ms = ms(start.elapsed());
         let note = if stays { "" } else { "; the controller moves it again, to keep nodes and zones balanced" };
-        let json = json!({ "group": group, "from": from, "to": to, "stays": stays, "took_ms": took_ms });
-        Ok(Outcome::new(&json, format!("group {group} moved from {from} to {to} in {took_ms} ms{note}")))
+        let report = Moved { group, from: &from, to: &to, stays, took_ms };
+        Ok(Outcome::new(&report, format!("group {group} moved from {from} to {to} in {took_ms} ms{note}")))
     }
 }

@@ -8,7 +8,10 @@
 //! - a node is stopped only when it is removed: until then the others may need its vote;
 //! - the last voter cannot be removed.
 
-use std::time::{Duration, Instant};
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use clap::Args;
 use raftdeck_cluster::{health::Disruption, snapshot::Snapshot};
@@ -21,7 +24,7 @@ use raftdeck_shared::{
     },
 };
 use raftdeck_text::{count, duration, format_duration, ms};
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     checks, drain,
@@ -79,6 +82,17 @@ pub enum Departure {
         why: String,
         replicas: usize,
     },
+}
+
+#[derive(Serialize)]
+struct Removed<'a> {
+    node: &'a str,
+    id: u64,
+    led: bool,
+    took_ms: u64,
+    /// The id of the local process that was stopped.
+    stopped: Option<u32>,
+    data: Option<PathBuf>,
 }
 
 impl Change for Remove {
@@ -175,12 +189,12 @@ impl Change for Remove {
         }
         let stopped = pid.map_or_else(String::new, |pid| format!("; pid {pid} stopped"));
         let kept = data.as_ref().map_or_else(String::new, |data| format!("; data kept in {}", data.display()));
-        let json = json!({ "node": name, "id": id.0, "led": leads, "took_ms": took_ms, "stopped": pid, "data": data });
+        let report = Removed { node: name, id: id.0, led: *leads, took_ms, stopped: pid, data };
         let mut text = format!("{name} removed in {took_ms} ms{stopped}{kept}");
         if let Departure::Unreplaced { replicas, .. } = departure {
             text += &format!("\n{}", lacking(*replicas));
         }
-        Ok(Outcome::new(&json, text))
+        Ok(Outcome::new(&report, text))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

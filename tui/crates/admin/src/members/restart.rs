@@ -24,7 +24,7 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
 };
 use raftdeck_text::{count, duration, format_duration};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     command::{
@@ -70,6 +70,18 @@ pub enum Plan {
         /// The groups that have too few voters to serve during a restart, as the preview has warned.
         pausing: Vec<GroupId>,
     },
+}
+
+#[derive(Serialize)]
+struct Restarted<'a> {
+    node: &'a str,
+    pid: u32,
+}
+
+impl Restarted<'_> {
+    fn line(&self) -> String {
+        format!("{} restarted (pid {})", self.node, self.pid)
+    }
 }
 
 impl Change for Restart {
@@ -130,7 +142,8 @@ impl Change for Restart {
             Plan::One(name) => {
                 let pid = restart(target, directory, directory.node(&name)?).await?;
                 ready::connected(directory).await;
-                Ok(Outcome::new(&json!({ "node": name, "pid": pid }), format!("{name} restarted (pid {pid})")))
+                let report = Restarted { node: &name, pid };
+                Ok(Outcome::new(&report, report.line()))
             }
             Plan::Rolling { pausing } => rolling(target, directory, &pausing, self.within).await,
         }
@@ -202,7 +215,7 @@ async fn rolling(
     timeout: Duration,
 ) -> Result<Outcome, Failure> {
     join_all(directory.file.nodes.iter().map(|node| ready::adopt(directory, node))).await;
-    let (mut restarted, mut nodes, mut lines) = (Nodes::new(), Vec::new(), Vec::new());
+    let (mut restarted, mut nodes) = (Nodes::new(), Vec::new());
     let failed = loop {
         let done = match next(target, directory, &restarted, pausing, timeout).await {
             Ok(Some(node)) => {
@@ -218,14 +231,14 @@ async fn rolling(
         match done {
             Ok((NodeEntry { id, name, .. }, pid)) => {
                 restarted.insert(*id);
-                lines.push(format!("{name} restarted (pid {pid})"));
-                nodes.push(json!({ "node": name, "pid": pid }));
+                nodes.push(Restarted { node: name, pid });
             }
             Err(why) if restarted.is_empty() => return Err(why),
             Err(why) => break Some(why.message().to_owned()),
         }
     };
-    Ok(Outcome { failed, ..Outcome::new(&json!({ "nodes": nodes }), lines.join("\n")) })
+    let text = Vec::from_iter(nodes.iter().map(Restarted::line)).join("\n");
+    Ok(Outcome { failed, ..Outcome::of_nodes(&nodes, text) })
 }
 
 /// Waits until a node can be restarted. Returns none when all were restarted and have caught up.

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use raftdeck_cluster::snapshot::{Node, Snapshot};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     command::{
@@ -21,6 +21,13 @@ pub struct TakeSnapshot {
     node: String,
     #[command(flatten)]
     group: InGroup,
+}
+
+#[derive(Serialize)]
+struct Compacted<'a> {
+    node: &'a str,
+    first: u64,
+    cut: u64,
 }
 
 impl Change for TakeSnapshot {
@@ -57,7 +64,7 @@ impl Change for TakeSnapshot {
             1 => format!("{name}: compacted 1 entry; log now starts at {first}"),
             cut => format!("{name}: compacted {cut} entries; log now starts at {first}"),
         };
-        Ok(Outcome::new(&json!({ "node": name, "first": first, "cut": reply.cut }), text))
+        Ok(Outcome::new(&Compacted { node: name, first, cut: reply.cut }, text))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

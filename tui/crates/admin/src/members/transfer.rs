@@ -9,7 +9,7 @@ use raftdeck_shared::{
     wire::{LeaderMove, place_request},
 };
 use raftdeck_text::ms;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     command::{
@@ -45,6 +45,14 @@ pub struct Handover {
     from: Option<String>,
     /// The cluster has a placement table. After a plain transfer, the group would return to the leader that the table names.
     changes_table: bool,
+}
+
+#[derive(Serialize)]
+struct Transferred<'a> {
+    node: &'a str,
+    from: Option<String>,
+    term: u64,
+    took_ms: u64,
 }
 
 impl Change for Transfer {
@@ -108,9 +116,9 @@ impl Change for Transfer {
             target.client_of_caller()?.transfer_leadership(to.0, CALL_TIMEOUT).await?.term
         };
         let took_ms = ms(start.elapsed());
-        let json = json!({ "node": name, "from": from, "term": term, "took_ms": took_ms });
+        let report = Transferred { node: &name, from, term, took_ms };
         let of_group = self.of_group(changes_table);
-        Ok(Outcome::new(&json, format!("{name} is the leader{of_group} in term {term} ({took_ms} ms)")))
+        Ok(Outcome::new(&report, format!("{name} is the leader{of_group} in term {term} ({took_ms} ms)")))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

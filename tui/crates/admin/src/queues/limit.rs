@@ -8,7 +8,7 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{duration, ms};
 use raftdeck_types::{Subject, queue_name};
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     limit_rows::{PPM_PER_PERCENT, UNLIMITED, describe_limits, limit_values, of_partitions},
@@ -156,6 +156,13 @@ pub struct Plan {
     new: QueueLimits,
 }
 
+#[derive(Serialize)]
+struct LimitReport<'a> {
+    queue: &'a str,
+    changed: bool,
+    index: u64,
+}
+
 impl Change for Limit {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
@@ -206,7 +213,7 @@ impl Change for Limit {
             .check(&format!("the limits of queue {queue}"), self.stored(&client))
             .await?;
         let reply = client.call(SetLimitsRequest { limits: Some(new.clone()), session: None }, CALL_TIMEOUT).await?;
-        let json = json!({ "queue": queue, "changed": reply.changed, "index": reply.index });
+        let report = LimitReport { queue, changed: reply.changed, index: reply.index };
         let text = match self.stored(&client).await {
             Ok(stored) => describe_stored(&new, &stored, reply.changed)?,
             Err(why) => {
@@ -214,7 +221,7 @@ impl Change for Limit {
                 format!("the change to the limits of queue {queue} was accepted")
             }
         };
-        Ok(Outcome::new(&json, text))
+        Ok(Outcome::new(&report, text))
     }
 }
 

@@ -5,7 +5,7 @@ use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_jobs::JobState;
 use raftdeck_shared::wire::PauseQueueReply;
 use raftdeck_types::{Subject, queue_name};
-use serde_json::json;
+use serde::Serialize;
 
 use super::{
     limit_rows,
@@ -97,9 +97,17 @@ impl Named {
     }
 }
 
+#[derive(Serialize)]
+struct PauseReport<'a> {
+    queue: &'a str,
+    paused: bool,
+    changed: bool,
+    index: u64,
+}
+
 fn outcome(queue: &str, paused: bool, reply: PauseQueueReply, what: &str) -> Outcome {
-    let json = json!({ "queue": queue, "paused": paused, "changed": reply.changed, "index": reply.index });
-    Outcome::new(&json, format!("queue {queue} {what}"))
+    let report = PauseReport { queue, paused, changed: reply.changed, index: reply.index };
+    Outcome::new(&report, format!("queue {queue} {what}"))
 }
 
 impl Change for Pause {

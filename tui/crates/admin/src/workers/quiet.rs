@@ -5,7 +5,7 @@ use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_jobs::WorkerRefusal;
 use raftdeck_shared::wire::{QuietRequest, WorkersReply};
 use raftdeck_text::nearest::nearest;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{
     command::{
@@ -28,6 +28,13 @@ pub struct Quiet {
     /// Give it jobs again
     #[arg(long)]
     off: bool,
+}
+
+#[derive(Serialize)]
+struct QuietReport<'a> {
+    worker: &'a str,
+    quiet: bool,
+    index: u64,
 }
 
 impl Change for Quiet {
@@ -70,8 +77,8 @@ impl Change for Quiet {
 
     async fn apply(&self, request: QuietRequest, context: &Context) -> Result<Outcome, Failure> {
         let reply = context.target()?.client_of_caller()?.call(request, CALL_TIMEOUT).await?;
-        let json = json!({ "worker": self.worker, "quiet": reply.quiet, "index": reply.index });
-        Ok(Outcome::new(&json, format!("worker {} gets {}", self.worker, gets(reply.quiet))))
+        let report = QuietReport { worker: &self.worker, quiet: reply.quiet, index: reply.index };
+        Ok(Outcome::new(&report, format!("worker {} gets {}", self.worker, gets(reply.quiet))))
     }
 }
 
