@@ -17,7 +17,7 @@ use raftdeck_shared::{
     ids::NodeId,
 };
 use raftdeck_text::{count, duration, shell_line, shell_path};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{status, tab_args::TabArgs};
 use crate::{
@@ -74,8 +74,7 @@ impl Change for Up {
     }
 
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        up(&context.cluster_args, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        up(&context.cluster_args, self, &context.out).await
     }
 }
 
@@ -128,7 +127,15 @@ fn whole_seconds(text: &str) -> Result<u32, String> {
     }
 }
 
-async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct UpReport {
+    dir: String,
+    started: Vec<String>,
+    running: Vec<String>,
+    leader: Option<String>,
+}
+
+async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome, Failure> {
     let dir = cluster_args.local_dir("up")?;
     let is_new = !ClusterDirectory::exists(&dir);
     let directory = match is_new {
@@ -160,23 +167,22 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<(), Fail
         }
     }
     if args.dry_run {
-        return dry_run(&directory, &absent, terminal.as_ref(), out);
+        return dry_run(&directory, &absent, terminal.as_ref());
     }
     let snapshot = ready::start_all(&directory, &absent, terminal.as_ref()).await?;
     directory.handler_warnings().iter().for_each(|warning| out.warn(warning));
-    if out.json {
-        let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect::<Vec<_>>();
-        let leader = snapshot.leader().map(|leader| snapshot.name(leader.id()));
-        let json = json!({
-            "dir": directory.dir, "started": names(&absent), "running": names(&running), "leader": leader,
-        });
-        return out.print(&json, String::new);
+    if !out.json {
+        status::print(&snapshot, out)?;
     }
-    status::print(&snapshot, out)?;
+    let mut text = String::new();
     for node in not_members(&directory, &snapshot) {
-        out.note(&format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it"))?;
+        text += &format!("{node} runs but is not a member of the cluster: `raftdeck remove {node}` stops it\n");
     }
-    out.note(&format!("\n{}", next_steps(&directory, &dir, absent.len())))
+    text += &format!("\n{}", next_steps(&directory, &dir, absent.len()));
+    let names = |nodes: &[&NodeEntry]| nodes.iter().map(|node| node.name.clone()).collect();
+    let leader = snapshot.leader().map(|leader| snapshot.name(leader.id()));
+    let dir = directory.dir.display().to_string();
+    Ok(Outcome::new(&UpReport { dir, started: names(&absent), running: names(&running), leader }, text))
 }
 
 /// Nodes that run here although the cluster has removed them: a removal that was not waited for.
@@ -346,21 +352,26 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     Ok(directory.change(change)?)
 }
 
+#[derive(Serialize)]
+struct PlannedNode<'a> {
+    id: &'a str,
+    name: &'a str,
+    /// The commands that would start the node.
+    run: Vec<Vec<String>>,
+}
+
 fn dry_run(
     directory: &ClusterDirectory,
     absent: &[&NodeEntry],
     terminal: Option<&Terminal>,
-    out: &Out,
-) -> Result<(), Failure> {
-    let plans = absent.iter().enumerate().map(|(at, node)| directory.plan(node, terminal, at == 0));
-    let plans = plans.collect::<Result<Vec<_>, String>>()?;
-    let node =
-        |(node, plan): (&&NodeEntry, &Vec<Vec<String>>)| json!({ "id": node.name, "name": node.name, "run": plan });
-    let nodes: Vec<Value> = absent.iter().zip(&plans).map(node).collect();
-    out.print(&json!({ "nodes": nodes }), || {
-        let lines: Vec<String> = plans.iter().flatten().map(|words| shell_line(words)).collect();
-        if lines.is_empty() { "nothing to start: all nodes are running".into() } else { lines.join("\n") }
-    })
+) -> Result<Outcome, Failure> {
+    let mut nodes = Vec::new();
+    for (at, node) in absent.iter().enumerate() {
+        nodes.push(PlannedNode { id: &node.name, name: &node.name, run: directory.plan(node, terminal, at == 0)? });
+    }
+    let lines: Vec<String> = nodes.iter().flat_map(|node| &node.run).map(|words| shell_line(words)).collect();
+    let text = if lines.is_empty() { "nothing to start: all nodes are running".into() } else { lines.join("\n") };
+    Ok(Outcome::of_nodes(&nodes, text))
 }
 
 fn next_steps(directory: &ClusterDirectory, dir: &Path, started: usize) -> String {
@@ -388,6 +399,14 @@ pub struct LocalNodes {
     cluster: String,
     directory: ClusterDirectory,
     running: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct StoppedNode<'a> {
+    id: &'a str,
+    name: &'a str,
+    pid: Option<u32>,
+    ended: &'static str,
 }
 
 impl Change for Down {
@@ -426,30 +445,25 @@ impl Change for Down {
     }
 
     async fn apply(&self, directory: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        down(&directory, self.now, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        let nodes: Vec<&NodeEntry> = directory.file.nodes.iter().collect();
+        join_all(nodes.iter().map(|node| ready::adopt(&directory, node))).await;
+        let notice = (!self.now).then(|| directory.tell_if_jobs_take_long(context.out.caller.clone()));
+        let stopped = if self.now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
+        drop(notice);
+        nodes.iter().for_each(|node| directory.close_tab(node));
+        let (mut reports, mut lines) = (Vec::new(), Vec::new());
+        for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {
+            let (pid, ended) = match stopped {
+                Stopped::NotRunning => (None, "was not running"),
+                Stopped::Ended { pid } => (Some(pid), "stopped"),
+                Stopped::Killed { pid } => (Some(pid), "killed"),
+            };
+            reports.push(StoppedNode { id: name, name, pid, ended });
+            let pid = pid.map_or_else(String::new, |pid| format!(" (pid {pid})"));
+            lines.push(format!("{name} {ended}{pid}"));
+        }
+        Ok(Outcome::of_nodes(&reports, lines.join("\n")))
     }
-}
-
-async fn down(directory: &ClusterDirectory, is_now: bool, out: &Out) -> Result<(), Failure> {
-    let nodes: Vec<&NodeEntry> = directory.file.nodes.iter().collect();
-    join_all(nodes.iter().map(|node| ready::adopt(directory, node))).await;
-    let notice = (!is_now).then(|| directory.tell_if_jobs_take_long(out.caller.clone()));
-    let stopped = if is_now { directory.stop_now(&nodes) } else { directory.stop(&nodes) };
-    drop(notice);
-    nodes.iter().for_each(|node| directory.close_tab(node));
-    let (mut json, mut lines) = (Vec::new(), Vec::new());
-    for (stopped, NodeEntry { name, .. }) in stopped.into_iter().zip(nodes) {
-        let (pid, ended) = match stopped {
-            Stopped::NotRunning => (None, "was not running"),
-            Stopped::Ended { pid } => (Some(pid), "stopped"),
-            Stopped::Killed { pid } => (Some(pid), "killed"),
-        };
-        json.push(json!({ "id": name, "name": name, "pid": pid, "ended": ended }));
-        let pid = pid.map_or_else(String::new, |pid| format!(" (pid {pid})"));
-        lines.push(format!("{name} {ended}{pid}"));
-    }
-    out.print(&json!({ "nodes": json }), || lines.join("\n"))
 }
 
 /// Warns if the groups of a new cluster can never survive the loss of a node. A single group grows with its cluster.

@@ -10,7 +10,7 @@ use raftdeck_text::duration;
 use super::held::{self, Hold};
 use crate::{
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Statuses, roles},
-    connect::{InGroup, Target},
+    connect::InGroup,
     failure::Failure,
 };
 
@@ -53,8 +53,11 @@ impl Change for Lock {
     }
 
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        lock(&context.target()?, self).await?;
-        Ok(Outcome::PRINTED)
+        let Lock { name, limit, ttl, group, command } = self;
+        let target = &group.select(context.target()?).await?;
+        let (value, what) = (own_name(), format!("lock {name}"));
+        let hold = Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what };
+        Outcome::after_handover(held::run(target, &hold, command).await)
     }
 }
 
@@ -97,28 +100,17 @@ impl Change for Elect {
     }
 
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        elect(&context.target()?, self).await?;
-        Ok(Outcome::PRINTED)
+        let Elect { name, value, ttl, group, command } = self;
+        let target = &group.select(context.target()?).await?;
+        let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
+        let hold = Hold { key: name, limit: Some(1), value, ttl: *ttl, what };
+        Outcome::after_handover(held::run(target, &hold, command).await)
     }
 }
 
 /// This process, as others see it: `HOST:PID`.
 fn own_name() -> String {
     format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
-}
-
-async fn lock(target: &Target, args: &Lock) -> Result<(), Failure> {
-    let Lock { name, limit, ttl, group, command } = args;
-    let target = &group.select(target.clone()).await?;
-    let (value, what) = (own_name(), format!("lock {name}"));
-    held::run(target, &Hold { key: name, limit: Some(*limit), value, ttl: *ttl, what }, command).await
-}
-
-async fn elect(target: &Target, args: &Elect) -> Result<(), Failure> {
-    let Elect { name, value, ttl, group, command } = args;
-    let target = &group.select(target.clone()).await?;
-    let (value, what) = (value.clone().unwrap_or_else(own_name), format!("election {name}"));
-    held::run(target, &Hold { key: name, limit: Some(1), value, ttl: *ttl, what }, command).await
 }
 
 async fn count_contenders(context: &Context, group: InGroup, name: &str) -> Result<usize, Failure> {

@@ -6,7 +6,7 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::etcd::etcdserverpb::KeyValue;
 use raftdeck_text::{duration, excerpt::one_line};
-use serde_json::json;
+use serde::Serialize;
 
 use super::held::{self, Hold};
 use crate::{
@@ -45,6 +45,11 @@ impl Put {
     fn not_at(&self, revision: i64) -> Failure {
         format!("{} was not written: it is not at revision {revision}", self.key).into()
     }
+}
+
+#[derive(Serialize)]
+struct Written {
+    revision: i64,
 }
 
 impl Change for Put {
@@ -96,8 +101,7 @@ impl Change for Put {
         let value = self.value.clone();
         if !self.command.is_empty() {
             let hold = Hold { key, limit: None, value, ttl: self.ttl, what: format!("key {key}") };
-            held::run(&target, &hold, &self.command).await?;
-            return Ok(Outcome::PRINTED);
+            return Outcome::after_handover(held::run(&target, &hold, &self.command).await);
         }
         let keys = target.keys()?;
         let condition = if context.is_confirmed() { shown } else { self.if_revision };
@@ -105,7 +109,7 @@ impl Change for Put {
             None => keys.put(key.clone(), value).await?,
             Some(revision) => keys.replace(key.clone(), value, revision).await?.ok_or_else(|| self.not_at(revision))?,
         };
-        Ok(Outcome::new(&json!({ "revision": revision }), format!("{key} written at revision {revision}")))
+        Ok(Outcome::new(&Written { revision }, format!("{key} written at revision {revision}")))
     }
 
     fn adjustable(&mut self) -> Adjustable<'_> {

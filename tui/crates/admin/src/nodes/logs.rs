@@ -37,8 +37,7 @@ impl Execute for Logs {
     const SHOWN: Shown = Shown::Followed;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.cluster_args, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        run(&context.cluster_args, self, &context.out).await
     }
 }
 
@@ -101,7 +100,7 @@ fn merge(mut lines: Vec<Line>) -> Vec<Line> {
     lines
 }
 
-async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<(), Failure> {
+async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<Outcome, Failure> {
     let directory = ClusterDirectory::open(&cluster_args.local_dir("logs")?)?;
     let nodes = match &args.node {
         Some(name) => vec![directory.node(name)?],
@@ -109,24 +108,27 @@ async fn run(cluster_args: &ClusterArgs, args: &Logs, out: &Out) -> Result<(), F
     };
     let mut tails: Vec<Tail> = nodes.iter().map(|node| Tail::new(&node.name, directory.log(node))).collect();
     let width = tails.iter().map(|tail| tail.node.len()).max().unwrap_or(0);
-    let print = |line: &Line| {
-        out.print(line, || {
+    let report = |lines: &[Line]| {
+        let of_line = |line: &Line| {
             let (node, text) = (format!("{:width$}", line.node), &line.line);
             let place = directory.file.nodes.iter().position(|node| node.name == line.node).unwrap_or(0);
-            match out.color {
+            let text = match out.color {
                 true => format!("\x1b[{}m{node}\x1b[0m | {text}", COLORS[place % COLORS.len()]),
                 false => format!("{node} | {text}"),
-            }
-        })
+            };
+            Ok(Outcome::new(line, text))
+        };
+        Outcome::of_each(lines.iter().map(of_line).collect())
     };
     let lines = merge(read_all(&mut tails)?);
-    lines[lines.len().saturating_sub(args.lines)..].iter().try_for_each(print)?;
+    let latest = report(&lines[lines.len().saturating_sub(args.lines)..]);
     if !args.follow {
-        return Ok(());
+        return Ok(latest);
     }
+    latest.print(out)?;
     loop {
         tokio::time::sleep(LOOK).await;
-        merge(read_all(&mut tails)?).iter().try_for_each(print)?;
+        report(&merge(read_all(&mut tails)?)).print(out)?;
     }
 }
 

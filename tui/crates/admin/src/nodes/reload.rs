@@ -3,8 +3,8 @@
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::{Node, Snapshot};
-use raftdeck_shared::plain::plain;
-use serde_json::json;
+use raftdeck_shared::{plain::plain, wire::ReloadReply};
+use serde::Serialize;
 use tonic::Code;
 
 use crate::{
@@ -18,6 +18,17 @@ pub struct Reload {
     /// Names of the nodes [default: all]
     #[arg(value_name = "NODE")]
     nodes: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Reloaded<'a> {
+    node: &'a str,
+    added: Vec<String>,
+    changed: Vec<String>,
+    removed: Vec<String>,
+    needs_restart: Vec<String>,
+    needs_majority: Vec<String>,
+    needs_apply: Vec<String>,
 }
 
 impl Change for Reload {
@@ -60,12 +71,16 @@ impl Change for Reload {
             match reply {
                 Ok(reply) => {
                     lines.push(format!("{name}: {}", reply.summary()));
-                    nodes.push(json!({
-                        "node": name, "added": reply.added, "changed": reply.changed, "removed": reply.removed,
-                        "needs_restart": reply.needs_restart,
-                        "needs_majority": reply.needs_majority,
-                        "needs_apply": reply.needs_apply,
-                    }));
+                    let ReloadReply { added, changed, removed, needs_restart, needs_majority, needs_apply } = reply;
+                    nodes.push(Reloaded {
+                        node: name,
+                        added,
+                        changed,
+                        removed,
+                        needs_restart,
+                        needs_majority,
+                        needs_apply,
+                    });
                 }
                 Err(status) if status.code() == Code::Unimplemented => {
                     errors.push(format!("{name}: its release cannot reload, so restart it"));
@@ -73,10 +88,11 @@ impl Change for Reload {
                 Err(status) => errors.push(format!("{name}: {}", plain(&one_node::why(&status)))),
             }
         }
-        if !nodes.is_empty() {
-            context.out.print(&json!({ "nodes": nodes }), || lines.join("\n"))?;
+        let failed = (!errors.is_empty()).then(|| errors.join("; "));
+        match failed {
+            Some(why) if nodes.is_empty() => Err(why.into()),
+            failed => Ok(Outcome { failed, ..Outcome::of_nodes(&nodes, lines.join("\n")) }),
         }
-        if errors.is_empty() { Ok(Outcome::PRINTED) } else { Err(errors.join("; ").into()) }
     }
 }
 

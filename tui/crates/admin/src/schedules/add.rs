@@ -14,7 +14,7 @@ use raftdeck_shared::{
 use raftdeck_text::{ms, values};
 
 use super::{
-    output::{describe, print},
+    output::{describe, outcome},
     stored::{Definition, Stored, checked_client, find},
 };
 use crate::{
@@ -28,7 +28,6 @@ use crate::{
         submit::{payload, refuse_stdin},
     },
     list::row::Values,
-    out::Out,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -227,7 +226,8 @@ impl Change for Add {
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let client = checked_client(context, &self.name, plan.shown.clone()).await?;
-        add(&client, self, plan, &context.out).await?;
+        // The list of changed settings follows this reply, whereas it would precede a returned one.
+        add(&client, self, plan).await?.print(&context.out)?;
         Ok(Outcome::PRINTED)
     }
 }
@@ -294,7 +294,7 @@ fn settings(schedule: &wire::Schedule) -> Values<29> {
     ]
 }
 
-async fn add(client: &Client, args: &Add, plan: AddPlan, out: &Out) -> Result<(), Failure> {
+async fn add(client: &Client, args: &Add, plan: AddPlan) -> Result<Outcome, Failure> {
     let AddPlan { schedule, is_merged, .. } = plan;
     let is_over = schedule.end_ms.is_some_and(|end_ms| end_ms < values::now_ms());
     let request = SetScheduleRequest { schedule: Some(schedule), replace: args.replaces(), session: None };
@@ -313,5 +313,5 @@ async fn add(client: &Client, args: &Add, plan: AddPlan, out: &Out) -> Result<()
         None => what,
     };
     let upcoming = read.into_iter().next().map(|status| status.upcoming_ms).filter(|times| !times.is_empty());
-    print(&args.name, &reply, &what, &upcoming.unwrap_or_else(|| Vec::from_iter(reply.next_ms)), out)
+    Ok(outcome(&args.name, &reply, &what, &upcoming.unwrap_or_else(|| Vec::from_iter(reply.next_ms))))
 }

@@ -11,7 +11,7 @@ use raftdeck_text::values;
 use tonic::Code;
 
 use super::{
-    output::{describe, print},
+    output::{describe, outcome},
     stored::{Definition, checked_client, existing, no_such_schedule},
 };
 use crate::{
@@ -21,7 +21,6 @@ use crate::{
     connect::{CALL_TIMEOUT, releases},
     failure::Failure,
     jobs::{moment::Moment, text::count_jobs},
-    out::Out,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -54,8 +53,7 @@ impl Change for Pause {
 
     async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let reply = change(context, &self.name, shown, ScheduleChange::Pause(self.note.clone())).await?;
-        done(&self.name, &reply, if reply.changed { "paused" } else { "is already paused" }, &context.out)?;
-        Ok(Outcome::PRINTED)
+        Ok(done(&self.name, &reply, if reply.changed { "paused" } else { "is already paused" }))
     }
 }
 
@@ -100,8 +98,7 @@ impl Change for Resume {
 
     async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let reply = change(context, &self.name, shown, ScheduleChange::Resume(true)).await?;
-        done(&self.name, &reply, if reply.changed { "resumed" } else { "is not paused" }, &context.out)?;
-        Ok(Outcome::PRINTED)
+        Ok(done(&self.name, &reply, if reply.changed { "resumed" } else { "is not paused" }))
     }
 }
 
@@ -142,8 +139,7 @@ impl Change for Remove {
 
     async fn apply(&self, shown: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let reply = change(context, &self.name, shown, ScheduleChange::Remove(true)).await?;
-        done(&self.name, &reply, "removed", &context.out)?;
-        Ok(Outcome::PRINTED)
+        Ok(done(&self.name, &reply, "removed"))
     }
 }
 
@@ -188,8 +184,7 @@ impl Change for RunNow {
         let request = ChangeScheduleRequest { name: self.name.clone(), run: true, ..Default::default() };
         let reply = send(context, shown, request).await?;
         let verb = if reply.submitted == 0 { "retried" } else { "submitted" };
-        done(&self.name, &reply, &format!("{verb} job {}", reply.job()), &context.out)?;
-        Ok(Outcome::PRINTED)
+        Ok(done(&self.name, &reply, &format!("{verb} job {}", reply.job())))
     }
 }
 
@@ -277,8 +272,7 @@ impl Change for Backfill {
             range.until_ms = plan.shown_until_ms;
         }
         let reply = change(context, &self.name, plan.shown, ScheduleChange::Backfill(range)).await?;
-        done(&self.name, &reply, &format!("submitted {}", count_jobs(reply.submitted)), &context.out)?;
-        Ok(Outcome::PRINTED)
+        Ok(done(&self.name, &reply, &format!("submitted {}", count_jobs(reply.submitted))))
     }
 }
 
@@ -309,6 +303,6 @@ async fn send(
     }
 }
 
-fn done(name: &str, reply: &ScheduleReply, what: &str, out: &Out) -> Result<(), Failure> {
-    print(name, reply, what, reply.next_ms.as_slice(), out)
+fn done(name: &str, reply: &ScheduleReply, what: &str) -> Outcome {
+    outcome(name, reply, what, reply.next_ms.as_slice())
 }

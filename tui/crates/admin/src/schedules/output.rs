@@ -5,31 +5,32 @@ use raftdeck_shared::{
     wire::{self, ScheduleReply},
 };
 use raftdeck_text::values;
-use serde_json::json;
+use serde::Serialize;
 
 use super::rows;
-use crate::{failure::Failure, out::Out};
+use crate::command::Outcome;
 
 pub(super) fn describe(status: &wire::ScheduleStatus) -> String {
     let row = rows::schedule_row(status);
     format!("{} at {}, queue {}; {}", row.cell("handler"), row.cell("cron"), row.cell("queue"), row.cell("state"))
 }
 
-pub(super) fn print(
-    name: &str,
-    reply: &ScheduleReply,
-    what: &str,
-    upcoming_ms: &[u64],
-    out: &Out,
-) -> Result<(), Failure> {
-    let ScheduleReply { changed, next_ms, submitted, index, job } = reply;
-    let mut json = json!({
-        "name": name, "changed": changed, "next_ms": next_ms, "upcoming_ms": upcoming_ms, "submitted": submitted, "index": index,
-    });
-    if let Some(job) = job {
-        json["job"] = json!(job);
-    }
+#[derive(Serialize)]
+struct ScheduleReport<'a> {
+    name: &'a str,
+    changed: bool,
+    next_ms: Option<u64>,
+    upcoming_ms: &'a [u64],
+    submitted: u64,
+    index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job: Option<u64>,
+}
+
+pub(super) fn outcome(name: &str, reply: &ScheduleReply, what: &str, upcoming_ms: &[u64]) -> Outcome {
+    let ScheduleReply { changed, next_ms, submitted, index, job } = *reply;
+    let report = ScheduleReport { name, changed, next_ms, upcoming_ms, submitted, index, job };
     let times = ["; next at", ", then", " and"].into_iter().zip(upcoming_ms);
     let times = String::from_iter(times.map(|(word, at_ms)| format!("{word} {} UTC", values::date_time(*at_ms))));
-    out.print(&json, || format!("schedule {}: {what}{times}", plain(name)))
+    Outcome::new(&report, format!("schedule {}: {what}{times}", plain(name)))
 }
