@@ -14,7 +14,6 @@ use raftdeck_admin::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     connect::{ClusterArgs, Target},
     failure::Failure,
-    out::Out,
 };
 use raftdeck_jobs::JobState;
 use raftdeck_shared::cluster::{BUILT_IN_HANDLERS, ClusterFile};
@@ -50,27 +49,22 @@ impl Execute for Completions {
     const IMPACT: Impact = Impact::ReadOnly;
     const RUNS: Runs = Runs::InShellOnly("its output is for another program");
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(self.shell, &context.out)?;
-        Ok(Outcome::PRINTED)
+    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
+        let (completer, first): (&dyn EnvCompleter, &str) = match self.shell {
+            Shell::Bash => (&Bash, ""),
+            Shell::Zsh => (&Zsh, ZSH_FIRST),
+            Shell::Fish => (&Fish, ""),
+        };
+        let mut script = Vec::new();
+        completer.write_registration(VARIABLE, "raftdeck", "raftdeck", "raftdeck", &mut script)?;
+        let script = String::from_utf8(script)? + first;
+        Ok(Outcome::new(&script, script.trim_end().to_owned()))
     }
 }
 
 /// Completes the words of a command line and exits, if the script of a shell asks for it.
 pub fn complete() {
     CompleteEnv::with_factory(parser).var(VARIABLE).complete();
-}
-
-fn run(shell: Shell, out: &Out) -> Result<(), Failure> {
-    let (completer, first): (&dyn EnvCompleter, &str) = match shell {
-        Shell::Bash => (&Bash, ""),
-        Shell::Zsh => (&Zsh, ZSH_FIRST),
-        Shell::Fish => (&Fish, ""),
-    };
-    let mut script = Vec::new();
-    completer.write_registration(VARIABLE, "raftdeck", "raftdeck", "raftdeck", &mut script)?;
-    let script = String::from_utf8(script)? + first;
-    out.print(&script, || script.trim_end().to_owned())
 }
 
 /// The parser of the command line, with the values that its arguments can have. Options are offered after a dash, or if there is

@@ -14,7 +14,6 @@ use raftdeck_admin::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, roles},
     connect::{InGroup, Target},
     failure::Failure,
-    out::Out,
 };
 use raftdeck_console::{
     self,
@@ -22,7 +21,7 @@ use raftdeck_console::{
 };
 use raftdeck_shared::ids::GroupId;
 use raftdeck_text::{count, ms, values};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::with_console::WithConsole;
 
@@ -35,8 +34,7 @@ impl Execute for WithConsole<Console> {
     const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        raftdeck_console::run(&Target::find(&context.cluster_args)?, &self.console_args).await?;
-        Ok(Outcome::PRINTED)
+        Outcome::after_handover(raftdeck_console::run(&Target::find(&context.cluster_args)?, &self.console_args).await)
     }
 }
 
@@ -51,13 +49,33 @@ pub struct Record {
     group: InGroup,
 }
 
+#[derive(Serialize)]
+struct Recorded {
+    file: String,
+    facts: u64,
+    nodes: usize,
+}
+
 impl Execute for Record {
     const ROLES: Roles = roles::READERS;
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        record(&context.target()?.complete().await, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        let target = &self.group.select(context.target()?.complete().await).await?;
+        let until = async {
+            match self.length {
+                Some(length) => tokio::time::sleep(length).await,
+                None => pending().await,
+            }
+        };
+        let (facts, nodes) = raftdeck_console::record(target, &self.file, until).await?;
+        let file = self.file.display().to_string();
+        let text = format!(
+            "{facts} events of {} recorded; to replay: raftdeck replay {}",
+            count(nodes, "node"),
+            values::shell_path(&self.file)
+        );
+        Ok(Outcome::new(&Recorded { file, facts, nodes }, text))
     }
 
     fn in_group(&self, group: GroupId) -> Option<Self> {
@@ -91,39 +109,16 @@ impl Execute for WithConsole<Replay> {
     const IMPACT: Impact = Impact::ReadOnly;
     const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        replay(&self.args, self.for_own_cluster()?, &context.out).await?;
-        Ok(Outcome::PRINTED)
-    }
-}
-
-async fn record(target: &Target, args: &Record, out: &Out) -> Result<(), Failure> {
-    let target = &args.group.select(target.clone()).await?;
-    let until = async {
-        match args.length {
-            Some(length) => tokio::time::sleep(length).await,
-            None => pending().await,
+    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
+        let console_args = self.for_own_cluster()?;
+        match &self.args.svg {
+            Some(picture) => draw(&self.args, picture, console_args),
+            None => Outcome::after_handover(raftdeck_console::replay(&self.args.file, console_args).await),
         }
-    };
-    let (facts, nodes) = raftdeck_console::record(target, &args.file, until).await?;
-    let file = args.file.display().to_string();
-    out.print(&json!({ "file": file, "facts": facts, "nodes": nodes }), || {
-        format!(
-            "{facts} events of {} recorded; to replay: raftdeck replay {}",
-            count(nodes, "node"),
-            values::shell_path(&args.file)
-        )
-    })
-}
-
-async fn replay(args: &Replay, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
-    match &args.svg {
-        Some(picture) => draw(args, picture, console_args, out),
-        None => Ok(raftdeck_console::replay(&args.file, console_args).await?),
     }
 }
 
-fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
+fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs) -> Result<Outcome, Failure> {
     let mut headless = Headless::replaying(&args.file, console_args)?;
     let end_ms = headless.length_ms();
     let default_ms = if args.length.is_some() { 0 } else { end_ms };
@@ -134,15 +129,22 @@ fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs, out: &Out) ->
         Some(length) => headless.animation(args.size, at_ms, at_ms.saturating_add(ms(length)).min(end_ms)),
         None => headless.svg(args.size),
     };
-    write_svg(picture, &svg, out)
+    write_svg(picture, &svg)
+}
+
+#[derive(Serialize)]
+struct SvgReport<'a> {
+    file: &'a str,
+    bytes: usize,
 }
 
 /// Writes a picture to a new file.
-pub(super) fn write_svg(picture: &Path, svg: &str, out: &Out) -> Result<(), Failure> {
+pub(super) fn write_svg(picture: &Path, svg: &str) -> Result<Outcome, Failure> {
     let file = picture.display().to_string();
     let written = File::create_new(picture).and_then(|mut file| file.write_all(svg.as_bytes()));
     written.with_context(|| file.clone())?;
-    out.print(&json!({ "file": file, "bytes": svg.len() }), || format!("{} bytes in {file}", svg.len()))
+    let bytes = svg.len();
+    Ok(Outcome::new(&SvgReport { file: &file, bytes }, format!("{bytes} bytes in {file}")))
 }
 
 #[derive(Debug, Args)]
@@ -156,37 +158,42 @@ impl Execute for WithConsole<BareKeys> {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::ReadOnly;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        keys_as_text(&self.console_args, &context.out)?;
-        Ok(Outcome::PRINTED)
+    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
+        let (page, _) = raftdeck_console::keys(&self.console_args).map_err(|mistakes| mistakes.join("; "))?;
+        // Without a command, the JSON of `keys` is the page as one string.
+        Ok(Outcome::new(&page, raftdeck_admin::legacy::keys_text(&page)))
     }
-}
-
-/// `keys` without a command. Its JSON is the page as one string.
-fn keys_as_text(console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
-    let (page, _) = raftdeck_console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
-    out.print(&page, || raftdeck_admin::legacy::keys_text(&page))
 }
 
 #[derive(Debug, Args)]
 pub struct Bindings {}
 
+#[derive(Serialize)]
+struct BindingsReport<'a> {
+    keys: Vec<Binding<'a>>,
+}
+
+#[derive(Serialize)]
+struct Binding<'a> {
+    keys: Vec<&'a str>,
+    name: &'a str,
+    does: &'a str,
+    #[serde(rename = "where")]
+    place: &'a str,
+}
+
 impl Execute for WithConsole<Bindings> {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::ReadOnly;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        keys(&self.console_args, &context.out)?;
-        Ok(Outcome::PRINTED)
+    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
+        let (page, rows) = raftdeck_console::keys(&self.console_args).map_err(|mistakes| mistakes.join("; "))?;
+        let keys = rows.iter().map(|[keys, name, does, place]| Binding {
+            keys: keys.split_whitespace().collect(),
+            name,
+            does,
+            place,
+        });
+        Ok(Outcome::new(&BindingsReport { keys: keys.collect() }, page.trim_end().to_owned()))
     }
-}
-
-fn keys(console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
-    let (page, rows) = raftdeck_console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
-    let json = |[keys, name, does, place]: &[String; 4]| {
-        let keys: Vec<&str> = keys.split_whitespace().collect();
-        json!({ "keys": keys, "name": name, "does": does, "where": place })
-    };
-    let keys: Vec<Value> = rows.iter().map(json).collect();
-    out.print(&json!({ "keys": keys }), || page.trim_end().to_owned())
 }

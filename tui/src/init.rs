@@ -31,7 +31,7 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{count, duration, host, ms, shell_line, shell_path};
 use raftdeck_types::round_trip;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::backups::restore::Origin;
 
@@ -91,8 +91,7 @@ impl Execute for Init {
             Some(backup) => Some(Origin::read(backup).await?),
             None => None,
         };
-        run(self, origin.as_ref(), &context.out)?;
-        Ok(Outcome::PRINTED)
+        run(self, origin.as_ref(), &context.out)
     }
 }
 
@@ -134,7 +133,25 @@ fn old_clients(directory: &Path, cluster_id: &str) -> Result<Vec<(String, Role)>
     Ok(clients)
 }
 
-fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct InitReport<'a> {
+    cluster_id: &'a str,
+    file: &'a Path,
+    nodes: Vec<NodeReport<'a>>,
+    /// Notes on what was taken from the backup, with `--from`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    settings: Option<Vec<String>>,
+}
+
+#[derive(Serialize)]
+struct NodeReport<'a> {
+    name: &'a str,
+    api: &'a Address,
+    peer: &'a Address,
+    folder: PathBuf,
+}
+
+fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<Outcome, Failure> {
     let (file, dir) = (args.file(origin)?, &args.output);
     let clients = match (&args.clients, origin) {
         (Some(directory), Some(origin)) => old_clients(directory, origin.cluster_id())?,
@@ -151,16 +168,15 @@ fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
         return Err(why.into());
     }
     let nodes = file.nodes.iter().map(|node| {
-        let directory = machines::directory(&path).join(&node.name);
-        json!({ "name": node.name, "api": node.api, "peer": node.peer, "folder": directory })
+        let folder = machines::directory(&path).join(&node.name);
+        NodeReport { name: &node.name, api: &node.api, peer: &node.peer, folder }
     });
-    let mut json = json!({ "cluster_id": file.cluster_id, "file": path, "nodes": Vec::from_iter(nodes) });
-    if let Some(origin) = origin {
-        json["settings"] = json!(origin.notes(&file));
-    }
-    out.print(&json, || steps(&path, &file, origin))?;
+    let settings = origin.map(|origin| origin.notes(&file));
+    let report = InitReport { cluster_id: &file.cluster_id, file: &path, nodes: nodes.collect(), settings };
+    // The warning comes last, so that the long list of steps does not push it off the screen.
+    out.print(&report, || steps(&path, &file, origin))?;
     warn_of_few_replicas(&file, out);
-    Ok(())
+    Ok(Outcome::PRINTED)
 }
 
 fn write(path: &Path, file: &ClusterFile, also: &[String], clients: &[(String, Role)]) -> Result<(), String> {

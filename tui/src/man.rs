@@ -7,7 +7,6 @@ use clap_mangen::Man;
 use raftdeck_admin::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
-    out::Out,
 };
 
 use crate::{args::Cli, help};
@@ -20,15 +19,10 @@ impl Execute for Manual {
     const IMPACT: Impact = Impact::ReadOnly;
     const RUNS: Runs = Runs::InShellOnly("its output is for another program");
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.out)?;
-        Ok(Outcome::PRINTED)
+    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
+        let page = page()?;
+        Ok(Outcome::new(&page, page.trim_end().to_owned()))
     }
-}
-
-fn run(out: &Out) -> Result<(), Failure> {
-    let page = page()?;
-    out.print(&page, || page.trim_end().to_owned())
 }
 
 fn page() -> Result<String, Failure> {

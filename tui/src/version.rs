@@ -5,10 +5,15 @@ use raftdeck_admin::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
 };
-use serde_json::json;
+use serde::Serialize;
 
 #[derive(Debug, Args)]
 pub struct Version {}
+
+#[derive(Serialize)]
+struct VersionReport {
+    version: &'static str,
+}
 
 impl Execute for Version {
     const ROLES: Roles = ANYBODY;
@@ -16,6 +21,6 @@ impl Execute for Version {
 
     async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
         let text = format!("raftdeck {}", raftdeck_shared::version::with_commit());
-        Ok(Outcome::new(&json!({ "version": env!("CARGO_PKG_VERSION") }), text))
+        Ok(Outcome::new(&VersionReport { version: env!("CARGO_PKG_VERSION") }, text))
     }
 }

@@ -188,20 +188,16 @@ impl Execute for Watch {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let target = context.target()?.complete().await;
-        run(&self.group.select(target).await?, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        let target = &self.group.select(target).await?;
+        target.snapshot().await?;
+        let (mut streams, _sender) = Streams::open(target, &[]);
+        loop {
+            streams.next().await.print(&context.out)?;
+        }
     }
 
     fn in_group(&self, group: GroupId) -> Option<Self> {
         Some(Watch { group: self.group.default_to(group)?, ..self.clone() })
-    }
-}
-
-async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
-    target.snapshot().await?;
-    let (mut streams, _sender) = Streams::open(target, &[]);
-    loop {
-        streams.next().await.print(out)?;
     }
 }
 

@@ -45,12 +45,12 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupRequest, BackupSource, Member, MembersReply, backup_part::Part},
 };
 use raftdeck_text::{ms, now_ms};
-use serde_json::{Value, json};
+use serde::Serialize;
 use tempfile::NamedTempFile;
 use tonic::{Code, Status};
 
 use self::room::Room;
-use super::salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank};
+use super::salvage::{CorruptRecords, IDS_SHOWN, has_data, longer_log, loss_lines, rank};
 
 /// A command that takes longer says what it waits for.
 const SILENT_MAX: Duration = Duration::from_secs(1);
@@ -86,8 +86,7 @@ impl Execute for Backup {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.target()?, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        run(&context.target()?, self, &context.out).await
     }
 }
 
@@ -98,7 +97,20 @@ struct Stored {
     snapshot: Snapshot,
 }
 
-async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct BackupReport<'a> {
+    file: &'a str,
+    cluster: &'a str,
+    node: &'a str,
+    index: u64,
+    jobs: u64,
+    bytes: u64,
+    took_ms: u64,
+    complete: bool,
+    incomplete_groups: Vec<Gap>,
+}
+
+async fn run(target: &Target, args: &Backup, out: &Out) -> Result<Outcome, Failure> {
     let start = Instant::now();
     let is_stdout = matches!(args.file.to_str(), Some("-" | "/dev/stdout"));
     let Stored { path, headers, snapshot } =
@@ -111,22 +123,31 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
     let (BackupHeader { groups, node, cluster_id, .. }, index) = (&headers[0], source_index(&headers[0]));
     let (node, cluster, took_ms) = (plain(node), plain(cluster_id), ms(start.elapsed()));
     let (gaps, lines) = gaps(&headers);
-    let json = json!({
-        "file": path, "cluster": cluster, "node": node, "index": index, "jobs": jobs, "bytes": bytes, "took_ms": took_ms,
-        "complete": gaps.is_empty(), "incomplete_groups": gaps,
-    });
+    let report = BackupReport {
+        file: &path,
+        cluster: &cluster,
+        node: &node,
+        index,
+        jobs,
+        bytes,
+        took_ms,
+        complete: gaps.is_empty(),
+        incomplete_groups: gaps,
+    };
     let text = match groups {
         0 => format!(
             "{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms{lines}"
         ),
         _ => format!("{path}: {jobs} jobs of {groups} groups, {bytes} bytes, copied in {took_ms} ms{lines}"),
     };
+    let outcome = Outcome::new(&report, text);
     if is_stdout {
-        let summary = if out.json { json.to_string() } else { text };
+        // The backup itself has gone to stdout, so the report goes to stderr.
+        let summary = if out.json { outcome.json } else { outcome.text };
         summary.lines().for_each(|line| target.caller.tell(line));
-        return Ok(());
+        return Ok(Outcome::PRINTED);
     }
-    out.print(&json, || text)
+    Ok(outcome)
 }
 
 async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
@@ -199,16 +220,27 @@ pub(super) fn source_index(header: &BackupHeader) -> u64 {
     header.index.saturating_sub(header.corrupt_jobs)
 }
 
-/// Describes the groups of a backup that may lack something: as JSON, and as lines that follow a text.
-pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
-    let (mut json, mut lines) = (Vec::new(), String::new());
+/// A group whose copy in a backup may lack something.
+#[derive(Serialize)]
+pub struct Gap {
+    group: u64,
+    pub(super) left_out: bool,
+    node: Option<String>,
+    index: Option<u64>,
+    #[serde(flatten)]
+    corrupt: Option<CorruptRecords>,
+}
+
+/// Describes the groups of a backup that may lack something: as values for a report, and as lines that follow a text.
+pub fn gaps(headers: &[BackupHeader]) -> (Vec<Gap>, String) {
+    let (mut gaps, mut lines) = (Vec::new(), String::new());
     for (header, id) in headers.iter().zip(1..) {
         let (node, index) = (plain(&header.node), source_index(header));
         let group = if headers.len() > 1 { format!("group {id}") } else { "the cluster".to_owned() };
         match header.source() {
             BackupSource::Quorum | BackupSource::Etcd => {}
             BackupSource::Replica => {
-                let mut gap = json!({ "group": id, "left_out": false, "node": node, "index": index });
+                let mut corrupt = None;
                 let losses = losses_of(header);
                 let how = if losses.is_empty() { "without a quorum" } else { "from a corrupt replica" };
                 lines += &format!(
@@ -216,21 +248,23 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
                      what only other replicas have is missing"
                 );
                 if !losses.is_empty() {
-                    gap["corrupt_jobs"] = json!(header.corrupt_jobs);
-                    gap["corrupt_ids"] = json!(header.corrupt_ids);
-                    gap["corrupt_tables"] = json!(header.corrupt_tables);
+                    corrupt = Some(CorruptRecords {
+                        corrupt_jobs: header.corrupt_jobs,
+                        corrupt_ids: header.corrupt_ids.clone(),
+                        corrupt_tables: header.corrupt_tables.clone(),
+                    });
                     lines.extend(loss_lines(&losses, IDS_SHOWN).iter().map(|line| format!("\n  {line}")));
                 }
-                json.push(gap);
+                gaps.push(Gap { group: id, left_out: false, node: Some(node), index: Some(index), corrupt });
             }
             BackupSource::None => {
-                json.push(json!({ "group": id, "left_out": true, "node": null, "index": null }));
+                gaps.push(Gap { group: id, left_out: true, node: None, index: None, corrupt: None });
                 let what = if id == 1 { "users and keys" } else { "jobs" };
                 lines += &format!("\n{group} had no healthy replica to copy and is left out: its {what} are missing");
             }
         }
     }
-    (json, lines)
+    (gaps, lines)
 }
 
 fn losses_of(header: &BackupHeader) -> Losses {

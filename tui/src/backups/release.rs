@@ -10,10 +10,15 @@ use raftdeck_admin::{
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{ids::GroupId, wire::EndHoldRequest};
 use raftdeck_text::count;
-use serde_json::json;
+use serde::Serialize;
 
 #[derive(Clone, Debug, Args)]
 pub struct Release {}
+
+#[derive(Serialize)]
+struct ReleaseReport {
+    changed: bool,
+}
 
 impl Change for Release {
     const ROLES: Roles = roles::OPERATORS;
@@ -53,7 +58,7 @@ impl Change for Release {
             ask(&target, *group, EndHoldRequest { trial: false }).await?;
         }
         let text = if held.is_empty() { "the cluster is not held" } else { "the cluster is released" };
-        Ok(Outcome::new(&json!({ "changed": !held.is_empty() }), text.to_owned()))
+        Ok(Outcome::new(&ReleaseReport { changed: !held.is_empty() }, text.to_owned()))
     }
 }
 

@@ -42,7 +42,7 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupSource},
 };
 use raftdeck_text::{count, ms, now_ms, shell_path};
-use serde_json::json;
+use serde::Serialize;
 use tempfile::NamedTempFile;
 
 pub use self::origin::Origin;
@@ -51,7 +51,7 @@ use raftdeck_admin::{
     out::Out,
 };
 
-use super::backup::{gaps, no_temporary_file, patiently};
+use super::backup::{Gap, gaps, no_temporary_file, patiently};
 
 #[derive(Clone, Debug, Args)]
 pub struct Restore {
@@ -98,9 +98,8 @@ impl Change for Restore {
         Ok((Arc::clone(checked), Preview::new(question, now, after)))
     }
 
-    async fn apply(&self, checked: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        write(&checked, self.hold, &context.out).await?;
-        Ok(Outcome::PRINTED)
+    async fn apply(&self, checked: Self::Plan, _: &Context) -> Result<Outcome, Failure> {
+        write(&checked, self.hold).await
     }
 }
 
@@ -162,7 +161,25 @@ async fn check_all(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Res
     Ok(Checked { plan, backup, headers, notes, of_etcd, _of_stdin: of_stdin, start })
 }
 
-async fn write(checked: &Checked, is_held: bool, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct RestoreReport<'a> {
+    cluster: String,
+    nodes: Vec<String>,
+    index: u64,
+    jobs: u64,
+    took_ms: u64,
+    complete: bool,
+    incomplete_groups: Vec<Gap>,
+    settings: &'a [String],
+    etcd: Option<&'a etcd::Converted>,
+    held: bool,
+    due_jobs: u64,
+    schedules: u64,
+    expired_jobs: u64,
+    deleted_jobs: u64,
+}
+
+async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
     let Checked { headers, notes, of_etcd, start, .. } = checked;
     let plan = checked.plan.clone();
     let backup = checked.backup.clone();
@@ -181,21 +198,31 @@ async fn write(checked: &Checked, is_held: bool, out: &Out) -> Result<(), Failur
         lines += &forecast_line(forecast, is_held, forecasts.len() == headers.len());
     }
     let took_ms = ms(start.elapsed());
-    let json = json!({
-        "cluster": cluster, "nodes": names, "index": index, "jobs": jobs, "took_ms": took_ms,
-        "complete": gaps.is_empty(), "incomplete_groups": gaps, "settings": notes, "etcd": of_etcd.as_ref().map(etcd::Converted::json),
-        "held": is_held, "due_jobs": forecast.due_jobs, "schedules": forecast.schedules,
-        "expired_jobs": forecast.expired_jobs, "deleted_jobs": forecast.deleted_jobs,
-    });
-    out.print(&json, || {
-        let nodes = count(names.len(), "node");
-        let what = of_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
-        let done = format!("{nodes} of cluster {cluster} prepared with {what} in {took_ms} ms");
-        match cluster_dir {
-            Some(cluster_dir) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&cluster_dir)),
-            None => done + &lines,
-        }
-    })
+    let nodes = count(names.len(), "node");
+    let what = of_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
+    let done = format!("{nodes} of cluster {cluster} prepared with {what} in {took_ms} ms");
+    let text = match cluster_dir {
+        Some(cluster_dir) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&cluster_dir)),
+        None => done + &lines,
+    };
+    let RestoreForecast { due_jobs, schedules, expired_jobs, deleted_jobs } = forecast;
+    let report = RestoreReport {
+        cluster,
+        nodes: names,
+        index,
+        jobs,
+        took_ms,
+        complete: gaps.is_empty(),
+        incomplete_groups: gaps,
+        settings: notes,
+        etcd: of_etcd.as_ref(),
+        held: is_held,
+        due_jobs,
+        schedules,
+        expired_jobs,
+        deleted_jobs,
+    };
+    Ok(Outcome::new(&report, text))
 }
 
 fn forecast_line(forecast: RestoreForecast, is_held: bool, has_all_groups: bool) -> String {

@@ -3,9 +3,44 @@
 use raftdeck_replica::storage::rescue::salvage::Losses;
 use raftdeck_shared::{plain::plain, wire::GroupStatus};
 use raftdeck_text::count;
+use serde::Serialize;
 
 /// The maximum of ids in a line, unless the command cannot be repeated.
 pub(super) const IDS_SHOWN: usize = 5;
+
+/// The records that a backup or a recovered replica lacks. The list of ids may be incomplete.
+#[derive(Serialize)]
+pub(super) struct CorruptRecords {
+    pub(super) corrupt_jobs: u64,
+    pub(super) corrupt_ids: Vec<u64>,
+    pub(super) corrupt_tables: Vec<String>,
+}
+
+/// The records that an export or a merge could not read. Here `corrupt_jobs` is a list of ids, not a count.
+#[derive(Serialize)]
+pub(super) struct LossReport {
+    corrupt_jobs: Vec<u64>,
+    unnamed_jobs: u64,
+    corrupt_tables: Vec<String>,
+}
+
+impl LossReport {
+    pub(super) fn of(losses: &Losses) -> LossReport {
+        LossReport {
+            corrupt_jobs: losses.jobs.iter().map(|job| job.0).collect(),
+            unnamed_jobs: losses.unnamed_jobs,
+            corrupt_tables: losses.tables.iter().cloned().collect(),
+        }
+    }
+}
+
+/// What an export or a merge has read of one group, or why it could not read the group.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum GroupReport<T> {
+    Read(T),
+    Failed { group: u64, error: String },
+}
 
 /// Whether a node can salvage its replica.
 pub(super) fn has_data(replica: &GroupStatus) -> bool {

@@ -30,7 +30,7 @@ use raftdeck_shared::{
     groups::GROUPS_MAX,
 };
 use raftdeck_text::{format_duration, now_ms, values};
-use serde_json::json;
+use serde::Serialize;
 
 use self::{
     minority::{Defect, Minority},
@@ -118,12 +118,19 @@ impl Change for Chaos {
     }
 
     async fn apply(&self, subject: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        run(context, self, subject).await?;
-        Ok(Outcome::PRINTED)
+        run(context, self, subject).await
     }
 }
 
-async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct ChaosReport<'a> {
+    #[serde(flatten)]
+    verdict: &'a run::Verdict,
+    /// The path of the HTML report.
+    report: &'a str,
+}
+
+async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcome, Failure> {
     let out = &context.out;
     let mut signals = Signals::listen().context("chaos")?;
     let seed = args.seed.unwrap_or_else(|| now_ms() % 1_000_000);
@@ -169,13 +176,14 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<(), Fa
     let record = record.inspect_err(|_| drop(fs::remove_file(&path)))?;
     let verdict = record.verdict(seed);
     fs::write(&path, report::html(&record, &verdict, &args.again(seed))).with_context(|| path.display().to_string())?;
-    let path = path.display();
-    let mut json = json!(verdict);
-    json["report"] = path.to_string().into();
-    out.print(&json, || format!("{verdict}\nreport: {path}"))?;
-    let Some(first) = verdict.violations.first() else { return Ok(()) };
-    let kept = own.map(|own| format!("; logs and data are kept in {}", own.keep().display())).unwrap_or_default();
-    Err(format!("chaos: {} violated, the first: {first}{kept}", verdict.violations.len()).into())
+    let path = path.display().to_string();
+    let mut outcome =
+        Outcome::new(&ChaosReport { verdict: &verdict, report: &path }, format!("{verdict}\nreport: {path}"));
+    if let Some(first) = verdict.violations.first() {
+        let kept = own.map(|own| format!("; logs and data are kept in {}", own.keep().display())).unwrap_or_default();
+        outcome.failed = Some(format!("chaos: {} violated, the first: {first}{kept}", verdict.violations.len()));
+    }
+    Ok(outcome)
 }
 
 impl Chaos {

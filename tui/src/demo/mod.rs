@@ -83,12 +83,11 @@ impl Execute for WithConsole<Demo> {
     const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&self.args, self.for_own_cluster()?, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        run(&self.args, self.for_own_cluster()?, &context.out).await
     }
 }
 
-async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
+async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<Outcome, Failure> {
     let mut signals = Signals::listen().context("demo")?;
     let mut file = new_file(ports::free(usize::from(args.nodes))?);
     file.enable_faults = true;
@@ -103,7 +102,8 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
             let terminal = args.place.find(Some(TMUX.name), &file.cluster_id, out)?;
             show(args, file, terminal.as_ref(), console_args, &mut signals).await
         };
-        return outer.hand_over(&shown.await.unwrap_or_else(|failure| Summary::of_failure(&failure)));
+        let summary = shown.await.unwrap_or_else(|failure| Summary::of_failure(&failure));
+        return Outcome::after_handover(outer.hand_over(&summary));
     }
     let terminal = find_terminal(&args.place, &file.cluster_id, out)?;
     if !io::stdout().is_terminal() || out.json {
@@ -120,7 +120,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     } else {
         show(args, file, terminal.as_ref(), console_args, &mut signals).await?
     };
-    summary.print(out)
+    Ok(summary.into_outcome())
 }
 
 /// Unlike `up`, the demo opens tabs only on request. Only tmux arranges panes around the console, so it is preferred for them.

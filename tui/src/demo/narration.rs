@@ -7,6 +7,7 @@ use std::{
 };
 
 use raftdeck_admin::{
+    command::Outcome,
     connect::{
         Target,
         poll::{self, Seen},
@@ -34,7 +35,7 @@ const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 const TOPICS: [Topic; 6] =
     [Topic::Leadership, Topic::Votes, Topic::Replication, Topic::Links, Topic::Faults, Topic::Node];
 
-pub(super) async fn run(target: &Target, seconds: Option<u64>, out: &Out) -> Result<(), Failure> {
+pub(super) async fn run(target: &Target, seconds: Option<u64>, out: &Out) -> Result<Outcome, Failure> {
     let mut load = Load::start(Arc::new(target.client()?), RATE);
     let (mut streams, sender) = Streams::open(target, &TOPICS);
     let length = Duration::from_secs(seconds.unwrap_or(SECONDS_DEFAULT));
@@ -53,7 +54,7 @@ pub(super) async fn run(target: &Target, seconds: Option<u64>, out: &Out) -> Res
         line.print(out)?;
     }
     load.finish().await;
-    conclude("demo", &load, out)
+    Ok(conclude("demo", &load))
 }
 
 /// Kills the leader after a while, and restarts it.

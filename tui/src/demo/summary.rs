@@ -1,6 +1,6 @@
 //! What the demo prints when its console has ended.
 
-use raftdeck_admin::{failure::Failure, jobs::text::count_jobs, load::ledger::Tally, out::Out};
+use raftdeck_admin::{command::Outcome, failure::Failure, jobs::text::count_jobs, load::ledger::Tally};
 use raftdeck_shared::plain::plain;
 use raftdeck_text::count;
 use serde::{Deserialize, Serialize};
@@ -46,8 +46,8 @@ impl Summary {
         Summary { lines: Vec::new(), error: Some(failure.message().to_owned()) }
     }
 
-    pub(super) fn print(self, out: &Out) -> Result<(), Failure> {
-        self.lines.iter().try_for_each(|line| out.note(line))?;
-        self.error.map_or(Ok(()), |error| Err(error.into()))
+    /// The outcome has no JSON, because the demo opens no console with `--json`.
+    pub(super) fn into_outcome(self) -> Outcome {
+        Outcome { text: self.lines.join("\n"), json: String::new(), failed: self.error }
     }
 }

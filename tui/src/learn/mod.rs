@@ -29,7 +29,7 @@ use raftdeck_console::{
 };
 use raftdeck_sim::{PlayError, play};
 use raftdeck_text::{count, ms};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::{console::write_svg, sim::simulation, with_console::WithConsole};
 
@@ -61,8 +61,7 @@ impl Execute for WithConsole<Learn> {
     const RUNS: Runs = Runs::InShellOnly("it opens a console of its own");
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&self.args, self.for_own_cluster()?, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        run(&self.args, self.for_own_cluster()?, &context.out).await
     }
 }
 
@@ -87,7 +86,13 @@ const TABLE: Table<5> = Table {
     optional: &[4, 0, 3],
 };
 
-async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct Handout<'a> {
+    name: &'a str,
+    markdown: &'a str,
+}
+
+async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<Outcome, Failure> {
     let chosen = match (&args.from, &args.name) {
         (Some(file), _) => Some(Entry::read(file)?),
         (None, Some(name)) => Some(library::find(name)?),
@@ -110,15 +115,15 @@ async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), 
         Some(entry) if args.print => {
             let mut signals = Signals::listen().map_err(|error| format!("learn: {error}"))?;
             let text = signals.or("learn", handout::markdown(&entry, SEED, &console_args.verbs)).await?;
-            out.print(&json!({ "name": entry.name, "markdown": text }), || text.trim_end().to_owned())
+            Ok(Outcome::new(&Handout { name: &entry.name, markdown: &text }, text.trim_end().to_owned()))
         }
         Some(entry) if let Some(picture) = &args.svg => {
             let svg = Headless::lesson(simulation(&entry), &entry.lesson, SIZE, console_args).await?;
-            write_svg(picture, &svg, out)
+            write_svg(picture, &svg)
         }
         Some(entry) if out.json => list(&[entry], out),
-        Some(entry) if args.sim || entry.lesson.simulated.is_some() => simulate(&entry, console_args, out).await,
-        Some(entry) => take(entry, console_args).await,
+        Some(entry) if args.sim || entry.lesson.simulated.is_some() => simulate(&entry, console_args).await,
+        Some(entry) => Outcome::after_handover(take(entry, console_args).await),
     }
 }
 
@@ -137,8 +142,8 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints these lessons as JSON, or else all of them by section.
-fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
+/// Lists these lessons in the JSON, and all lessons by section in the text.
+fn list(lessons: &[Entry], out: &Out) -> Result<Outcome, Failure> {
     let row = |entry: &Entry| {
         Row::new(&entry.name)
             .field("number", entry.number as u64)
@@ -150,26 +155,33 @@ fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
     let mut sections = library::sections()?;
     // The course is printed last, so that it stays on a small screen.
     sections.rotate_left(1);
-    out.print(&Vec::from_iter(lessons.iter().map(Entry::to_json)), || {
-        // The sections are parts of one table, so that their columns line up.
-        let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
-        let table = TABLE.text(out.columns, &rows);
-        let mut table = table.lines();
-        let mut lines = Vec::from_iter(table.next());
-        for section in &sections {
-            lines.extend(["", section.title]);
-            lines.extend(table.by_ref().take(section.lessons.len()));
-        }
-        lines.extend(["", "Start one with: raftdeck learn NAME. The course begins with first-election."]);
-        lines.join("\n")
-    })
+    // The sections are parts of one table, so that their columns line up.
+    let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
+    let table = TABLE.text(out.columns, &rows);
+    let mut table = table.lines();
+    let mut lines = Vec::from_iter(table.next());
+    for section in &sections {
+        lines.extend(["", section.title]);
+        lines.extend(table.by_ref().take(section.lessons.len()));
+    }
+    lines.extend(["", "Start one with: raftdeck learn NAME. The course begins with first-election."]);
+    Ok(Outcome::new(&Vec::from_iter(lessons.iter().map(Entry::report)), lines.join("\n")))
 }
 
 /// Lessons that run on real clusters at the same time. They mostly wait for timers.
 const CLUSTERS_MAX: usize = 4;
 
+#[derive(Serialize)]
+struct Tested<'a> {
+    name: &'a str,
+    ok: bool,
+    error: Option<&'a str>,
+    ran_on: &'static str,
+    took_ms: u64,
+}
+
 /// Runs lessons as tests, and prints how each of them ended.
-async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
+async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out) -> Result<Outcome, Failure> {
     let (all, mut failed) = (lessons.len(), 0);
     let tests = lessons.into_iter().map(|entry| async move {
         let start = Instant::now();
@@ -184,15 +196,14 @@ async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out
     while let Some((Entry { name, lesson, .. }, was_simulated, error, took)) = tests.next().await {
         failed += usize::from(error.is_some());
         let ran_on = if was_simulated { "simulator" } else { "real nodes" };
-        let json =
-            json!({ "name": name, "ok": error.is_none(), "error": error, "ran_on": ran_on, "took_ms": ms(took) });
-        out.print(&json, || match (&error, &lesson.simulated) {
+        let report = Tested { name: &name, ok: error.is_none(), error: error.as_deref(), ran_on, took_ms: ms(took) };
+        out.print(&report, || match (&error, &lesson.simulated) {
             (Some(error), _) => format!("{name}: {error}"),
             (None, Some(why)) => format!("{name}: ok, only in the simulator: {why}"),
             (None, None) => format!("{name}: ok ({:.1} s, {ran_on})", took.as_secs_f64()),
         })?;
     }
-    if failed == 0 { Ok(()) } else { Err(format!("{failed} of {} failed", count(all, "lesson")).into()) }
+    if failed == 0 { Ok(Outcome::PRINTED) } else { Err(format!("{failed} of {} failed", count(all, "lesson")).into()) }
 }
 
 /// Runs a lesson in the simulator, for a reader who never stops, and for a slow one.
@@ -208,12 +219,14 @@ fn simulation(entry: &Entry) -> Simulation {
 }
 
 /// Shows the lesson in the simulator: in the console, or as a transcript.
-async fn simulate(entry: &Entry, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
+async fn simulate(entry: &Entry, console_args: &ConsoleArgs) -> Result<Outcome, Failure> {
     if io::stdout().is_terminal() && io::stdin().is_terminal() {
-        return Ok(raftdeck_console::learn_simulated(simulation(entry), &entry.lesson, console_args).await?);
+        return Outcome::after_handover(
+            raftdeck_console::learn_simulated(simulation(entry), &entry.lesson, console_args).await,
+        );
     }
     let transcript = raftdeck_sim::rewrite(&entry.text, SEED).map_err(|error| format!("{}: {error}", entry.name))?;
-    out.print(&transcript.lines().collect::<Vec<_>>(), || transcript.trim_end().to_owned())
+    Ok(Outcome::new(&transcript.lines().collect::<Vec<_>>(), transcript.trim_end().to_owned()))
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_scenario::statement::{Line, NodeAction, Scenario, Statement};
 use raftdeck_shared::{cluster::Timing, ids::NodeId};
 use raftdeck_text::{count, ms};
-use serde_json::json;
+use serde::Serialize;
 
 use crate::with_console::WithConsole;
 
@@ -92,10 +92,9 @@ impl Change for WithConsole<RunScenario> {
 
     async fn apply(&self, loaded: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         match loaded {
-            Some(loaded) => run(&context.named_target()?, &loaded, &self.console_args.verbs, &context.out).await?,
-            None => list(&context.out)?,
+            Some(loaded) => run(&context.named_target()?, &loaded, &self.console_args.verbs, &context.out).await,
+            None => list(&context.out),
         }
-        Ok(Outcome::PRINTED)
     }
 }
 
@@ -109,7 +108,7 @@ struct Listed {
 }
 
 /// Lists the built-in scenarios.
-fn list(out: &Out) -> Result<(), Failure> {
+fn list(out: &Out) -> Result<Outcome, Failure> {
     let scenarios: Result<Vec<_>, String> = library::scenarios()
         .map(|(name, text)| {
             let scenario = Scenario::parse(text).map_err(|error| format!("{name}: {error}"))?;
@@ -123,16 +122,24 @@ fn list(out: &Out) -> Result<(), Failure> {
         })
         .collect();
     let scenarios = scenarios?;
-    out.print(&scenarios, || {
-        let rows: Vec<_> = scenarios
-            .iter()
-            .map(|scenario| Row::default().name("name", scenario.name).field("runs_on", scenario.runs_on))
-            .collect();
-        format!("{}\n\nRun one with: raftdeck scenario NAME, or: raftdeck sim NAME", TABLE.text(out.columns, &rows))
-    })
+    let rows: Vec<_> = scenarios
+        .iter()
+        .map(|scenario| Row::default().name("name", scenario.name).field("runs_on", scenario.runs_on))
+        .collect();
+    let text =
+        format!("{}\n\nRun one with: raftdeck scenario NAME, or: raftdeck sim NAME", TABLE.text(out.columns, &rows));
+    Ok(Outcome::new(&scenarios, text))
 }
 
-async fn run(target: &Target, loaded: &Loaded, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct ScenarioReport<'a> {
+    scenario: &'a str,
+    ok: bool,
+    expectations: usize,
+    took_ms: u64,
+}
+
+async fn run(target: &Target, loaded: &Loaded, verbs: &Verbs, out: &Out) -> Result<Outcome, Failure> {
     let Loaded { name, scenario, .. } = loaded;
     if !waits_for_leader(scenario) {
         out.note("this scenario does not begin with `lead` or `until`: it may rely on a new, simulated cluster")?;
@@ -151,10 +158,9 @@ async fn run(target: &Target, loaded: &Loaded, verbs: &Verbs, out: &Out) -> Resu
     played?;
     let is_expectation = |line: &&Line| matches!(line.command, Some(Statement::Expect(_) | Statement::Until(..)));
     let held = scenario.lines.iter().filter(is_expectation).count();
-    let took_ms = ms(start.elapsed());
-    out.print(&json!({ "scenario": name, "ok": true, "expectations": held, "took_ms": took_ms }), || {
-        format!("{name}: {} held ({:.1} s)", count(held, "expectation"), start.elapsed().as_secs_f64())
-    })
+    let took = start.elapsed();
+    let text = format!("{name}: {} held ({:.1} s)", count(held, "expectation"), took.as_secs_f64());
+    Ok(Outcome::new(&ScenarioReport { scenario: name, ok: true, expectations: held, took_ms: ms(took) }, text))
 }
 
 fn destroys_data(scenario: &Scenario) -> bool {

@@ -19,16 +19,16 @@ use std::{
 
 use clap::Args;
 use raftdeck_admin::{
-    command::{self, ANYBODY, Context, Execute, Impact, Roles, Runs},
+    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs},
     failure::Failure,
     out::Out,
     scenario::library,
 };
 use raftdeck_console::{self, io::settings::ConsoleArgs};
 use raftdeck_shared::groups::GROUPS_MAX;
-use raftdeck_sim::{ANY_GROUPS, Outcome, SwarmOptions, run_seeds, shrink};
+use raftdeck_sim::{ANY_GROUPS, SwarmOptions, run_seeds, shrink};
 use raftdeck_text::count;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::with_console::WithConsole;
 
@@ -67,9 +67,8 @@ impl Execute for WithConsole<Sim> {
     const IMPACT: Impact = Impact::ReadOnly;
     const RUNS: Runs = Runs::InChild;
 
-    async fn run(&self, context: &Context) -> Result<command::Outcome, Failure> {
-        run(&self.args, self.for_own_cluster()?, &context.out).await?;
-        Ok(command::Outcome::PRINTED)
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        run(&self.args, self.for_own_cluster()?, &context.out).await
     }
 }
 
@@ -92,7 +91,7 @@ const PROGRESS_EACH: Duration = Duration::from_secs(5);
 /// Runs to reduce one seed.
 const SHRINK_TRIES_MAX: usize = 200;
 
-async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
+async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<Outcome, Failure> {
     let has_console = io::stdout().is_terminal() && io::stdin().is_terminal() && !out.json && !args.trace;
     let simulation = match (&args.file, args.seed) {
         (Some(file), seed) => {
@@ -101,7 +100,7 @@ async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Fa
             let scenario = crate::scenario::check::parse(file, &text, &console_args.verbs, out)?;
             if !has_console {
                 let transcript = raftdeck_sim::rewrite(&text, seed).map_err(|e| failed(&e))?;
-                return out.print(&transcript.lines().collect::<Vec<_>>(), || transcript.trim_end().to_owned());
+                return Ok(Outcome::new(&transcript.lines().collect::<Vec<_>>(), transcript.trim_end().to_owned()));
             }
             simulation::of_scenario(scenario, seed, format!("raftdeck sim {file} --seed {seed}"))
         }
@@ -110,10 +109,10 @@ async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Fa
             let again = again(args, seed, options.only.as_ref());
             simulation::of_seed(seed, options, again)
         }
-        (None, Some(seed)) => return swarm(args, &(seed..=seed), out),
-        (None, None) => return swarm(args, &args.seeds, out),
+        (None, Some(seed)) => return swarm(args, &(seed..=seed)),
+        (None, None) => return swarm(args, &args.seeds),
     };
-    Ok(raftdeck_console::simulate(simulation, console_args).await?)
+    Outcome::after_handover(raftdeck_console::simulate(simulation, console_args).await)
 }
 
 fn options(args: &Sim) -> SwarmOptions {
@@ -127,7 +126,34 @@ fn options(args: &Sim) -> SwarmOptions {
     }
 }
 
-fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct SwarmReport<'a> {
+    seeds: usize,
+    simulated_s: u64,
+    wall_s: f64,
+    events: u64,
+    elections: u64,
+    acknowledged: u64,
+    jobs: u64,
+    faults: BTreeMap<&'a str, u64>,
+    reached: BTreeMap<&'a str, u64>,
+    violations: Vec<FailedSeed>,
+}
+
+#[derive(Serialize)]
+struct FailedSeed {
+    seed: u64,
+    /// The invariant that was violated.
+    law: String,
+    /// How many faults took effect.
+    faults: usize,
+    /// How many faults are left after shrinking.
+    needed: Option<usize>,
+    /// The command that runs the seed again.
+    again: String,
+}
+
+fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
     let started = Instant::now();
     let options = options(args);
     // Seeds that are done, those of them that broke an invariant, and the time of the last report.
@@ -145,7 +171,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failu
     });
     let wall_s = started.elapsed().as_secs_f64();
     outcomes.iter().flat_map(|outcome| &outcome.transcript).for_each(|line| eprintln!("{line}"));
-    let total = |of: fn(&Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
+    let total = |of: fn(&raftdeck_sim::Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
     let simulated_s = total(|outcome| outcome.counts.simulated_us) / 1_000_000;
     let (acknowledged, jobs) = (total(|outcome| outcome.counts.acknowledged), total(|outcome| outcome.counts.jobs));
     let (mut faults, mut reached) = (BTreeMap::<&str, u64>::new(), BTreeMap::<&str, u64>::new());
@@ -154,50 +180,48 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failu
         counts.reached.iter().for_each(|(kind, times)| *reached.entry(kind).or_default() += times);
     }
     let elections = reached.get("elected").copied().unwrap_or_default();
-    let (mut violations, mut lines) = (Vec::new(), Vec::new());
-    let mut failure = None;
+    let mut violations = Vec::new();
     for (outcome, violation) in outcomes.iter().filter_map(|outcome| Some((outcome, outcome.violation.as_ref()?))) {
-        let (seed, violation) = (outcome.seed, violation.to_string());
+        let seed = outcome.seed;
         let shrinks = !args.no_shrink && args.only.is_none() && violations.len() < SHRUNK_MAX;
         let needed = shrinks.then(|| shrink(outcome, &options, SHRINK_TRIES_MAX));
         let again = again(args, seed, needed.as_ref().or(options.only.as_ref()));
-        lines.push(format!("seed {seed}: {violation}"));
-        failure.get_or_insert(format!("seed {seed}: {violation}; again: {again}"));
-        violations.push(json!({
-            "seed": seed,
-            "law": violation,
-            "faults": outcome.counts.injected.len(), // that took effect
-            "needed": needed.map(|needed| needed.len()),
-            "again": again,
-        }));
+        violations.push(FailedSeed {
+            seed,
+            law: violation.to_string(),
+            faults: outcome.counts.injected.len(),
+            needed: needed.map(|needed| needed.len()),
+            again,
+        });
     }
-    let json = json!({
-        "seeds": outcomes.len(),
-        "simulated_s": simulated_s,
-        "wall_s": wall_s,
-        "events": total(|outcome| outcome.counts.events),
-        "elections": elections,
-        "acknowledged": acknowledged,
-        "jobs": jobs,
-        "faults": faults,
-        "reached": reached,
-        "violations": violations,
-    });
-    out.print(&json, || {
-        let seeds = count(outcomes.len(), "seed");
-        let simulated = format!("{seeds}, {simulated_s} s simulated in {wall_s:.1} s");
-        let list = |counts: &BTreeMap<&str, u64>| {
-            counts.iter().map(|(kind, times)| format!("{kind} {times}")).collect::<Vec<_>>().join(", ")
-        };
-        let verdict = if lines.is_empty() { "no invariant was broken".to_owned() } else { lines.join("\n") };
-        format!(
-            "{simulated}: {elections} elections, {acknowledged} requests acknowledged, {jobs} jobs\n\
-             faults: {}\nreached: {}\n{verdict}",
-            list(&faults),
-            list(&reached)
-        )
-    })?;
-    failure.map_or(Ok(()), |why| Err(why.into()))
+    let lines = Vec::from_iter(violations.iter().map(|FailedSeed { seed, law, .. }| format!("seed {seed}: {law}")));
+    let failed = violations.first().map(|first| format!("{}; again: {}", lines[0], first.again));
+    let seeds = count(outcomes.len(), "seed");
+    let simulated = format!("{seeds}, {simulated_s} s simulated in {wall_s:.1} s");
+    let list = |counts: &BTreeMap<&str, u64>| {
+        counts.iter().map(|(kind, times)| format!("{kind} {times}")).collect::<Vec<_>>().join(", ")
+    };
+    let verdict = if lines.is_empty() { "no invariant was broken".to_owned() } else { lines.join("\n") };
+    let text = format!(
+        "{simulated}: {elections} elections, {acknowledged} requests acknowledged, {jobs} jobs\n\
+         faults: {}\nreached: {}\n{verdict}",
+        list(&faults),
+        list(&reached)
+    );
+    let events = total(|outcome| outcome.counts.events);
+    let report = SwarmReport {
+        seeds: outcomes.len(),
+        simulated_s,
+        wall_s,
+        events,
+        elections,
+        acknowledged,
+        jobs,
+        faults,
+        reached,
+        violations,
+    };
+    Ok(Outcome { failed, ..Outcome::new(&report, text) })
 }
 
 fn again(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {

@@ -4,7 +4,7 @@
 use std::{io::Write as _, path::Path};
 
 use anyhow::Context as _;
-use raftdeck_admin::{failure::Failure, out::Out};
+use raftdeck_admin::{command::Outcome, failure::Failure};
 use raftdeck_raft::Index;
 use raftdeck_replica::storage::{
     Directory, Files, MARK, acknowledged_in_mark,
@@ -20,11 +20,11 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupSource},
 };
 use raftdeck_text::{count, now_ms};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::backups::{
     backup::{gaps, new_draft},
-    salvage::{IDS_SHOWN, loss_lines},
+    salvage::{GroupReport, IDS_SHOWN, LossReport, loss_lines},
 };
 
 /// The node writes this file beside data that comes from release 0.2.0.
@@ -67,11 +67,33 @@ impl Export {
 
 /// What was read of one group, as JSON and as text.
 struct GroupExport {
-    json: Value,
+    report: GroupReport<ExportedGroup>,
     text: String,
 }
 
-pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct ExportReport<'a> {
+    node: &'a str,
+    set_aside: Vec<GroupReport<ExportedGroup>>,
+    file: Option<&'a Path>,
+}
+
+#[derive(Serialize)]
+struct ExportedGroup {
+    group: u64,
+    last: u64,
+    term: u64,
+    generation: u32,
+    jobs: u64,
+    live_jobs: usize,
+    #[serde(flatten)]
+    losses: LossReport,
+    /// The last entry that the node had acknowledged, if the export ends before it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    acknowledged: Option<u64>,
+}
+
+pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure> {
     let Export { file, name, directories, .. } = export;
     let mut file = file.clone();
     if directories[0].size(PER_GROUP_MARKER)?.is_some() {
@@ -89,7 +111,7 @@ pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), F
             }
             nothing => {
                 rows.extend(nothing.err().map(|why| GroupExport {
-                    json: json!({ "group": group.0, "error": why.to_string() }),
+                    report: GroupReport::Failed { group: group.0, error: why.to_string() },
                     text: format!("group {}: cannot be read: {why}", group.0),
                 }));
                 copy.clear();
@@ -111,19 +133,16 @@ pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), F
         draft.as_file().sync_all()?;
         draft.persist_noclobber(to).with_context(|| to.display().to_string())?;
     }
-    let json = json!({ "node": name, "set_aside": Vec::from_iter(rows.iter().map(|row| &row.json)), "file": written });
-    out.print(&json, || {
-        let mut text = Vec::from_iter(rows.iter().map(|row| row.text.clone()));
-        text.push(match written {
-            Some(to) => format!("{}: `raftdeck restore` makes a cluster of it{}", to.display(), left_out(&headers)),
-            None if has_data => {
-                "--to FILE writes them to a backup; --group N continues a group without a quorum from them".into()
-            }
-            None => format!("{name} has set aside no entries that can be read"),
-        });
-        text.join("\n")
-    })?;
-    if to.is_some() && !has_data { Err("no backup was written".into()) } else { Ok(()) }
+    let (set_aside, mut text): (Vec<_>, Vec<_>) = rows.into_iter().map(|row| (row.report, row.text)).unzip();
+    text.push(match written {
+        Some(to) => format!("{}: `raftdeck restore` makes a cluster of it{}", to.display(), left_out(&headers)),
+        None if has_data => {
+            "--to FILE writes them to a backup; --group N continues a group without a quorum from them".into()
+        }
+        None => format!("{name} has set aside no entries that can be read"),
+    });
+    let failed = (to.is_some() && !has_data).then(|| "no backup was written".to_owned());
+    Ok(Outcome { failed, ..Outcome::new(&ExportReport { node: name, set_aside, file: written }, text.join("\n")) })
 }
 
 /// Also takes the settings of the log into `file`, because a restored cluster follows the file in its backup.
@@ -153,12 +172,6 @@ fn describe(
     }
     let generation = state.placement.origin().generation;
     let live_jobs = state.jobs.live_count();
-    let mut json = json!({
-        "group": group.0, "last": end.index.0, "term": end.term.0, "generation": generation,
-        "jobs": header.jobs, "live_jobs": live_jobs,
-        "corrupt_jobs": Vec::from_iter(losses.jobs.iter().map(|job| job.0)),
-        "unnamed_jobs": losses.unnamed_jobs, "corrupt_tables": losses.tables,
-    });
     let mut lines = vec![format!(
         "group {}: up to index {} of term {}, generation {generation}; {} jobs, {live_jobs} unfinished",
         group.0, end.index.0, end.term.0, header.jobs
@@ -170,11 +183,21 @@ fn describe(
             export.name
         ));
     }
-    if let Some(acknowledged) = export.acknowledged(group).filter(|last| *last > end.index) {
-        json["acknowledged"] = acknowledged.0.into();
-        lines.push(format!("INCOMPLETE: {} had acknowledged entries up to index {}", export.name, acknowledged.0));
+    let acknowledged = export.acknowledged(group).filter(|last| *last > end.index).map(|last| last.0);
+    if let Some(acknowledged) = acknowledged {
+        lines.push(format!("INCOMPLETE: {} had acknowledged entries up to index {acknowledged}", export.name));
     }
-    Ok(Some((GroupExport { json, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
+    let report = GroupReport::Read(ExportedGroup {
+        group: group.0,
+        last: end.index.0,
+        term: end.term.0,
+        generation,
+        jobs: header.jobs,
+        live_jobs,
+        losses: LossReport::of(&losses),
+        acknowledged,
+    });
+    Ok(Some((GroupExport { report, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
 }
 
 fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
@@ -188,7 +211,7 @@ fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> Backu
 }
 
 fn left_out(headers: &[BackupHeader]) -> String {
-    match gaps(headers).0.iter().filter(|gap| gap["left_out"] == true).count() {
+    match gaps(headers).0.iter().filter(|gap| gap.left_out).count() {
         0 => String::new(),
         empty => format!(", with {}", count(empty, "empty group")),
     }

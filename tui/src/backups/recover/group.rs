@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raftdeck_admin::{
     caller::Caller,
+    command::Outcome,
     connect::{
         CALL_TIMEOUT, Target, one_node,
         poll::{self, Seen},
@@ -24,12 +25,12 @@ use raftdeck_shared::{
     wire::{GroupStatus, NodeStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},
 };
 use raftdeck_text::count;
-use serde_json::json;
+use serde::Serialize;
 
 use super::Recover;
 use crate::backups::{
     backup::patiently,
-    salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank},
+    salvage::{CorruptRecords, IDS_SHOWN, has_data, longer_log, loss_lines, rank},
 };
 
 /// A busy node may have the newest log, so it gets more time than for `status`.
@@ -75,18 +76,19 @@ pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Fa
 }
 
 impl Tried {
-    pub(super) fn report(&self, out: &Out) -> Result<(), Failure> {
-        self.0.iter().try_for_each(|(plan, kept)| report(plan, kept, false, out))
+    pub(super) fn report(&self) -> Outcome {
+        Outcome::of_each(self.0.iter().map(|(plan, kept)| Ok(report(plan, kept, false))).collect())
     }
 
-    pub(super) async fn recover(&self, target: &Target, out: &Out) -> Result<(), Failure> {
+    pub(super) async fn recover(&self, target: &Target, out: &Out) -> Result<Outcome, Failure> {
         for (plan, _) in &self.0 {
             let group = plan.request.group;
             let halted = |why: Failure| format!("{}; group {group} may be halted until it is recovered", why.message());
             let kept = execute(target, plan).await.map_err(halted)?;
-            report(plan, &kept, true, out)?;
+            // Report each group at once, because the recovery of the next one may fail.
+            report(plan, &kept, true).print(out)?;
         }
-        Ok(())
+        Ok(Outcome::PRINTED)
     }
 }
 
@@ -276,85 +278,102 @@ async fn until(
     .await
 }
 
-/// Prints what the group continues with, and what may be missing.
-fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<(), Failure> {
-    let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = kept;
+#[derive(Serialize)]
+struct RecoveryReport<'a> {
+    group: u64,
+    node: &'a str,
+    generation: u32,
+    last: u64,
+    lost_members: Vec<&'a str>,
+    recovered: bool,
+    #[serde(flatten)]
+    corrupt: CorruptRecords,
+    passed_over: Option<PassedOver<'a>>,
+    source: &'static str,
+}
+
+#[derive(Serialize)]
+struct PassedOver<'a> {
+    node: &'a str,
+    last: u64,
+}
+
+/// Reports what the group continues with, and what may be missing.
+fn report(plan: &Plan, kept: &RecoverReply, is_done: bool) -> Outcome {
+    let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = kept.clone();
     let Plan { request, name, own, passed_over, other_log, .. } = plan;
     let losses = losses_of(kept);
-    let used_log = other_log.as_ref().filter(|(_, its_last)| its_last == last).map(|(node, _)| node);
+    let used_log = other_log.as_ref().filter(|(_, its_last)| *its_last == last).map(|(node, _)| node);
     let lost = Vec::from_iter(plan.lost.iter().filter(|node| Some(*node) != used_log).map(String::as_str));
     let (group, source) = (request.group, request.source());
     let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
-    let json = json!({
-        "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
-        "recovered": is_done, "corrupt_jobs": corrupt_jobs, "corrupt_ids": corrupt_ids, "corrupt_tables": corrupt_tables,
-        "passed_over": passed_over.as_ref().map(|(node, its)| json!({ "node": node, "last": its.last })),
-        "source": match source {
+    let continues = if is_done { "continues" } else { "would continue" };
+    let up_to = format!(" up to index {last}");
+    let jobs = |its: &GroupStatus| {
+        if holds_jobs { format!(" (about {})", count(its.live_jobs as usize, "unfinished job")) } else { String::new() }
+    };
+    let (with, missing) = match source {
+        RecoverySource::Replica => {
+            let with = match used_log {
+                Some(node) => format!("with its state and the log of {node}{up_to}"),
+                None => format!("with its log{up_to}{}", jobs(own)),
+            };
+            (with, format!("what only {} had", lost.join(", ")))
+        }
+        RecoverySource::SetAside => (format!("with the files that it set aside{up_to}"), "all that came later".into()),
+        RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
+    };
+    let what = if holds_jobs { "jobs, results, schedules and keys" } else { "keys, locks and users" };
+    let mut lines = vec![
+        format!("group {group} {continues} on {name}, {with}"),
+        format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
+        "  job ids and tokens continue far higher; a lost replica that returns sets its data aside".to_owned(),
+    ];
+    if source == RecoverySource::Empty && !is_done {
+        let command = format!("raftdeck recover NODE --set-aside --group {group}");
+        lines.push(format!("  if a node still has *.damaged files of this group, `{command}` keeps their data"));
+    }
+    if own.damaged && source == RecoverySource::Replica {
+        lines.push(format!("  the disk of {name} has lost entries, too"));
+    }
+    let ids_max = if is_done { usize::MAX } else { IDS_SHOWN };
+    lines.extend(loss_lines(&losses, ids_max).iter().map(|line| format!("  {line}")));
+    if let (Some((node, its_last)), None) = (other_log, used_log) {
+        let how = if is_done {
+            format!("`raftdeck recover {node} --set-aside` reads it")
+        } else {
+            format!("to keep it, stop the nodes and run `raftdeck recover {node} --merge` instead")
+        };
+        lines.push(format!("  not used: the log of {node} up to index {its_last}; {how}"));
+    }
+    if has_data(own) && (source != RecoverySource::Replica || !losses.is_empty()) {
+        lines.push(format!("  the replica of {name} is set aside, and replaces older such data of this group"));
+    }
+    if let Some((node, its)) = passed_over {
+        let how = if is_done {
+            format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
+        } else {
+            format!("to use it, name {node} as the node, and give no other source")
+        };
+        lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
+    }
+    lines.extend(is_done.then(|| "  make a new backup now".into()));
+    let report = RecoveryReport {
+        group,
+        node: name,
+        generation: request.generation,
+        last,
+        lost_members: lost,
+        recovered: is_done,
+        corrupt: CorruptRecords { corrupt_jobs, corrupt_ids, corrupt_tables },
+        passed_over: passed_over.as_ref().map(|(node, its)| PassedOver { node, last: its.last }),
+        source: match source {
             RecoverySource::Replica => "replica",
             RecoverySource::SetAside => "set aside",
             RecoverySource::Empty => "empty",
         },
-    });
-    out.print(&json, || {
-        let continues = if is_done { "continues" } else { "would continue" };
-        let up_to = format!(" up to index {last}");
-        let jobs = |its: &GroupStatus| {
-            if holds_jobs {
-                format!(" (about {})", count(its.live_jobs as usize, "unfinished job"))
-            } else {
-                String::new()
-            }
-        };
-        let (with, missing) = match source {
-            RecoverySource::Replica => {
-                let with = match used_log {
-                    Some(node) => format!("with its state and the log of {node}{up_to}"),
-                    None => format!("with its log{up_to}{}", jobs(own)),
-                };
-                (with, format!("what only {} had", lost.join(", ")))
-            }
-            RecoverySource::SetAside => {
-                (format!("with the files that it set aside{up_to}"), "all that came later".into())
-            }
-            RecoverySource::Empty => ("empty".to_owned(), "everything that the group had".into()),
-        };
-        let what = if holds_jobs { "jobs, results, schedules and keys" } else { "keys, locks and users" };
-        let mut lines = vec![
-            format!("group {group} {continues} on {name}, {with}"),
-            format!("  may be missing: {missing} ({what}); a job whose end is missing runs again"),
-            "  job ids and tokens continue far higher; a lost replica that returns sets its data aside".to_owned(),
-        ];
-        if source == RecoverySource::Empty && !is_done {
-            let command = format!("raftdeck recover NODE --set-aside --group {group}");
-            lines.push(format!("  if a node still has *.damaged files of this group, `{command}` keeps their data"));
-        }
-        if own.damaged && source == RecoverySource::Replica {
-            lines.push(format!("  the disk of {name} has lost entries, too"));
-        }
-        let ids_max = if is_done { usize::MAX } else { IDS_SHOWN };
-        lines.extend(loss_lines(&losses, ids_max).iter().map(|line| format!("  {line}")));
-        if let (Some((node, its_last)), None) = (other_log, used_log) {
-            let how = if is_done {
-                format!("`raftdeck recover {node} --set-aside` reads it")
-            } else {
-                format!("to keep it, stop the nodes and run `raftdeck recover {node} --merge` instead")
-            };
-            lines.push(format!("  not used: the log of {node} up to index {its_last}; {how}"));
-        }
-        if has_data(own) && (source != RecoverySource::Replica || !losses.is_empty()) {
-            lines.push(format!("  the replica of {name} is set aside, and replaces older such data of this group"));
-        }
-        if let Some((node, its)) = passed_over {
-            let how = if is_done {
-                format!("`raftdeck recover {node} --set-aside` reads it once {node} has set it aside")
-            } else {
-                format!("to use it, name {node} as the node, and give no other source")
-            };
-            lines.push(format!("  not used: the log of {node} up to index {}{}; {how}", its.last, jobs(its)));
-        }
-        lines.extend(is_done.then(|| "  make a new backup now".into()));
-        lines.join("\n")
-    })
+    };
+    Outcome::new(&report, lines.join("\n"))
 }
 
 fn losses_of(reply: &RecoverReply) -> Losses {

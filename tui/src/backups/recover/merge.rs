@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
-use raftdeck_admin::{failure::Failure, out::Out};
+use raftdeck_admin::{command::Outcome, failure::Failure};
 use raftdeck_replica::storage::{
     Directory, Files, Identity,
     rescue::merge::{GroupOutcome, Merge},
 };
 use raftdeck_shared::cluster::{ClusterFile, NodeEntry};
 use raftdeck_text::count;
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use crate::backups::salvage::{IDS_SHOWN, loss_lines};
+use crate::backups::salvage::{GroupReport, IDS_SHOWN, LossReport, loss_lines};
 
 pub(super) fn open_all(others: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
     if let Some(path) = others.iter().find(|path| !path.is_dir()) {
@@ -20,14 +20,29 @@ pub(super) fn open_all(others: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
     Ok(others.iter().map(|path| Directory::open(path)).collect::<Result<_, _>>()?)
 }
 
+#[derive(Serialize)]
+struct MergeReport<'a> {
+    node: &'a str,
+    merged: Vec<GroupReport<MergedGroup>>,
+}
+
+#[derive(Serialize)]
+struct MergedGroup {
+    group: u64,
+    applied: u64,
+    live_jobs: usize,
+    #[serde(flatten)]
+    losses: LossReport,
+    installed: bool,
+}
+
 /// The node's own directory is the first.
 pub(super) fn run(
     file: &ClusterFile,
     node: &NodeEntry,
     directories: &[Directory],
     accepts_losses: bool,
-    out: &Out,
-) -> Result<(), Failure> {
+) -> Result<Outcome, Failure> {
     let own = &directories[0];
     let directories = &Vec::from_iter(directories.iter().map(|directory| directory as &dyn Files));
     let temp_dir = tempfile::tempdir()?;
@@ -39,41 +54,35 @@ pub(super) fn run(
         .map_err(|error| format!("{name}: {error}"))?;
     own.give_to_owner()?;
 
-    out.print(&json!({ "node": name, "merged": Vec::from_iter(outcomes.iter().map(to_json)) }), || {
-        let mut lines = Vec::from_iter(outcomes.iter().map(line));
-        if outcomes.is_empty() {
-            lines.push(format!("{name} has the state of every group; there is nothing to merge"));
-        } else if outcomes.iter().any(is_installed) {
-            lines.push(format!(
-                "start {name} and the other nodes; if they elect no leader, repeat this for another node"
-            ));
-        }
-        lines.join("\n")
-    })?;
-    if outcomes.iter().any(|outcome| outcome.state.is_err()) {
-        return Err("not every group was merged: name more directories, try another node, or restore a backup".into());
+    let mut lines = Vec::from_iter(outcomes.iter().map(line));
+    if outcomes.is_empty() {
+        lines.push(format!("{name} has the state of every group; there is nothing to merge"));
+    } else if outcomes.iter().any(is_installed) {
+        lines.push(format!("start {name} and the other nodes; if they elect no leader, repeat this for another node"));
     }
-    if !outcomes.iter().all(is_installed) {
-        return Err(
-            "not every group was merged: name more directories, or give up these records with --accept-data-loss"
-                .into(),
-        );
-    }
-    Ok(())
+    let advice = if outcomes.iter().any(|outcome| outcome.state.is_err()) {
+        Some("name more directories, try another node, or restore a backup")
+    } else if !outcomes.iter().all(is_installed) {
+        Some("name more directories, or give up these records with --accept-data-loss")
+    } else {
+        None
+    };
+    let failed = advice.map(|advice| format!("not every group was merged: {advice}"));
+    let report = MergeReport { node: name, merged: outcomes.iter().map(group_report).collect() };
+    Ok(Outcome { failed, ..Outcome::new(&report, lines.join("\n")) })
 }
 
-fn to_json(outcome: &GroupOutcome) -> Value {
+fn group_report(outcome: &GroupOutcome) -> GroupReport<MergedGroup> {
+    let group = outcome.group.0;
     match &outcome.state {
-        Ok(state) => json!({
-            "group": outcome.group.0,
-            "applied": state.applied.0,
-            "live_jobs": state.live_jobs,
-            "corrupt_jobs": Vec::from_iter(state.losses.jobs.iter().map(|job| job.0)),
-            "unnamed_jobs": state.losses.unnamed_jobs,
-            "corrupt_tables": state.losses.tables,
-            "installed": state.is_installed,
+        Ok(state) => GroupReport::Read(MergedGroup {
+            group,
+            applied: state.applied.0,
+            live_jobs: state.live_jobs,
+            losses: LossReport::of(&state.losses),
+            installed: state.is_installed,
         }),
-        Err(error) => json!({ "group": outcome.group.0, "error": error.to_string() }),
+        Err(error) => GroupReport::Failed { group, error: error.to_string() },
     }
 }
 

@@ -13,7 +13,6 @@ use std::{path::PathBuf, sync::Arc};
 use clap::{ArgGroup, Args};
 use futures_util::future::join_all;
 use raftdeck_admin::{
-    caller::{Buffer, Caller},
     command::{ANYBODY, ActionKind, Change, Context, Impact, Outcome, Preview, Roles, Runs, Shown, Statuses},
     connect::{
         Target,
@@ -21,7 +20,6 @@ use raftdeck_admin::{
     },
     failure::Failure,
     launch::{ClusterDirectory, new_cluster_id},
-    out::Out,
 };
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_replica::storage::{
@@ -36,12 +34,12 @@ use raftdeck_shared::{
     ids::GroupId,
 };
 use raftdeck_text::count;
-use serde_json::json;
+use serde::Serialize;
 
 use self::export::Export;
 use super::{
     restore::{blocking, check_founder, check_id, node_of_file},
-    salvage::{IDS_SHOWN, loss_lines},
+    salvage::{CorruptRecords, IDS_SHOWN, loss_lines},
 };
 
 #[derive(Clone, Debug, Args)]
@@ -94,7 +92,7 @@ impl Change for Recover {
         let recovery = find_recovery(context, self).await?;
         // A refusal comes with the report, because the operator needs that to decide.
         if let Some(why) = recovery.refusal(self)? {
-            recovery.report(&context.out)?;
+            recovery.report()?.print(&context.out)?;
             return Err(why.into());
         }
         let report = context.for_preview(async { recovery.report_in_one_line() }).await?.unwrap_or_default();
@@ -118,16 +116,12 @@ impl Change for Recover {
     }
 
     async fn apply(&self, surveyed: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let out = &context.out;
         match &surveyed.recovery {
-            Recovery::Groups(groups) => groups.recover(&context.target()?, out).await?,
-            Recovery::Export(files) => export::run(files, self.to.as_deref(), out)?,
-            Recovery::Merge { file, node, directories } => {
-                merge::run(file, node, directories, self.accept_data_loss, out)?;
-            }
-            Recovery::NewCluster(new) => begin(new, out).await?,
+            Recovery::Groups(groups) => groups.recover(&context.target()?, &context.out).await,
+            Recovery::Export(files) => export::run(files, self.to.as_deref()),
+            Recovery::Merge { file, node, directories } => merge::run(file, node, directories, self.accept_data_loss),
+            Recovery::NewCluster(new) => begin(new).await,
         }
-        Ok(Outcome::PRINTED)
     }
 }
 
@@ -169,22 +163,21 @@ impl Recovery {
         })
     }
 
-    /// Prints what is left, without changing it.
-    fn report(&self, out: &Out) -> Result<(), Failure> {
+    /// Reports what is left, without changing it.
+    fn report(&self) -> Result<Outcome, Failure> {
         match self {
-            Recovery::Groups(groups) => groups.report(out),
-            Recovery::Export(files) => export::run(files, None, out),
+            Recovery::Groups(groups) => Ok(groups.report()),
+            Recovery::Export(files) => export::run(files, None),
             Recovery::Merge { directories, .. } => {
-                out.note(&format!("the files of {} can be merged", count(directories.len(), "node")))
+                let text = format!("the files of {} can be merged", count(directories.len(), "node"));
+                Ok(Outcome { text, json: String::new(), failed: None })
             }
-            Recovery::NewCluster(new) => report(&new.survivor, &new.file, &new.node, None, out),
+            Recovery::NewCluster(new) => Ok(report(&new.survivor, &new.file, &new.node, None)),
         }
     }
 
     fn report_in_one_line(&self) -> Result<String, Failure> {
-        let buffer = Arc::new(Buffer::default());
-        self.report(&Out::new(Caller::Capturing(buffer.clone()), false))?;
-        Ok(Vec::from_iter(buffer.text().lines()).join("; "))
+        Ok(Vec::from_iter(self.report()?.text.lines()).join("; "))
     }
 }
 
@@ -265,7 +258,7 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
     Ok(Recovery::NewCluster(Box::new(new)))
 }
 
-async fn begin(new: &NewCluster, out: &Out) -> Result<(), Failure> {
+async fn begin(new: &NewCluster) -> Result<Outcome, Failure> {
     let NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir } = new;
     let name = node.name.clone();
     let failed = move |error| format!("{name}: {error}");
@@ -280,7 +273,7 @@ async fn begin(new: &NewCluster, out: &Out) -> Result<(), Failure> {
             file.nodes = vec![NodeEntry { joins: false, ..node.clone() }];
         })?;
     }
-    report(survivor, file, node, Some(cluster_id), out)
+    Ok(report(survivor, file, node, Some(cluster_id)))
 }
 
 /// Refuses while another node of the folder runs: the old cluster may be alive.
@@ -296,37 +289,52 @@ async fn check_silent(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> R
     }
 }
 
-/// Prints what the node has, and what is or would be lost.
-fn report(
-    survivor: &Survivor,
-    file: &ClusterFile,
-    node: &NodeEntry,
-    new_cluster: Option<&str>,
-    out: &Out,
-) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct SurvivorReport<'a> {
+    node: &'a str,
+    cluster: &'a str,
+    last: u64,
+    term: u64,
+    committed: u64,
+    lost_entries_up_to: Option<u64>,
+    lost_members: Vec<String>,
+    new_cluster: Option<&'a str>,
+    #[serde(flatten)]
+    corrupt: CorruptRecords,
+}
+
+/// Reports what the node has, and what is or would be lost.
+fn report(survivor: &Survivor, file: &ClusterFile, node: &NodeEntry, new_cluster: Option<&str>) -> Outcome {
     let Survivor { identity, last, last_term, committed, members, damage, losses } = survivor;
     let name = &node.name;
     let known = if members.is_empty() { file.founders().map(|node| node.id).collect() } else { members.clone() };
     let lost: Vec<String> = known.iter().filter(|id| **id != node.id).map(|id| file.name_of(*id)).collect();
-    let json = json!({
-        "node": name, "cluster": identity.cluster_id, "last": last.0, "term": last_term.0, "committed": committed.0,
-        "lost_entries_up_to": damage.map(|damage| damage.until.0), "lost_members": lost, "new_cluster": new_cluster,
-        "corrupt_jobs": losses.job_count(), "corrupt_ids": losses.listed_ids(), "corrupt_tables": losses.tables,
-    });
-    out.print(&json, || {
-        let mut lines = vec![
-            format!("{name}: its log ends at index {last} of term {}", last_term.0),
-            format!("committed, as far as it knows: up to index {committed}; the entries after that are kept, too"),
-            format!("lost members: {}; jobs and results that only they have are lost", lost.join(", ")),
-        ];
-        lines.extend(damage.map(|d| format!("the disk of {name} has lost entries, too: some up to index {}", d.until)));
-        lines.extend(loss_lines(losses, if new_cluster.is_some() { usize::MAX } else { IDS_SHOWN }));
-        if let Some(cluster) = new_cluster {
-            lines.push(format!(
-                "{name} is now the only member of the new cluster {cluster}; `raftdeck add` adds others"
-            ));
-            lines.push("do not start the lost members again: they would continue the old cluster".into());
-        }
-        lines.join("\n")
-    })
+    let mut lines = vec![
+        format!("{name}: its log ends at index {last} of term {}", last_term.0),
+        format!("committed, as far as it knows: up to index {committed}; the entries after that are kept, too"),
+        format!("lost members: {}; jobs and results that only they have are lost", lost.join(", ")),
+    ];
+    lines.extend(damage.map(|d| format!("the disk of {name} has lost entries, too: some up to index {}", d.until)));
+    lines.extend(loss_lines(losses, if new_cluster.is_some() { usize::MAX } else { IDS_SHOWN }));
+    if let Some(cluster) = new_cluster {
+        lines.push(format!("{name} is now the only member of the new cluster {cluster}; `raftdeck add` adds others"));
+        lines.push("do not start the lost members again: they would continue the old cluster".into());
+    }
+    let corrupt = CorruptRecords {
+        corrupt_jobs: losses.job_count(),
+        corrupt_ids: losses.listed_ids(),
+        corrupt_tables: losses.tables.iter().cloned().collect(),
+    };
+    let report = SurvivorReport {
+        node: name,
+        cluster: &identity.cluster_id,
+        last: last.0,
+        term: last_term.0,
+        committed: committed.0,
+        lost_entries_up_to: damage.map(|damage| damage.until.0),
+        lost_members: lost,
+        new_cluster,
+        corrupt,
+    };
+    Outcome::new(&report, lines.join("\n"))
 }

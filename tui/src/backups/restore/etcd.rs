@@ -15,22 +15,27 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupSource},
 };
 use raftdeck_text::count;
-use serde_json::{Value, json};
+use serde::Serialize;
 use tempfile::NamedTempFile;
 
 /// A snapshot does not say how many members its cluster had.
 const NODES: u32 = 3;
 
+#[derive(Serialize)]
 pub(super) struct Converted {
+    #[serde(skip)]
     pub(super) backup: NamedTempFile,
     keys: usize,
     revision: i64,
     leases: usize,
     users: usize,
+    #[serde(skip)]
     bytes: u64,
     /// Without the values that stay on disk.
+    #[serde(skip)]
     memory_bytes: u64,
     /// Those that are only history.
+    #[serde(skip)]
     changes: u64,
 }
 
@@ -68,10 +73,6 @@ pub(super) fn convert(path: &Path) -> anyhow::Result<Option<Converted>> {
 }
 
 impl Converted {
-    pub(super) fn json(&self) -> Value {
-        json!({ "keys": self.keys, "revision": self.revision, "leases": self.leases, "users": self.users })
-    }
-
     pub(super) fn describe(&self) -> String {
         let (keys, leases, users) = (count(self.keys, "key"), count(self.leases, "lease"), count(self.users, "user"));
         format!("{keys} of etcd at revision {}, {leases} and {users}", self.revision)

@@ -7,13 +7,12 @@ use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_text::{clock, count, now_ms, values};
 use serde::Serialize;
-use serde_json::json;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{Load, News, Totals};
 use crate::{
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Shown, Statuses, roles},
-    connect::{CALL_TIMEOUT, Target},
+    connect::CALL_TIMEOUT,
     failure::Failure,
     jobs::text::count_jobs,
     out::Out,
@@ -60,8 +59,24 @@ impl Change for LoadArgs {
     }
 
     async fn apply(&self, (): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.target()?, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        let (target, out) = (context.target()?, &context.out);
+        let mut signals = Signals::of(&target.caller).context("load")?;
+        // Fails at once without a cluster, or if it accepts no jobs.
+        target.client_of_caller()?.members(CALL_TIMEOUT).await?;
+        let mut load = Load::start(Arc::new(target.client()?), self.rate);
+        let until = async {
+            tokio::select! {
+                _ = signals.next() => {}
+                () = async { match self.length { Some(length) => sleep(length).await, None => pending().await } } => {}
+            }
+        };
+        watch(&mut load, until, out).await?;
+        out.note(&format!("no more submits; waiting for {} to end", count(load.open(), "job")))?;
+        tokio::select! {
+            () = load.finish() => {}
+            why = signals.next() => return Err(format!("load: {why}").into()),
+        }
+        Ok(conclude("load", &load))
     }
 }
 
@@ -115,26 +130,6 @@ impl Second {
     }
 }
 
-async fn run(target: &Target, args: &LoadArgs, out: &Out) -> Result<(), Failure> {
-    let mut signals = Signals::of(&target.caller).context("load")?;
-    // Fails at once without a cluster, or if it accepts no jobs.
-    target.client_of_caller()?.members(CALL_TIMEOUT).await?;
-    let mut load = Load::start(Arc::new(target.client()?), args.rate);
-    let until = async {
-        tokio::select! {
-            _ = signals.next() => {}
-            () = async { match args.length { Some(length) => sleep(length).await, None => pending().await } } => {}
-        }
-    };
-    watch(&mut load, until, out).await?;
-    out.note(&format!("no more submits; waiting for {} to end", count(load.open(), "job")))?;
-    tokio::select! {
-        () = load.finish() => {}
-        why = signals.next() => return Err(format!("load: {why}").into()),
-    }
-    conclude("load", &load, out)
-}
-
 /// Prints a line a second until `until` is over.
 async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> Result<(), Failure> {
     let mut until = std::pin::pin!(until);
@@ -154,17 +149,16 @@ async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> R
     }
 }
 
-/// Prints how the jobs of a load have ended. Fails if one was lost or did not end as it was meant to.
-pub fn conclude(command: &str, load: &Load, out: &Out) -> Result<(), Failure> {
+/// Reports how the jobs of a load have ended. The outcome is a failure if a job was lost or did not end as it was meant to.
+pub fn conclude(command: &str, load: &Load) -> Outcome {
     let Totals { submitted, completed, discarded, unanswered, lost, wrong } = load.totals;
-    out.print(&json!(load.totals), || {
-        let open = if unanswered == 0 { String::new() } else { format!(", {unanswered} submits without an answer") };
-        let wrong = if wrong == 0 { String::new() } else { format!(", {wrong} ended in another way") };
-        let submitted = count_jobs(submitted);
-        format!("{command}: {submitted} submitted, {completed} completed, {discarded} discarded (meant to fail){wrong}{open}, lost {lost}")
-    })?;
-    match load.violations.first() {
-        None => Ok(()),
-        Some(first) => Err(format!("{command}: {} of {submitted} jobs: {first}", lost + wrong).into()),
-    }
+    let failed =
+        load.violations.first().map(|first| format!("{command}: {} of {submitted} jobs: {first}", lost + wrong));
+    let open = if unanswered == 0 { String::new() } else { format!(", {unanswered} submits without an answer") };
+    let wrong = if wrong == 0 { String::new() } else { format!(", {wrong} ended in another way") };
+    let submitted = count_jobs(submitted);
+    let text = format!(
+        "{command}: {submitted} submitted, {completed} completed, {discarded} discarded (meant to fail){wrong}{open}, lost {lost}"
+    );
+    Outcome { failed, ..Outcome::new(&load.totals, text) }
 }

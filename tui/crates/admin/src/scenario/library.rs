@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use raftdeck_scenario::{lesson::Lesson, statement::Scenario};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::failure::Failure;
 
@@ -52,6 +52,16 @@ pub struct Entry {
     pub lesson: Lesson,
 }
 
+#[derive(Serialize)]
+struct LessonReport<'a> {
+    number: usize,
+    name: &'a str,
+    title: &'a str,
+    minutes: usize,
+    runs_on: &'static str,
+    steps: Vec<&'a String>,
+}
+
 impl Entry {
     fn new(number: usize, name: &str, text: String) -> Result<Entry, Failure> {
         let scenario = Scenario::parse(&text).map_err(|error| format!("{name}: {error}"))?;
@@ -79,15 +89,15 @@ impl Entry {
         self.scenario.check_simulated().is_err()
     }
 
-    pub fn to_json(&self) -> Value {
-        json!({
-            "number": self.number,
-            "name": self.name,
-            "title": self.lesson.title,
-            "minutes": self.lesson.minutes(),
-            "runs_on": self.runs_on(),
-            "steps": self.lesson.steps.iter().map(|step| &step.name).collect::<Vec<_>>(),
-        })
+    pub fn report(&self) -> impl Serialize {
+        LessonReport {
+            number: self.number,
+            name: &self.name,
+            title: &self.lesson.title,
+            minutes: self.lesson.minutes(),
+            runs_on: self.runs_on(),
+            steps: self.lesson.steps.iter().map(|step| &step.name).collect(),
+        }
     }
 }
 
