@@ -496,6 +496,7 @@ impl Model for Bounds {
             Property::<Bounds>::always("messages confirm only what is on disk", |_, w| holds(w, Invariant::Durable)),
             Property::<Bounds>::always("majorities share a node", |_, w| holds(w, Invariant::Majorities)),
             Property::<Bounds>::always("reads miss no committed entry", |_, w| holds(w, Invariant::Read)),
+            Property::<Bounds>::always("no message is refused", |_, w| holds(w, Invariant::Refused)),
             Property::<Bounds>::always("the assertions of the core hold", |_, w| holds(w, Invariant::Assertion)),
         ];
         properties.extend(self.reached.iter().map(|reached| match reached {
