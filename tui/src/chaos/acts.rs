@@ -249,7 +249,7 @@ fn gap(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Option<String> 
         if group.state != State::Ok || !group.network.voters.outgoing.is_empty() {
             return Some(format!(
                 "group {id} is not whole: {}",
-                raftdeck_admin::groups::rows::state(&|id| snapshot.name(id), group)
+                raftdeck_admin::groups::list::state(&|id| snapshot.name(id), group)
             ));
         }
         let commit = *commits.entry(id).or_insert(group.commit);

@@ -14,7 +14,7 @@ use raftdeck_admin::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, verbs::Verbs},
     connect::Target,
     failure::{Failure, print_to_stderr},
-    list::{Table, row::Row},
+    list::{Columns, Row, column, table},
     out::Out,
     scenario::{
         library::{self, Entry},
@@ -75,17 +75,13 @@ const SIZE: (u16, u16) = (80, 24);
 /// How long a slow reader stops before a step.
 const READING: Duration = Duration::from_secs(30);
 
-const TABLE: Table<5> = Table {
-    columns: [
-        ("NUMBER", "number"),
-        ("LESSON", "name"),
-        ("TITLE", "title"),
-        ("MINUTES", "minutes"),
-        ("RUNS ON", "runs_on"),
-    ],
-    short: None,
-    optional: &[4, 0, 3],
-};
+const TABLE: Columns = &[
+    column("number", 2),
+    column("name", 0).titled("LESSON"),
+    column("title", 0),
+    column("minutes", 1),
+    column("runs_on", 3).titled("RUNS ON"),
+];
 
 async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let chosen = match (&args.from, &args.name) {
@@ -153,7 +149,7 @@ fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
     out.print(&Vec::from_iter(lessons.iter().map(Entry::to_json)), || {
         // The sections are parts of one table, so that their columns line up.
         let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
-        let table = TABLE.text(out.columns, &rows);
+        let table = table(TABLE, out.columns, &rows);
         let mut table = table.lines();
         let mut lines = Vec::from_iter(table.next());
         for section in &sections {

@@ -11,7 +11,7 @@ use raftdeck_admin::{
     },
     connect::Target,
     failure::Failure,
-    list::{Table, row::Row},
+    list::{Columns, Row, column, table},
     out::Out,
     scenario::{
         library, play,
@@ -99,7 +99,7 @@ impl Change for WithConsole<RunScenario> {
     }
 }
 
-const TABLE: Table<2> = Table { columns: [("SCENARIO", "name"), ("RUNS ON", "runs_on")], short: None, optional: &[1] };
+const TABLE: Columns = &[column("name", 0).titled("SCENARIO"), column("runs_on", 1).titled("RUNS ON")];
 
 #[derive(serde::Serialize)]
 struct Listed {
@@ -128,7 +128,7 @@ fn list(out: &Out) -> Result<(), Failure> {
             .iter()
             .map(|scenario| Row::default().name("name", scenario.name).field("runs_on", scenario.runs_on))
             .collect();
-        format!("{}\n\nRun one with: raftdeck scenario NAME, or: raftdeck sim NAME", TABLE.text(out.columns, &rows))
+        format!("{}\n\nRun one with: raftdeck scenario NAME, or: raftdeck sim NAME", table(TABLE, out.columns, &rows))
     })
 }
 

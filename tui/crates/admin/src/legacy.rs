@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use raftdeck_shared::wire::FaultEffect;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 /// What `raftdeck keys` prints without a command: the page of the console's bindings.
 pub fn keys_text(page: &str) -> String {
@@ -19,8 +19,15 @@ pub(crate) fn node_binary(env: &dyn Fn(&str) -> Option<OsString>) -> Option<(&'s
 }
 
 /// The effect of a fault, with `readings` also under its old name.
-pub fn measured(effect: FaultEffect) -> Value {
-    let mut measured = json!(effect);
-    measured["stamps"] = effect.readings.into();
-    measured
+#[derive(Debug, Serialize)]
+pub(crate) struct Measured {
+    #[serde(flatten)]
+    effect: FaultEffect,
+    stamps: u64,
+}
+
+impl Measured {
+    pub(crate) fn of(effect: FaultEffect) -> Measured {
+        Measured { effect, stamps: effect.readings }
+    }
 }

@@ -7,7 +7,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use raftdeck_shared::plain::{escaped, without_colours};
-use serde_json::Value;
+use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 const LINES_MAX: usize = 10;
 
@@ -35,12 +35,28 @@ pub fn excerpt(bytes: &[u8], indent: usize, all: &str) -> String {
     lines.join(&format!("\n{}", " ".repeat(indent)))
 }
 
-/// Adds bytes to a JSON object: as the text `field`, or else in base64 as `FIELD_base64`.
-pub fn add_bytes(object: &mut Value, field: &str, bytes: Option<&Bytes>) {
-    let text = bytes.map(|bytes| str::from_utf8(bytes));
-    object[field] = text.and_then(Result::ok).into();
-    if let (Some(Err(_)), Some(bytes)) = (text, bytes) {
-        object[format!("{field}_base64")] = BASE64_STANDARD.encode(bytes).into();
+/// Bytes in a JSON object: as text in the field `NAME`, or else in base64 in `NAME_base64`. Use it with `#[serde(flatten)]`.
+#[derive(Debug)]
+pub struct BytesField {
+    name: &'static str,
+    pub bytes: Option<Bytes>,
+}
+
+impl BytesField {
+    pub fn new(name: &'static str, bytes: Option<&Bytes>) -> BytesField {
+        BytesField { name, bytes: bytes.cloned() }
+    }
+}
+
+impl Serialize for BytesField {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let text = self.bytes.as_deref().and_then(|bytes| str::from_utf8(bytes).ok());
+        let mut object = serializer.serialize_map(None)?;
+        object.serialize_entry(self.name, &text)?;
+        if let (None, Some(bytes)) = (text, &self.bytes) {
+            object.serialize_entry(&format!("{}_base64", self.name), &BASE64_STANDARD.encode(bytes))?;
+        }
+        object.end()
     }
 }
 
@@ -77,8 +93,7 @@ mod tests {
         let rest = excerpt(&[0x80; 2 * BYTES_MAX], 0, "x");
         let left = "... 512 of 1024 bytes omitted; to get all: x > FILE";
         assert_eq!(rest, [r"\x80".repeat(BYTES_MAX), left.to_owned()].join("\n"));
-        let mut json = serde_json::json!({});
-        add_bytes(&mut json, "a", Some(&Bytes::from_static(b"\xff\x00")));
+        let json = serde_json::json!(BytesField::new("a", Some(&Bytes::from_static(b"\xff\x00"))));
         assert_eq!(json.to_string(), r#"{"a":null,"a_base64":"/wA="}"#);
     }
 }

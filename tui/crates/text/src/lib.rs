@@ -9,7 +9,7 @@ pub mod values;
 pub mod zone;
 
 pub use self::{
-    excerpt::{add_bytes, excerpt},
+    excerpt::{BytesField, excerpt},
     values::{
         clock, count, day, duration, format_duration, host, ms, now_ms, offset_ms, percent_ppm, shell_line, shell_path,
         short_ms, span_ms,

@@ -7,10 +7,10 @@ use raftdeck_shared::{
     ids::NodeId,
     moment,
     plain::plain,
-    wire::{SearchAuditRequest, observation::What},
+    wire::{BulkAction, SearchAuditRequest, ShareChange, observation::What, operator_request::Request},
 };
 use raftdeck_text::{clock, day, duration, ms, now_ms};
-use serde_json::json;
+use serde::Serialize;
 
 use super::rows;
 use crate::{
@@ -85,12 +85,37 @@ impl Execute for Audit {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.target()?, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        run(&context.target()?, self, &context.out).await
     }
 }
 
-async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
+/// One line of `--json`.
+#[derive(Serialize)]
+struct Line<'a> {
+    at_ms: u64,
+    node: String,
+    principal: &'a str,
+    from: &'a str,
+    text: &'a str,
+    request: Asked<'a>,
+    arguments: &'a [String],
+    outcome: &'a str,
+    detail: &'a str,
+    id: &'a str,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Asked<'a> {
+    Bulk(&'a BulkAction),
+    ConfigChange(&'a str),
+    Share(&'a ShareChange),
+    LocalCommand(&'a str),
+    #[serde(untagged)]
+    Other(&'a Request),
+}
+
+async fn run(target: &Target, args: &Audit, out: &Out) -> Result<Outcome, Failure> {
     let snapshot = target.snapshot().await?;
     // A program that exports the log must get all of it.
     let search = &SearchAuditRequest { with_applications: args.all || (out.json && !args.hides_keys), ..args.search() };
@@ -102,6 +127,7 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
     if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
         target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));
     }
+    let mut lines = Vec::new();
     for request in &mut page.requests {
         if let Some(What::Operator(asked)) = &mut request.what
             && args.hides_keys
@@ -110,22 +136,29 @@ async fn run(target: &Target, args: &Audit, out: &Out) -> Result<(), Failure> {
         }
         let text = plain(&describe(request, &|node| snapshot.name(node)).unwrap_or_default());
         let Some(operator) = audit::request(request) else { continue };
-        let typed = match (&operator.bulk, &operator.request) {
-            (Some(bulk), _) => json!({ "bulk": bulk }),
-            (None, Some(typed)) => json!(typed),
-            (None, None) if !operator.config_change.is_empty() => json!({ "config_change": operator.config_change }),
-            (None, None) if let Some(share) = &operator.share => json!({ "share": share }),
-            (None, None) => json!({ "local_command": operator.local_command }),
+        let asked = match (&operator.bulk, &operator.request) {
+            (Some(bulk), _) => Asked::Bulk(bulk),
+            (None, Some(other)) => Asked::Other(other),
+            (None, None) if !operator.config_change.is_empty() => Asked::ConfigChange(&operator.config_change),
+            (None, None) if let Some(share) = &operator.share => Asked::Share(share),
+            (None, None) => Asked::LocalCommand(&operator.local_command),
         };
-        let json = json!({
-            "at_ms": request.at_ms, "node": snapshot.name(NodeId(request.node)), "principal": operator.principal,
-            "from": operator.from, "text": text, "request": typed, "arguments": operator.arguments,
-            "outcome": operator.outcome, "detail": operator.detail, "id": operator.id,
-        });
-        out.print(&json, || format!("{} {}  {text}", day(request.at_ms), clock(request.at_ms)))?;
+        let line = Line {
+            at_ms: request.at_ms,
+            node: snapshot.name(NodeId(request.node)),
+            principal: &operator.principal,
+            from: &operator.from,
+            text: &text,
+            request: asked,
+            arguments: &operator.arguments,
+            outcome: &operator.outcome,
+            detail: &operator.detail,
+            id: &operator.id,
+        };
+        lines.push(Ok(Outcome::new(&line, format!("{} {}  {text}", day(request.at_ms), clock(request.at_ms)))));
     }
-    match missing.is_empty() {
-        true => Ok(()),
-        false => Err(format!("the list is incomplete: cannot reach {}", missing.join(", ")).into()),
+    if !missing.is_empty() {
+        lines.push(Err(format!("the list is incomplete: cannot reach {}", missing.join(", "))));
     }
+    Ok(Outcome::of_each(lines))
 }

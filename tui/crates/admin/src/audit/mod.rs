@@ -1,4 +1,5 @@
 //! The audit log, which records the requests of operators.
 
+pub mod backups;
 pub mod list;
 pub mod rows;

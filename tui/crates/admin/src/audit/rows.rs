@@ -12,14 +12,11 @@ use serde::Serialize;
 use crate::{
     connect::one_node,
     failure::Failure,
-    list::{
-        reader::{Missing, Partial, Reader},
-        row::{Row, Value},
-        table::Columns,
-    },
+    list::{Columns, Missing, Partial, Reader, Row, Value, column},
 };
 
-pub const COLUMNS: Columns = &[("age", 0), ("at", 2), ("node", 3), ("user", 1), ("from", 4), ("request", 0)];
+pub const COLUMNS: Columns =
+    &[column("age", 0), column("at", 2), column("node", 3), column("user", 1), column("from", 4), column("request", 0)];
 
 pub const REQUESTS_MAX: u32 = 500;
 
@@ -33,9 +30,7 @@ const BACKUP_MS: u64 = 2_000;
 pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Partial<AuditReply>, Failure> {
     let snapshot = reader.snapshot().await?;
     let (reached, silent): (Vec<_>, Vec<_>) = snapshot.present().partition(|node| node.answers());
-    let mut missing = Vec::from_iter(
-        silent.iter().map(|node| Missing { source: node.name.clone(), why: "it does not answer".to_owned() }),
-    );
+    let mut missing = Vec::from_iter(silent.iter().map(|node| Missing::new(&node.name, "it does not answer")));
     let calls = Vec::from_iter(
         reached.iter().map(|node| reader.admin_status((&node.api, None), search.clone(), one_node::search_audit)),
     );

@@ -77,11 +77,10 @@ impl Change for Client {
         let cluster = connect(context, &place);
         let ca = CertificateAuthority::open(&place.directory)?;
         ca.sign_client(&place.file.cluster_id, name, self.role, DAY * self.days)?;
-        place.print_files(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")), &context.out)?;
         if let Some(cluster) = cluster {
             record(context, &cluster).await;
         }
-        place.finish(&context.out)
+        Ok(place.finish(place.written(&["crt", "key"].map(|kind| format!("client.{name}.{kind}")))))
     }
 }
 

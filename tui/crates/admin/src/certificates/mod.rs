@@ -19,7 +19,7 @@ use raftdeck_shared::{
     wire::UsersReply,
 };
 use raftdeck_text::{count, host, nearest::nearest};
-use serde_json::json;
+use serde::Serialize;
 
 use self::rows::{DAYS_MIN, Listed, days, listed, paths};
 use crate::{
@@ -30,7 +30,7 @@ use crate::{
         certificates::{self, CA_LASTS, CERTIFICATE_LASTS, CertificateAuthority, DAY, Needed},
         machines,
     },
-    list::Table,
+    list::{Columns, column, table},
 };
 
 pub use self::client::Client;
@@ -96,22 +96,22 @@ impl Change for Ca {
         Ok(((place.clone(), step.clone()), Preview { note, loses_quorum: true, ..preview }))
     }
 
-    async fn apply(&self, (place, step): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
-        let out = &context.out;
-        match step {
+    async fn apply(&self, (place, step): Self::Plan, _: &Context) -> Result<Outcome, Failure> {
+        let outcome = match step {
             CaStep::Create => {
                 CertificateAuthority::create(&place.directory, DAY * self.days)?;
-                place.print_files(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()], out)?;
+                place.written(&[AUTHORITIES.to_owned(), AUTHORITY_KEY.to_owned()])
             }
             CaStep::TrustOnly(newest) => {
                 CertificateAuthority::trust_only(&place.directory, &newest)?;
-                place.print_files(&[AUTHORITIES.to_owned()], out)?;
-                for why in problems(&place.directory, &place.file)?.iter().filter_map(|(_, why)| why.as_ref()) {
-                    out.note(why)?;
+                let mut outcome = place.written(&[AUTHORITIES.to_owned()]);
+                for why in problems(&place.directory, &place.file)?.into_iter().filter_map(|checked| checked.problem) {
+                    outcome.text += &format!("\n{why}");
                 }
+                outcome
             }
-        }
-        place.finish(out)
+        };
+        Ok(place.finish(outcome))
     }
 }
 
@@ -154,15 +154,14 @@ impl Change for Node {
         Ok(((place.clone(), nodes), preview))
     }
 
-    async fn apply(&self, (place, nodes): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
+    async fn apply(&self, (place, nodes): Self::Plan, _: &Context) -> Result<Outcome, Failure> {
         let ca = CertificateAuthority::open(&place.directory)?;
         let mut made = Vec::new();
         for node in &nodes {
             ca.sign_node(&place.file, node, &self.hosts, DAY * self.days)?;
             made.extend(["crt", "key"].map(|kind| format!("node.{}.{kind}", node.name)));
         }
-        place.print_files(&made, &context.out)?;
-        place.finish(&context.out)
+        Ok(place.finish(place.written(&made)))
     }
 }
 
@@ -194,9 +193,7 @@ impl Change for All {
 
     async fn apply(&self, (place, needed): Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         needed.issue(&place.directory, &place.file)?;
-        list(&place.directory, &context.out)?;
-        refresh_machines(&place.path, &place.file, &context.out)?;
-        Ok(Outcome::PRINTED)
+        Ok(place.refresh_machines(list(&place.directory, &context.out)?))
     }
 }
 
@@ -227,11 +224,10 @@ impl Change for Renew {
     async fn apply(&self, place: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let cluster = client::connect(context, &place);
         let made = renew(&place.directory, &place.file, DAY * self.days, &context.out)?;
-        place.print_files(&made, &context.out)?;
         if let Some(cluster) = cluster {
             client::record(context, &cluster).await;
         }
-        place.finish(&context.out)
+        Ok(place.finish(place.written(&made)))
     }
 }
 
@@ -244,8 +240,7 @@ impl Execute for Check {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        check(&place.directory, &place.file, &context.out)?;
-        Ok(Outcome::PRINTED)
+        check(&place.directory, &place.file)
     }
 }
 
@@ -258,8 +253,7 @@ impl Execute for List {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let place = Place::find(&context.cluster_args)?;
-        list(&place.directory, &context.out)?;
-        Ok(Outcome::PRINTED)
+        list(&place.directory, &context.out)
     }
 }
 
@@ -321,32 +315,55 @@ impl Place {
         preview
     }
 
-    fn print_files(&self, made: &[String], out: &Out) -> Result<(), Failure> {
-        out.print(&json!({ "folder": self.directory, "files": made }), || {
-            format!("{}: {}", self.directory.display(), made.join(", "))
-        })
+    fn written(&self, files: &[String]) -> Outcome {
+        let text = format!("{}: {}", self.directory.display(), files.join(", "));
+        Outcome::new(&Written { folder: &self.directory, files }, text)
     }
 
     /// Passes new certificates on to the folders for machines, and says what is left to do.
-    fn finish(&self, out: &Out) -> Result<Outcome, Failure> {
-        refresh_machines(&self.path, &self.file, out)?;
-        if self.file.tls.is_none() {
-            out.note(&format!("to use them, add to {}:\n[tls]\ncertificates = \"{DIRECTORY}\"", self.path.display()))?;
+    fn finish(&self, outcome: Outcome) -> Outcome {
+        let mut outcome = self.refresh_machines(outcome);
+        if self.file.tls.is_none() && outcome.failed.is_none() {
+            outcome.text +=
+                &format!("\nto use them, add to {}:\n[tls]\ncertificates = \"{DIRECTORY}\"", self.path.display());
         }
-        Ok(Outcome::PRINTED)
+        outcome
+    }
+
+    /// Updates the folders for machines, if `init` has made them.
+    fn refresh_machines(&self, mut outcome: Outcome) -> Outcome {
+        let directory = machines::directory(&self.path);
+        if !directory.is_dir() {
+            return outcome;
+        }
+        let how =
+            "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
+        match machines::fill(&self.path, &self.file) {
+            Ok(()) => {
+                outcome.text += &format!("\ncopy the folders in {} to their machines, {how}", directory.display())
+            }
+            Err(why) => outcome.failed = Some(why),
+        }
+        outcome
     }
 }
 
-/// Updates the folders for machines, if `init` has made them.
-fn refresh_machines(path: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
-    let directory = machines::directory(path);
-    if !directory.is_dir() {
-        return Ok(());
-    }
-    machines::fill(path, file)?;
-    let how =
-        "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
-    out.note(&format!("copy the folders in {} to their machines, {how}", directory.display()))
+#[derive(Serialize)]
+struct Written<'a> {
+    folder: &'a Path,
+    files: &'a [String],
+}
+
+#[derive(Serialize)]
+struct Report<'a, T> {
+    folder: &'a Path,
+    certificates: Vec<T>,
+}
+
+#[derive(Serialize)]
+struct Checked {
+    file: String,
+    problem: Option<String>,
 }
 
 /// Returns the name and the role in a certificate, if it is that of a client of this cluster, under its usual file name.
@@ -375,7 +392,7 @@ fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Re
 }
 
 /// The name of each certificate's file, and why it cannot be used.
-fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<String>)>, String> {
+fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String> {
     let test = |path: &Path| {
         let files = Files::beside(path);
         let Identity { cluster, owner } = Certificate::load(&files)?.identity;
@@ -416,7 +433,10 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<(String, Option<
         |path: &Path| if path.ends_with(AUTHORITIES) { test_certificate_authorities(path) } else { test(path) }.err();
     Ok(paths
         .iter()
-        .map(|path| (path.file_name().unwrap_or_default().to_string_lossy().into_owned(), problem(path)))
+        .map(|path| Checked {
+            file: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            problem: problem(path),
+        })
         .collect())
 }
 
@@ -434,33 +454,22 @@ fn verdict(path: &Path) -> String {
     }
 }
 
-fn check(directory: &Path, file: &ClusterFile, out: &Out) -> Result<(), Failure> {
+fn check(directory: &Path, file: &ClusterFile) -> Result<Outcome, Failure> {
     let all = problems(directory, file)?;
-    if all.iter().all(|(name, _)| name == AUTHORITIES) {
+    if all.iter().all(|checked| checked.file == AUTHORITIES) {
         return Err(format!("{} has no certificate of a node or a client", directory.display()).into());
     }
-    let json = Vec::from_iter(all.iter().map(|(file, problem)| json!({ "file": file, "problem": problem })));
-    out.print(&json!({ "folder": directory, "certificates": json }), || {
-        let line = |(file, problem): &(String, Option<String>)| {
-            problem.clone().unwrap_or_else(|| verdict(&directory.join(file)))
-        };
-        Vec::from_iter(all.iter().map(line)).join("\n")
-    })?;
-    match all.iter().filter(|(_, problem)| problem.is_some()).count() {
-        0 => Ok(()),
-        bad => Err(format!("{} cannot be used", count(bad, "certificate")).into()),
-    }
+    let line = |checked: &Checked| checked.problem.clone().unwrap_or_else(|| verdict(&directory.join(&checked.file)));
+    let text = Vec::from_iter(all.iter().map(line)).join("\n");
+    let unusable = all.iter().filter(|checked| checked.problem.is_some()).count();
+    let failed = (unusable > 0).then(|| format!("{} cannot be used", count(unusable, "certificate")));
+    Ok(Outcome { failed, ..Outcome::new(&Report { folder: directory, certificates: all }, text) })
 }
 
-const TABLE: Table<4> = Table {
-    columns: [("FILE", "file"), ("OWNER", "owner"), ("EXPIRES", "expires"), ("DAYS", "days")],
-    short: None,
-    optional: &[2],
-};
+const COLUMNS: Columns = &[column("file", 0), column("owner", 0), column("expires", 1), column("days", 0)];
 
-fn list(directory: &Path, out: &Out) -> Result<(), Failure> {
-    let all = listed(directory)?;
-    out.print(&json!({ "folder": directory, "certificates": all }), || {
-        TABLE.text(out.columns, &Vec::from_iter(all.iter().map(Listed::row)))
-    })
+fn list(directory: &Path, out: &Out) -> Result<Outcome, Failure> {
+    let certificates = listed(directory)?;
+    let text = table(COLUMNS, out.columns, &Vec::from_iter(certificates.iter().map(Listed::row)));
+    Ok(Outcome::new(&Report { folder: directory, certificates }, text))
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use raftdeck_cluster::{
-    diagnosis::{self, Finding, Kind, diagnose},
+    diagnosis::{Finding, Kind, diagnose, serialize_findings},
     health::groups::State,
     snapshot::{Node, Snapshot},
 };
@@ -14,38 +14,33 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{count, now_ms};
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     connect::{InGroup, Target},
     failure::Failure,
     groups,
-    list::{Reader, Table, row},
-    nodes::{self, rows::ms_of},
+    list::{Columns, Reader, Row, column, table},
+    nodes::{self, list::ms_of},
     out::Out,
-    queues::{self, rows::Queue},
+    queues::{self, list::Queue},
 };
 
 /// The last columns to go are those by which a cluster is judged: which node, in which role, and how far it has applied.
-const NODES: Table<12> = Table {
-    columns: [
-        ("NODE", "node"),
-        ("API", "api"),
-        ("PEER", "peer"),
-        ("PID", "pid"),
-        ("ROLE", "role"),
-        ("TERM", "term"),
-        ("LEADER", "leader"),
-        ("LAST", "last"),
-        ("COMMIT", "commit"),
-        ("APPLIED", "applied"),
-        ("FSYNC", "fsync"),
-        ("HASH", "hash"),
-    ],
-    short: None,
-    optional: &[2, 3, 11, 1, 6, 10, 5, 7, 8],
-};
+const NODES: Columns = &[
+    column("node", 0),
+    column("api", 6),
+    column("peer", 9),
+    column("pid", 8),
+    column("role", 0),
+    column("term", 3),
+    column("leader", 5),
+    column("last", 2),
+    column("commit", 1),
+    column("applied", 0),
+    column("fsync", 4),
+    column("hash", 7),
+];
 
 /// Most queues of several groups that are shown.
 const QUEUES_MAX: usize = 200;
@@ -57,7 +52,7 @@ const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Serialize)]
 struct Report {
-    nodes: Vec<Value>,
+    nodes: Vec<nodes::list::Listed>,
     leader: Option<String>,
     term: u64,
     quorum: Quorum,
@@ -70,21 +65,21 @@ struct Report {
     commit_p50_ms: Option<f64>,
     commit_p99_ms: Option<f64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    groups: Vec<Value>,
+    groups: Vec<groups::list::Listed>,
     /// A line for each group that is not ok.
     #[serde(skip)]
     group_lines: Vec<String>,
     #[serde(skip)]
     is_time_stopped: bool,
     #[serde(skip)]
-    node_rows: Vec<row::Row>,
+    node_rows: Vec<Row>,
     /// A line for each node that is draining or dead.
     #[serde(skip)]
     node_lines: Vec<String>,
     /// The nodes that only the cluster file lists.
     #[serde(skip)]
     removed: Vec<String>,
-    #[serde(serialize_with = "as_json")]
+    #[serde(serialize_with = "serialize_findings")]
     problems: Vec<Finding>,
     faults: usize,
     #[serde(serialize_with = "counts_as_json")]
@@ -117,8 +112,7 @@ impl Execute for Status {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&self.group.select(context.target()?).await?, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        run(&self.group.select(context.target()?).await?, context.out.columns).await
     }
 
     fn in_group(&self, group: GroupId) -> Option<Self> {
@@ -126,12 +120,8 @@ impl Execute for Status {
     }
 }
 
-fn as_json<S: serde::Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(diagnosis::to_json(findings))
-}
-
 fn counts_as_json<S: serde::Serializer>(all: &[QueueStatus], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(all.iter().map(queues::rows::counts_json))
+    serializer.collect_seq(all.iter().map(queues::list::Counts::of))
 }
 
 fn report(snapshot: &Snapshot) -> Report {
@@ -148,21 +138,22 @@ fn report(snapshot: &Snapshot) -> Report {
     let has_left = |node: &&Node| snapshot.is_removed(node.id) && !node.answers() && health.first().leader.is_some();
     let (removed, nodes): (Vec<_>, Vec<_>) = snapshot.nodes.iter().partition(has_left);
     let is_learner = |node: &Node| first.zip(node.id).is_some_and(|(group, id)| group.learners.contains(&id.0));
+    let listed: Vec<_> = nodes.iter().map(|node| nodes::list::Listed::of(snapshot, node)).collect();
     Report {
         can_commit: health.can_commit(),
         outages: states.filter(|state| !state.can_commit()).collect(),
         removed: removed.into_iter().map(|node| node.name.clone()).collect(),
-        node_rows: nodes.iter().map(|node| nodes::rows::raft_row(snapshot, node, is_learner(node))).collect(),
+        node_rows: listed.iter().zip(nodes).map(|(listed, node)| listed.raft_row(is_learner(node))).collect(),
         missing_queues: Vec::new(),
         node_lines: node_lines(snapshot),
         is_time_stopped: snapshot
             .statuses()
             .any(|status| status.clock.is_some_and(|clock| clock.speed_at(raftdeck_text::now_ms()) == 0)),
-        groups: all.iter().map(|group| groups::rows::to_json(&name, group)).collect(),
+        groups: all.iter().map(|group| groups::list::Listed::of(&name, group)).collect(),
         group_lines: not_ok
-            .map(|group| format!("\ngroup {}: {}", group.id.0, groups::rows::state(&name, group)))
+            .map(|group| format!("\ngroup {}: {}", group.id.0, groups::list::state(&name, group)))
             .collect(),
-        nodes: nodes.iter().map(|node| nodes::rows::to_json(snapshot, node)).collect(),
+        nodes: listed,
         leader: health.first().leader.map(name),
         term: health.first().term,
         quorum: Quorum { needed: votes.needed(), up: votes.have, ok: votes.is_majority(), voters: votes.of },
@@ -198,7 +189,7 @@ impl Report {
     }
 
     fn text(&self, columns: Option<usize>) -> String {
-        let nodes = NODES.text(columns, &self.node_rows);
+        let nodes = table(NODES, columns, &self.node_rows);
         let leader = match &self.leader {
             Some(leader) => format!("leader {leader} in term {}", self.term),
             None => format!("no leader (term {})", self.term),
@@ -229,7 +220,7 @@ impl Report {
         }
         if !self.queues.is_empty() {
             let all = Vec::from_iter(self.queues.iter().map(|queue| Queue::of_status(queue, None, 0)));
-            words += &format!("\n{}", queues::rows::table(&all, columns));
+            words += &format!("\n{}", queues::list::counts_table(&all, columns));
         }
         words += &self.missing_queues.concat();
         if self.other_queues > 0 {
@@ -259,7 +250,7 @@ async fn gather(target: &Target) -> Result<Snapshot, Failure> {
     Ok(if target.group.is_some() { snapshot.of_selected_group() } else { snapshot })
 }
 
-async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
+async fn run(target: &Target, width: Option<usize>) -> Result<Outcome, Failure> {
     let mut snapshot = gather(target).await?;
     let start = Instant::now();
     let may_elect = |snapshot: &Snapshot| {
@@ -272,26 +263,18 @@ async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
     let problems = diagnose(&snapshot);
     let mut report = Report { problems, ..report(&snapshot) };
     if !report.groups.is_empty() {
-        let all = queues::rows::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?;
+        let all = queues::list::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?;
         report.queues = all.found.iter().take(QUEUES_MAX).map(Queue::sum).collect();
         report.other_queues = all.found.len().saturating_sub(QUEUES_MAX) as u64;
         report.missing_queues = all.missing.iter().map(|missing| format!("\nqueues: {missing}")).collect();
     }
-    out.print(&report, || report.text(out.columns))?;
-    if let Some(outage) = report.outage() {
-        return Err(outage.into());
-    }
-    if let Some(row) = snapshot.unreachable_leader() {
-        return Err(format!(
-            "{} leads, but does not answer at {}: clients that cannot reach it fail",
-            row.name, row.api
-        )
-        .into());
-    }
-    match conflicting_replica(&snapshot) {
-        Some(conflict) => Err(conflict.into()),
-        None => Ok(()),
-    }
+    let failed = report.outage().or_else(|| unreachable_leader(&snapshot)).or_else(|| conflicting_replica(&snapshot));
+    Ok(Outcome { failed, ..Outcome::new(&report, report.text(width)) })
+}
+
+fn unreachable_leader(snapshot: &Snapshot) -> Option<String> {
+    let leader = snapshot.unreachable_leader()?;
+    Some(format!("{} leads, but does not answer at {}: clients that cannot reach it fail", leader.name, leader.api))
 }
 
 /// Describes a replica, of any group, whose data contradicts that of the others.

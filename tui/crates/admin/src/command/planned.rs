@@ -50,7 +50,8 @@ impl Planned<'_> {
         let cluster = context.cluster_name();
         let mut lines = preview.lines(cluster.as_deref(), "now");
         lines.insert(0, format!("dry run: {}", plain(&preview.question)));
-        let mut json = preview.summary.as_ref().map_or_else(|| json!({}), filter::summary_json);
+        let mut json =
+            preview.summary.as_ref().map_or_else(|| json!({}), |summary| json!(filter::Summary::of(summary)));
         json["cluster"] = json!(cluster);
         json["preview"] = json!(preview);
         if let Some(summary) = &preview.summary {

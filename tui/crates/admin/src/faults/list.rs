@@ -1,60 +1,126 @@
 //! `faults`: active and past faults, with their measured effect.
 
 use clap::Args;
-use raftdeck_shared::ids::NodeId;
-use serde_json::json;
-
-use super::rows::Listed;
-use crate::{
-    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::Target,
-    failure::Failure,
-    list::Table,
-    out::Out,
+use raftdeck_cluster::faults::{describe, effect, kind, place};
+use raftdeck_shared::{
+    describe::fault_end,
+    faults,
+    ids::NodeId,
+    plain::plain,
+    wire::{Fault, FaultEffect},
 };
+use raftdeck_text::tone::Tone;
+use serde::Serialize;
 
-const TABLE: Table<5> = Table {
-    columns: [("ID", "id"), ("FAULT", "what"), ("WHERE", "where"), ("LEFT", "ended"), ("EFFECT", "effect")],
-    short: None,
-    optional: &[],
+use crate::{
+    command::{ANYBODY, Roles},
+    failure::Failure,
+    legacy::Measured,
+    list::{Columns, NameOf, ObjectId, Partial, Reader, Resource, Row, column, table},
 };
 
 #[derive(Debug, Args)]
 pub struct Faults {}
 
-impl Execute for Faults {
-    const ROLES: Roles = ANYBODY;
-    const IMPACT: Impact = Impact::ReadOnly;
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        list(&context.target()?, &context.out).await?;
-        Ok(Outcome::PRINTED)
-    }
+#[derive(Debug, Serialize)]
+pub struct Report {
+    faults: Vec<Listed>,
+    unreachable: Vec<String>,
 }
 
-async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
-    let snapshot = target.snapshot().await?;
-    let mut faults = Vec::new();
-    for has_ended in [false, true] {
-        for status in snapshot.statuses() {
-            // A fault of a newer release has no kind that a script could know.
-            let known = if has_ended { &status.ended_faults } else { &status.faults }
-                .iter()
-                .filter(|fault| fault.spec.is_some_and(|spec| spec.fault.is_some()));
-            faults
-                .extend(known.map(|fault| Listed::of(NodeId(status.node), fault, has_ended, &|id| snapshot.name(id))));
+impl Resource for Faults {
+    const ROLES: Roles = ANYBODY;
+    const COLUMNS: Columns = &[
+        column("id", 0),
+        column("what", 0).titled("FAULT"),
+        column("where", 0),
+        column("ended", 0).titled("LEFT"),
+        column("effect", 0),
+    ];
+    type Report = Report;
+
+    async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
+        let snapshot = reader.snapshot().await?;
+        let mut faults = Vec::new();
+        for has_ended in [false, true] {
+            for status in snapshot.statuses() {
+                // A fault of a newer release has no kind that a script could know.
+                let known = if has_ended { &status.ended_faults } else { &status.faults }
+                    .iter()
+                    .filter(|fault| fault.spec.is_some_and(|spec| spec.fault.is_some()));
+                faults.extend(
+                    known.map(|fault| Listed::of(NodeId(status.node), fault, has_ended, &|id| snapshot.name(id))),
+                );
+            }
         }
+        let silent = snapshot.nodes.iter().filter(|row| !row.answers());
+        let unreachable: Vec<String> = silent.map(|node| node.name.clone()).collect();
+        Ok(Partial::complete(Report { faults, unreachable }))
     }
-    let silent = snapshot.nodes.iter().filter(|row| !row.answers());
-    let unreachable: Vec<String> = silent.map(|node| node.name.clone()).collect();
-    out.print(&json!({ "faults": faults, "unreachable": unreachable }), || {
+
+    fn rows(report: &Report) -> Vec<Row> {
         let row = |fault: &Listed| {
             let left = fault.ended.map_or_else(|| format!("{} s", fault.left_ms.div_ceil(1000)), str::to_owned);
             fault.row().field("what", &*fault.what).field("where", &*fault.place).field("ended", left)
         };
-        let rows: Vec<_> = faults.iter().map(row).collect();
-        let table = if rows.is_empty() { "no faults".to_owned() } else { TABLE.text(None, &rows) };
-        let silent = unreachable.iter().map(|node| format!("{node}: not reachable"));
-        std::iter::once(table).chain(silent).collect::<Vec<_>>().join("\n")
-    })
+        report.faults.iter().map(row).collect()
+    }
+
+    fn text(report: &Report, _: Option<usize>) -> String {
+        let rows = Self::rows(report);
+        let mut lines = vec![if rows.is_empty() { "no faults".to_owned() } else { table(Self::COLUMNS, None, &rows) }];
+        lines.extend(report.unreachable.iter().map(|node| format!("{node}: not reachable")));
+        lines.join("\n")
+    }
+}
+
+/// An active or past fault of one node.
+#[derive(Debug, Serialize)]
+pub struct Listed {
+    id: String,
+    node: String,
+    kind: &'static str,
+    what: String,
+    #[serde(rename = "where")]
+    place: String,
+    left_ms: u64,
+    ended: Option<&'static str>,
+    label: String,
+    effect: String,
+    measured: Measured,
+    #[serde(skip)]
+    pub object: ObjectId,
+}
+
+impl Listed {
+    pub fn of(node: NodeId, fault: &Fault, has_ended: bool, name: NameOf<'_>) -> Listed {
+        let measured = fault.effect.unwrap_or_default();
+        Listed {
+            id: format!("{}:{}", name(node), fault.id),
+            node: name(node),
+            kind: kind(fault).map_or("unknown", faults::kind),
+            what: describe(fault),
+            place: kind(fault).map_or_else(|| name(node), |kind| place(&name(node), kind, name)),
+            left_ms: if has_ended { 0 } else { fault.left_ms },
+            ended: has_ended.then(|| fault_end(fault.end())),
+            label: plain(&fault.label),
+            effect: if has_ended && measured == FaultEffect::default() { "nothing".into() } else { effect(fault) },
+            measured: Measured::of(measured),
+            object: ObjectId::Fault { node, number: fault.id },
+        }
+    }
+
+    pub fn row(&self) -> Row {
+        let what = if self.kind == "cut" {
+            format!("link {} is cut", self.place)
+        } else {
+            format!("{}: {}", self.place, self.what)
+        };
+        Row::new(&self.id)
+            .of(self.object.clone())
+            .toned("fault", what, Tone::Bad)
+            .field("id", &*self.id)
+            .field("effect", &*self.effect)
+            .toned("by", &*self.label, Tone::Dim)
+    }
 }

@@ -8,6 +8,5 @@ pub mod heal;
 pub mod kill;
 pub mod link;
 pub mod list;
-pub mod rows;
 pub mod timed;
 pub mod timeout;

@@ -4,4 +4,3 @@ pub mod list;
 pub mod placement;
 pub mod placement_text;
 pub mod placing;
-pub mod rows;

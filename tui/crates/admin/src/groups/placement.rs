@@ -1,20 +1,19 @@
 //! `raftdeck placement`: compares three ways to place many groups on nodes. It needs no cluster.
 
 use raftdeck_placement::{Change, Comparison, compare};
-use serde_json::json;
+use serde::Serialize;
 
 use super::placement_text;
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
     failure::Failure,
-    out::Out,
 };
 
 const COLUMN: usize = 22;
 
 const NOTE: &str = "This is a calculation. Clusters use the table: see `raftdeck groups`.";
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, Serialize)]
 pub struct Placement {
     /// Number of nodes, 1 to 50
     #[arg(long, value_name = "N", default_value_t = 8, allow_negative_numbers = true)]
@@ -34,24 +33,46 @@ impl Execute for Placement {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::ReadOnly;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(self, &context.out)?;
-        Ok(Outcome::PRINTED)
+    async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
+        let Placement { nodes, groups, replicas, zones } = *self;
+        let schemes = compare(nodes, groups, replicas, zones).map_err(|refusal| Failure::Usage(refusal.to_string()))?;
+        let moves = |change: &Change| Moves {
+            moves: change.moves,
+            minimum: change.minimum,
+            imbalance: change.load.imbalance(),
+        };
+        let compared = schemes.each_ref().map(|Comparison { scheme, load, join, leave }| Scheme {
+            name: scheme,
+            replicas: &load.0,
+            imbalance: load.imbalance(),
+            join: moves(join),
+            leave: leave.as_ref().map(moves),
+        });
+        Ok(Outcome::new(&Report { arguments: self, schemes: compared }, text(self, &schemes)))
     }
 }
 
-fn run(args: &Placement, out: &Out) -> Result<(), Failure> {
-    let Placement { nodes, groups, replicas, zones } = *args;
-    let schemes = compare(nodes, groups, replicas, zones).map_err(|refusal| Failure::Usage(refusal.to_string()))?;
-    let change = |c: &Change| json!({"moves": c.moves, "minimum": c.minimum, "imbalance": c.load.imbalance()});
-    let values = schemes.each_ref().map(|Comparison { scheme, load, join, leave }| {
-        json!({
-            "name": scheme, "replicas": load.0, "imbalance": load.imbalance(),
-            "join": change(join), "leave": leave.as_ref().map(change),
-        })
-    });
-    let value = json!({"nodes": nodes, "groups": groups, "replicas": replicas, "zones": zones, "schemes": values});
-    out.print(&value, || text(args, &schemes))
+#[derive(Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    arguments: &'a Placement,
+    schemes: [Scheme<'a>; 3],
+}
+
+#[derive(Serialize)]
+struct Scheme<'a> {
+    name: &'a str,
+    replicas: &'a [usize],
+    imbalance: f64,
+    join: Moves,
+    leave: Option<Moves>,
+}
+
+#[derive(Serialize)]
+struct Moves {
+    moves: usize,
+    minimum: usize,
+    imbalance: f64,
 }
 
 fn text(args: &Placement, schemes: &[Comparison; 3]) -> String {

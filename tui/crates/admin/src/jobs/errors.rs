@@ -1,13 +1,62 @@
-//! The jobs that have failed, in groups by state, handler and the pattern of their error.
+//! `errors`: the jobs that have failed, in groups by state, handler and the pattern of their error.
 
+use clap::Args;
 use raftdeck_jobs::JobState;
-use raftdeck_shared::{query::Query, states, wire::JobGroup};
+use raftdeck_shared::{
+    ids::GroupId,
+    query::Query,
+    states,
+    wire::{JobGroup, ListRequest},
+};
+use serde::Serialize;
 
-use crate::list::{object::ObjectId, row::Row, table::Columns};
-
-pub const COLUMNS: Columns = &[("jobs", 0), ("state", 0), ("handler", 0), ("newest job", 1), ("error", 0)];
+use super::filter::{self, JobFilter, Summary};
+use crate::{
+    command::{Context, Roles, roles},
+    failure::Failure,
+    list::{Columns, Missing, ObjectId, Partial, Reader, Resource, Row, column},
+};
 
 pub const STATES: &[JobState] = &[JobState::Retryable, JobState::Discarded];
+
+#[derive(Debug, Args)]
+pub struct Errors {
+    #[command(flatten)]
+    filter: JobFilter,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Report {
+    #[serde(flatten)]
+    summary: Summary,
+    #[serde(skip)]
+    rows: Vec<Row>,
+}
+
+impl Resource for Errors {
+    const ROLES: Roles = roles::READERS_OF_JOBS;
+    const COLUMNS: Columns =
+        &[column("jobs", 0), column("state", 0), column("handler", 0), column("newest job", 1), column("error", 0)];
+    type Report = Report;
+
+    async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
+        let query = self.filter.request().conditions()?.in_states(STATES);
+        let request = ListRequest { query: query.to_string(), summary: true, ..ListRequest::default() };
+        let reply = filter::search(&reader.client, request, &reader.target.caller).await?;
+        let summary = reply.summary.unwrap_or_default();
+        self.filter.warn_of_mistakes(summary.jobs, &Context::of_target(&reader.target, false)).await;
+        if let others @ 1.. = summary.jobs_beyond(usize::MAX) {
+            reader.target.caller.tell(&format!("{others} more jobs are in smaller groups"));
+        }
+        let rows = summary.groups.iter().filter_map(|group| row(group, &query)).collect();
+        let missing = reply.unavailable_groups.iter().map(|group| Missing::new(&GroupId(*group), "it does not answer"));
+        Ok(Partial { found: Report { summary: Summary::of(&summary), rows }, missing: missing.collect() })
+    }
+
+    fn rows(report: &Report) -> Vec<Row> {
+        report.rows.clone()
+    }
+}
 
 /// The actions of a row affect only the jobs that it counts, so its query includes the filter.
 pub fn row(group: &JobGroup, filter: &Query) -> Option<Row> {

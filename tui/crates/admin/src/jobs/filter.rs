@@ -11,7 +11,7 @@ use raftdeck_shared::{
     wire::{JobGroup, JobSummary, ListReply, ListRequest},
 };
 use raftdeck_text::{ms, values};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::{
     names,
@@ -154,22 +154,46 @@ pub async fn summarize(client: &Client, filter: &JobFilter, context: &Context) -
     let failed = describe_unavailable(&reply);
     let summary = reply.summary.unwrap_or_default();
     filter.warn_of_mistakes(summary.jobs, context).await;
-    Ok(Outcome { failed, ..Outcome::new(&summary_json(&summary), describe_summary(&summary)) })
+    Ok(Outcome { failed, ..Outcome::new(&Summary::of(&summary), describe_summary(&summary)) })
 }
 
-pub fn summary_json(summary: &JobSummary) -> Value {
-    let group = |JobGroup { state, handler, error, jobs, newest, pattern }: &JobGroup| {
-        json!({
-            "jobs": jobs, "state": job_state(*state), "handler": handler, "error": error, "newest": newest, "pattern": pattern,
-        })
-    };
-    json!({
-        "jobs": summary.jobs,
-        "groups": Vec::from_iter(summary.groups.iter().map(group)),
-        "incomplete": summary.incomplete,
-        "other_jobs": summary.jobs_beyond(usize::MAX),
-        "as_of": summary.as_of,
-    })
+#[derive(Debug, Serialize)]
+pub struct Summary {
+    jobs: u64,
+    groups: Vec<SummaryGroup>,
+    incomplete: bool,
+    other_jobs: u64,
+    as_of: String,
+}
+
+#[derive(Debug, Serialize)]
+struct SummaryGroup {
+    jobs: u64,
+    state: &'static str,
+    handler: String,
+    error: String,
+    newest: u64,
+    pattern: String,
+}
+
+impl Summary {
+    pub fn of(summary: &JobSummary) -> Summary {
+        let group = |JobGroup { state, handler, error, jobs, newest, pattern }| SummaryGroup {
+            jobs,
+            state: job_state(state),
+            handler,
+            error,
+            newest,
+            pattern,
+        };
+        Summary {
+            jobs: summary.jobs,
+            groups: summary.groups.iter().cloned().map(group).collect(),
+            incomplete: summary.incomplete,
+            other_jobs: summary.jobs_beyond(usize::MAX),
+            as_of: summary.as_of.clone(),
+        }
+    }
 }
 
 pub fn describe_summary(summary: &JobSummary) -> String {

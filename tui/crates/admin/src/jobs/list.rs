@@ -1,22 +1,39 @@
-//! `raftdeck jobs` lists jobs, and `raftdeck job` shows one.
+//! `raftdeck jobs` lists jobs.
 
 use clap::Args;
-use raftdeck_shared::{ids::JobId, plain::plain, query::error_line, wire};
-use raftdeck_text::{clock, excerpt, now_ms, zone::Zone};
-use serde_json::{Value, json};
+use raftdeck_shared::{
+    plain::plain,
+    query::{Query, error_line},
+    states,
+    wire::{self, Job},
+};
+use raftdeck_text::{clock, now_ms, tone::Tone};
+use serde::Serialize;
 
 use super::{
     filter::{self, JobFilter},
-    rows::{self, in_list, whole},
-    text::{job_details, job_due_ms, job_error, job_output, job_state},
+    text::{job_due_ms, job_state, progress_bar},
 };
 use crate::{
     command::{Context, Execute, Impact, Outcome, Roles, roles},
-    connect::{CALL_TIMEOUT, Target},
     failure::Failure,
-    list::{Table, row::Value::Time},
-    out::Out,
+    list::{Columns, ObjectId, Row, Value, column, table},
 };
+
+const COLUMNS: Columns = &[
+    column("id", 0),
+    column("state", 0),
+    column("queue", 2),
+    column("handler", 0),
+    column("attempt", 3),
+    column("clock", 4).titled("SUBMITTED"),
+    column("ran", 0),
+    column("runs at", 1).titled("DUE (UTC)"),
+    column("error", 0),
+];
+
+/// Longest error in a table, in characters.
+const ERROR_CHARS: usize = 60;
 
 #[derive(Debug, Args)]
 pub struct ListArgs {
@@ -38,182 +55,124 @@ impl Execute for ListArgs {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        list(self, context).await?;
-        Ok(Outcome::PRINTED)
+        let target = context.target()?;
+        let client = target.client_of_caller()?;
+        if self.summary {
+            return filter::summarize(&client, &self.filter, context).await;
+        }
+        let request =
+            wire::ListRequest { before_id: self.before.unwrap_or(0), limit: self.limit, ..self.filter.request() };
+        let reply = filter::search(&client, request, &target.caller).await?;
+        self.filter.warn_of_mistakes(reply.jobs.len() as u64, context).await;
+        // A node of an earlier release does not say where the next page begins.
+        let last = reply.jobs.last().map_or(0, |job| job.id);
+        let next_before = reply.more.then_some(if reply.next_before > 0 { reply.next_before } else { last });
+        let mut text = table(COLUMNS, context.out.columns, &Vec::from_iter(reply.jobs.iter().map(table_row)));
+        if let Some(next) = next_before {
+            text += &format!("\nmore: --before {next}");
+        }
+        let jobs = reply.jobs.iter().map(Listed::of).collect();
+        let report = Report { jobs, applied: reply.applied, more: reply.more, next_before };
+        Ok(Outcome { failed: filter::describe_unavailable(&reply), ..Outcome::new(&report, text) })
     }
 }
 
-#[derive(Debug, Args)]
-pub struct ShowArgs {
-    /// Id of the job
+#[derive(Serialize)]
+struct Report<'a> {
+    jobs: Vec<Listed<'a>>,
+    applied: u64,
+    more: bool,
+    next_before: Option<u64>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Listed<'a> {
     id: u64,
-    /// Print only the payload, unmodified
-    #[arg(long, conflicts_with_all = ["output", "json"])]
-    payload: bool,
-    /// Print only the output, unmodified
-    #[arg(long, conflicts_with = "json")]
-    output: bool,
+    state: &'a str,
+    index: u64,
+    queue: &'a str,
+    handler: &'a str,
+    priority: u32,
+    attempt: u32,
+    max_attempts: u32,
+    submitted_at_ms: u64,
+    run_at_ms: u64,
+    started_at_ms: Option<u64>,
+    ended_at_ms: Option<u64>,
+    finished_at_ms: Option<u64>,
+    error: Option<&'a str>,
 }
 
-impl Execute for ShowArgs {
-    const ROLES: Roles = roles::READERS_OF_JOBS;
-    const IMPACT: Impact = Impact::ReadOnly;
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        show(&context.target()?, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+impl Listed<'_> {
+    pub(super) fn of(job: &Job) -> Listed<'_> {
+        Listed {
+            id: job.id,
+            state: job_state(job.state),
+            index: job.submit_index,
+            queue: &job.queue,
+            handler: &job.handler,
+            priority: job.priority,
+            attempt: job.attempt,
+            max_attempts: job.max_attempts,
+            submitted_at_ms: job.submitted_at_ms,
+            run_at_ms: job.run_at_ms,
+            started_at_ms: job.started_at_ms,
+            ended_at_ms: job.ended_at_ms,
+            finished_at_ms: job.finished_at_ms,
+            error: (!job.error.is_empty()).then_some(&job.error),
+        }
     }
 }
 
-const TABLE: Table<9> = Table {
-    columns: [
-        ("ID", "id"),
-        ("STATE", "state"),
-        ("QUEUE", "queue"),
-        ("HANDLER", "handler"),
-        ("ATTEMPT", "attempt"),
-        ("SUBMITTED", "clock"),
-        ("RAN", "ran"),
-        ("DUE (UTC)", "runs at"),
-        ("ERROR", "error"),
-    ],
-    short: None,
-    optional: &[5, 4, 2, 7],
-};
-
-/// Longest error in a table, in characters.
-const ERROR_CHARS: usize = 60;
-
-/// Width of the column of labels, in cells.
-const LABEL: usize = 9;
-
-/// Describes a job with its history. Long payloads and outputs are cut.
-fn describe(job: &wire::Job) -> String {
-    let wire::Job { id, priority, attempt, max_attempts, submit_index, .. } = job;
-    let (state, handler, queue) = (job_state(job.state), plain(&job.handler), plain(&job.queue));
-    let attempts = format!("attempt {attempt} of {max_attempts}, submitted at index {submit_index}");
-    let mut words = format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");
-    let part = |bytes: &[u8], name: &str| excerpt(bytes, LABEL, &format!("raftdeck job {id} --{name}"));
-    let mut add = |label: &str, text: String| words += &format!("\n{label:LABEL$}{text}");
-    if !job.wait_reason.is_empty() {
-        add("waiting", plain(&job.wait_reason));
-    }
-    if let Some(at_ms) = job_due_ms(job) {
-        add("runs at", Zone::Utc.whole(at_ms, now_ms()));
-    }
-    add("payload", part(&job.payload, "payload"));
-    if let Some(bytes) = job_output(job) {
-        add("output", part(bytes, "output"));
-    }
-    if let Some(token) = job.completed_token {
-        add("token", token.to_string());
-    }
-    job_details(job).into_iter().for_each(|(label, text)| add(label, text));
-    if !job.error.is_empty() {
-        let lines = Vec::from_iter(job.error.trim_end().lines().map(|line| plain(&line.replace('\t', "    "))));
-        add("error", lines.join(&format!("\n{:LABEL$}", "")));
-    }
-    for wire::JobEvent { at_ms, index, attempt, what, note } in &job.history {
-        let note = if note.is_empty() { String::new() } else { format!(": {}", plain(error_line(note))) };
-        words += &format!("\n{}  index {index}  attempt {attempt}  {}{note}", clock(*at_ms), plain(what));
-    }
-    words
+fn table_row(job: &Job) -> Row {
+    row(job, now_ms())
+        .field("clock", clock(job.submitted_at_ms))
+        .field("runs at", job_due_ms(job).map(Value::Time))
+        .field("error", String::from_iter(plain(error_line(&job.error)).chars().take(ERROR_CHARS)))
 }
 
-async fn list(args: &ListArgs, context: &Context) -> Result<(), Failure> {
-    let target = context.target()?;
-    let out = &context.out;
-    let client = target.client_of_caller()?;
-    if args.summary {
-        return filter::summarize(&client, &args.filter, context).await?.print(out);
-    }
-    let request = wire::ListRequest { before_id: args.before.unwrap_or(0), limit: args.limit, ..args.filter.request() };
-    let reply = filter::search(&client, request, &target.caller).await?;
-    args.filter.warn_of_mistakes(reply.jobs.len() as u64, context).await;
-    let jobs: Vec<Value> = reply.jobs.iter().map(in_list).collect();
-    // A node of an earlier release does not say where the next page begins.
-    let last = reply.jobs.last().map_or(0, |job| job.id);
-    let next = reply.more.then_some(if reply.next_before > 0 { reply.next_before } else { last });
-    out.print(&json!({ "jobs": jobs, "applied": reply.applied, "more": reply.more, "next_before": next }), || {
-        let row = |job: &wire::Job| {
-            rows::row(job, now_ms())
-                .field("clock", clock(job.submitted_at_ms))
-                .field("runs at", job_due_ms(job).map(Time))
-                .field("error", String::from_iter(plain(error_line(&job.error)).chars().take(ERROR_CHARS)))
-        };
-        let table = TABLE.text(out.columns, &reply.jobs.iter().map(row).collect::<Vec<_>>());
-        next.map_or(table.clone(), |next| format!("{table}\nmore: --before {next}"))
-    })?;
-    filter::describe_unavailable(&reply).map_or(Ok(()), |groups| Err(groups.into()))
+pub fn row(job: &Job, now_ms: u64) -> Row {
+    let tone = match job_state(job.state) {
+        "running" => Tone::Focus,
+        "completed" => Tone::Good,
+        "retryable" => Tone::Warn,
+        "cancelled" | "discarded" => Tone::Bad,
+        _ => Tone::Plain,
+    };
+    let ran_ms = job.started_at_ms.map(|started_ms| job.ended_at_ms.unwrap_or(now_ms).saturating_sub(started_ms));
+    let similar = Query::default().in_states(states::from_number(job.state).as_slice()).of_handler(&job.handler);
+    Row::new(&job.id)
+        .field("id", job.id)
+        .toned("state", job_state(job.state), tone)
+        .field("queue", &*job.queue)
+        .field("handler", &*job.handler)
+        .field("prio", job.priority)
+        .field("attempt", format!("{}/{}", job.attempt, job.max_attempts))
+        .field("age", Value::Age(job.submitted_at_ms))
+        .toned("submitted", Value::Time(job.submitted_at_ms), Tone::Dim)
+        .field("due", job_due_ms(job).map(Value::Age))
+        .toned("ran", ran_ms.map(Value::Span), tone)
+        .field("worker, error", remarks(job))
+        .of(ObjectId::Job(job.id))
+        .leading_to(similar)
+        .paused(job.state() == wire::JobState::Suspended)
+        .argument("state", Some(job_state(job.state)))
+        .argument("handler", Some(&job.handler))
+        .argument("queue", Some(&job.queue))
+        .argument("worker", Some(&job.worker))
+        .argument("command", Some(format!("job {}", job.id)))
 }
 
-async fn show(target: &Target, args: &ShowArgs, out: &Out) -> Result<(), Failure> {
-    let id = args.id;
-    let reply =
-        target.client_of_caller()?.get(JobId(id), 0, CALL_TIMEOUT).await.map_err(|error| job_error(id, &error))?;
-    let job = reply.job.ok_or_else(|| format!("job {id}: no such job"))?;
-    if args.payload {
-        return out.bytes(&job.payload);
-    }
-    if args.output {
-        let bytes =
-            job_output(&job).ok_or_else(|| format!("job {id} is {}: it has no output", job_state(job.state)))?;
-        return out.bytes(bytes);
-    }
-    out.print(&whole(&job, reply.applied), || describe(&job))
-}
-
-#[cfg(test)]
-mod tests {
-    use raftdeck_jobs::JobState;
-
-    use super::*;
-
-    #[test]
-    fn a_history_that_was_cut_says_so() {
-        let cut = wire::Job { history_dropped: 27, ..wire::Job::default() };
-        assert!(describe(&cut).contains("older events not kept: 27"));
-        assert!(!describe(&wire::Job::default()).contains("not kept"));
-    }
-
-    #[test]
-    fn the_json_of_a_job_is_exact() {
-        let event = wire::JobEvent { at_ms: 5, index: 6, attempt: 1, what: "completed".into(), note: "by n1".into() };
-        let job = wire::Job {
-            id: 17,
-            queue: "default".into(),
-            handler: "echo".into(),
-            priority: 5,
-            state: JobState::Completed.number().into(),
-            attempt: 1,
-            max_attempts: 25,
-            submit_index: 42,
-            submitted_at_ms: 1,
-            started_at_ms: Some(2),
-            ended_at_ms: Some(5),
-            finished_at_ms: Some(5),
-            completed_token: Some(43),
-            payload: bytes::Bytes::from_static(b"h\xffi"),
-            result: bytes::Bytes::from_static(b"hi"),
-            history: vec![event],
-            ..wire::Job::default()
-        };
-        assert_eq!(
-            whole(&job, 50).to_string(),
-            concat!(
-                r#"{"id":17,"state":"completed","index":42,"queue":"default","handler":"echo","priority":5,"#,
-                r#""attempt":1,"max_attempts":25,"submitted_at_ms":1,"run_at_ms":0,"started_at_ms":2,"ended_at_ms":5,"finished_at_ms":5,"#,
-                r#""error":null,"result":"hi","payload":null,"payload_base64":"aP9p","#,
-                r#""completed_token":43,"scheduled_at_ms":null,"weight":null,"expires_at_ms":null,"needs":[],"dependents":[],"#,
-                r#""history":[{"at_ms":5,"index":6,"attempt":1,"what":"completed","note":"by n1"}],"applied":50}"#,
-            )
-        );
-        let waiting =
-            wire::Job { state: JobState::Retryable.number().into(), completed_token: None, error: "no".into(), ..job };
-        let json = whole(&waiting, 50).to_string();
-        assert!(
-            json.contains(r#""error":"no","result":null,"#) && json.contains(r#""completed_token":null"#),
-            "{json}"
-        );
-    }
+/// How far a running job is and its worker, what a job waits for, and the last error.
+fn remarks(job: &Job) -> String {
+    let progress = job.progress.clone().filter(|_| job.token.is_some()).unwrap_or_default();
+    let after = match job_state(job.state) {
+        "blocked" => format!("after {}", job.waits_for.join(", ")),
+        "available" if !job.needs.is_empty() => format!("needs {}", job.needs.join(", ")),
+        "available" if !job.key.is_empty() => format!("key {}", job.key),
+        _ => String::new(),
+    };
+    let latest = progress.log.last().map_or(error_line(&job.error), String::as_str);
+    let parts: [&str; 4] = [&progress_bar(progress.done, progress.total), &job.worker, &after, latest];
+    Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(" ")
 }

@@ -14,9 +14,9 @@ use crate::{
     command::Context,
     connect::Target,
     failure::Failure,
-    list::Reader,
-    queues::{self, limit_rows},
-    workers,
+    list::{Reader, Resource as _},
+    queues::{self, limits},
+    workers::list::Workers,
 };
 
 /// Each name costs a few requests, so only this many names of a query are looked up.
@@ -76,7 +76,7 @@ async fn newest_jobs(reader: &Reader) -> Result<Vec<Job>, Failure> {
 
 /// A queue that has only limits so far counts too.
 async fn queue_names(reader: &Reader) -> Result<Vec<String>, Failure> {
-    let (used, limited) = tokio::try_join!(queues::rows::read(reader, usize::MAX), limit_rows::read(reader))?;
+    let (used, limited) = tokio::try_join!(queues::list::read(reader, usize::MAX), limits::read(reader))?;
     if let Some(missing) = used.missing.first() {
         return Err(missing.into());
     }
@@ -89,7 +89,7 @@ async fn handler_names(reader: &Reader) -> Result<Vec<String>, Failure> {
     let mut names = Vec::from_iter(newest_jobs(reader).await?.into_iter().map(|job| job.handler));
     names.extend(reader.target.file.iter().flat_map(|file| file.handlers.keys().cloned()));
     // A user who is limited to some queues may not list the workers.
-    if let Ok(registered) = workers::rows::read(reader).await {
+    if let Ok(registered) = (Workers {}).read(reader).await {
         names.extend(registered.found.workers.into_iter().flat_map(|worker| worker.handlers));
     }
     Ok(names)
@@ -98,7 +98,7 @@ async fn handler_names(reader: &Reader) -> Result<Vec<String>, Failure> {
 /// Nodes run jobs under their own names, and other workers need not register either.
 async fn worker_names(reader: &Reader) -> Result<Vec<String>, Failure> {
     let (registered, jobs, snapshot) =
-        tokio::try_join!(workers::rows::read(reader), newest_jobs(reader), reader.snapshot())?;
+        tokio::try_join!(Workers {}.read(reader), newest_jobs(reader), reader.snapshot())?;
     let mut names = Vec::from_iter(registered.found.workers.into_iter().map(|worker| worker.name));
     names.extend(jobs.into_iter().map(|job| job.worker).filter(|worker| !worker.is_empty()));
     names.extend(snapshot.present().map(|node| node.name.clone()));

@@ -29,7 +29,7 @@ use raftdeck_shared::{
     query::error_line,
     wire::{Fence, Job, NewJob, Submitted},
 };
-use raftdeck_text::{add_bytes, excerpt, values};
+use raftdeck_text::{BytesField, excerpt, values};
 use serde_json::{Value, json};
 
 use super::{
@@ -196,7 +196,7 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
         return Err(format!("queue {} takes no job: there is no quorum", job.queue).into());
     }
     let queues =
-        queues::rows::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?.found;
+        queues::list::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?.found;
     Ok(queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting()))
 }
 
@@ -379,7 +379,11 @@ fn to_json(job: &Submitted, ended: Option<&Job>, file: Option<String>) -> Value 
     let now = ended.map_or(job.state, |ended| ended.state);
     let mut json = json!({ "id": job.id, "state": job_state(now), "index": job.index });
     if let Some(ended) = ended {
-        add_bytes(&mut json, "result", job_output(ended));
+        if let (Value::Object(json), Value::Object(result)) =
+            (&mut json, json!(BytesField::new("result", job_output(ended))))
+        {
+            json.extend(result);
+        }
         json["error"] = (!ended.error.is_empty()).then_some(ended.error.as_str()).into();
         json["attempt"] = ended.attempt.into();
     }

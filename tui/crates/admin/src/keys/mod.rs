@@ -1,41 +1,34 @@
-//! `raftdeck keys`: reads and watches coordination keys. `services` lists those below `services/`. Each command that
-//! writes has a file of its own.
+//! `raftdeck keys`: reads and watches coordination keys. Each list, and each command that writes, has a file of its own.
 
 pub mod delete;
 pub mod held;
+pub mod leases;
 pub mod lock;
+pub mod locks;
 pub mod put;
 mod range;
 pub mod register;
 pub mod revoke;
 pub mod rows;
+pub mod services;
+pub mod watches;
 
 use clap::Args;
 use raftdeck_shared::{
-    client::{KeyRange, Keys},
+    client::Keys,
     etcd::etcdserverpb::{KeyValue, event::EventType},
     ids::GroupId,
     plain::plain,
 };
-use raftdeck_text::add_bytes;
-use serde_json::{Value, json};
+use raftdeck_text::BytesField;
+use serde::Serialize;
 
 use self::range::Range;
 use crate::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Shown},
-    connect::{InGroup, Target},
+    connect::InGroup,
     failure::Failure,
-    list::{Table, row::Row},
     out::Out,
-};
-
-/// Where services say that they are there: `services/NAME/INSTANCE`.
-const SERVICES: &str = "services/";
-
-const TABLE: Table<3> = Table {
-    columns: [("SERVICE", "service"), ("INSTANCE", "instance"), ("ADDRESS", "address")],
-    short: None,
-    optional: &[],
 };
 
 #[derive(Clone, Debug, Args)]
@@ -52,8 +45,7 @@ impl Execute for Get {
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
         let keys = self.group.select(context.target()?).await?.keys()?;
-        get(&keys, &self.range, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        get(&keys, &self.range, &context.out).await
     }
 
     fn in_group(&self, group: GroupId) -> Option<Self> {
@@ -88,29 +80,54 @@ impl Execute for Watch {
     }
 }
 
-fn to_json(key: &KeyValue) -> Value {
-    let mut json = json!({});
-    add_bytes(&mut json, "key", Some(&key.key));
-    add_bytes(&mut json, "value", Some(&key.value));
-    json["revision"] = key.mod_revision.into();
-    json["version"] = key.version.into();
-    json["lease"] = (key.lease != 0).then(|| format!("{:x}", key.lease)).into();
-    json
+#[derive(Serialize)]
+struct Key {
+    #[serde(flatten)]
+    key: BytesField,
+    #[serde(flatten)]
+    value: BytesField,
+    revision: i64,
+    version: i64,
+    lease: Option<String>,
+    /// Only `keys watch` has this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted: Option<bool>,
 }
 
-async fn get(keys: &Keys, range: &Range, out: &Out) -> Result<(), Failure> {
+impl Key {
+    fn of(key: &KeyValue) -> Key {
+        Key {
+            key: BytesField::new("key", Some(&key.key)),
+            value: BytesField::new("value", Some(&key.value)),
+            revision: key.mod_revision,
+            version: key.version,
+            lease: (key.lease != 0).then(|| format!("{:x}", key.lease)),
+            deleted: None,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Found {
+    keys: Vec<Key>,
+    revision: i64,
+}
+
+async fn get(keys: &Keys, range: &Range, out: &Out) -> Result<Outcome, Failure> {
     let (found, revision) = keys.read_all(range.keys()).await?;
     if found.is_empty() && !range.prefix {
         return Err(format!("there is no key {:?}", range.key).into());
     }
-    let all: Vec<Value> = found.iter().map(to_json).collect();
-    out.print(&json!({ "keys": all, "revision": revision }), || {
-        let line = |key: &KeyValue| match range.prefix {
-            true => format!("{} = {}", text(&key.key), text(&key.value)),
-            false => text(&key.value),
-        };
-        found.iter().map(line).collect::<Vec<_>>().join("\n")
-    })
+    let line = |key: &KeyValue| match range.prefix {
+        true => format!("{} = {}", text(&key.key), text(&key.value)),
+        false => text(&key.value),
+    };
+    let lines = found.iter().map(line).collect::<Vec<_>>().join("\n");
+    // An outcome without text prints nothing, but scripts expect a line even for an empty value.
+    if lines.is_empty() {
+        out.note("")?;
+    }
+    Ok(Outcome::new(&Found { keys: found.iter().map(Key::of).collect(), revision }, lines))
 }
 
 /// Prints changes until it is interrupted. If a node fails, another one continues where it was.
@@ -132,65 +149,13 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: &Out) -> Result<(
             for event in response.events {
                 let is_deleted = event.r#type() == EventType::Delete;
                 let key = event.kv.unwrap_or_default();
-                let mut json = to_json(&key);
-                json["deleted"] = is_deleted.into();
-                out.print(&json, || match is_deleted {
+                out.print(&Key { deleted: Some(is_deleted), ..Key::of(&key) }, || match is_deleted {
                     true => format!("{} {} deleted", key.mod_revision, text(&key.key)),
                     false => format!("{} {} = {}", key.mod_revision, text(&key.key), text(&key.value)),
                 })?;
             }
         }
     }
-}
-
-#[derive(Debug, Args)]
-pub struct Services {
-    #[command(flatten)]
-    group: InGroup,
-}
-
-impl Execute for Services {
-    const ROLES: Roles = ANYBODY;
-    const IMPACT: Impact = Impact::ReadOnly;
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        services(&self.group.select(context.target()?).await?, &context.out).await?;
-        Ok(Outcome::PRINTED)
-    }
-
-    fn in_group(&self, group: GroupId) -> Option<Self> {
-        Some(Services { group: self.group.default_to(group)? })
-    }
-}
-
-#[derive(serde::Serialize)]
-struct Service {
-    service: String,
-    instance: String,
-    address: String,
-}
-
-impl Service {
-    fn row(&self) -> Row {
-        Row::default()
-            .name("service", &self.service)
-            .field("instance", &*self.instance)
-            .field("address", &*self.address)
-    }
-}
-
-/// Lists the services that are there.
-async fn services(target: &Target, out: &Out) -> Result<(), Failure> {
-    let (found, _) = target.keys()?.read_all(KeyRange::prefix(SERVICES)).await?;
-    let service = |key: &KeyValue| {
-        let path = text(&key.key[SERVICES.len()..]);
-        let (service, instance) = path.split_once('/').unwrap_or((&path, ""));
-        Service { service: service.to_owned(), instance: instance.to_owned(), address: text(&key.value) }
-    };
-    let services: Vec<Service> = found.iter().map(service).collect();
-    out.print(&json!({ "services": services }), || {
-        TABLE.text(out.columns, &Vec::from_iter(services.iter().map(Service::row)))
-    })
 }
 
 fn text(bytes: &[u8]) -> String {

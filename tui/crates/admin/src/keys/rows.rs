@@ -1,32 +1,17 @@
-//! Coordination keys, and their locks, leases and watches.
-
-use std::collections::BTreeMap;
+//! The search for keys, locks and leases, and the row of a key.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD as BASE64};
 use raftdeck_shared::{
     ids::GroupId,
     plain::escaped,
-    wire::{FindKeysRequest, KeyRow, KeysSummary, LeaseRow, LockRow},
+    wire::{FindKeysRequest, KeyRow, KeysSummary},
 };
-use raftdeck_text::{cells::clean, tone::Tone};
-use serde::Serialize;
-use serde_json::json;
+use raftdeck_text::cells::clean;
 
 use crate::{
     failure::Failure,
-    list::{
-        object::ObjectId,
-        reader::Reader,
-        row::{Row, Value},
-        table::Columns,
-    },
+    list::{Missing, ObjectId, Reader, Row},
 };
-
-pub const LOCK_COLUMNS: Columns = &[("lock", 0), ("state", 0), ("client", 0), ("token", 0), ("lease", 2), ("left", 1)];
-
-pub const LEASE_COLUMNS: Columns = &[("lease", 0), ("ttl", 1), ("left", 0), ("keys", 0), ("first key", 0)];
-
-pub const WATCH_COLUMNS: Columns = &[("watched", 0), ("watchers", 0), ("by node", 0)];
 
 /// Lets a node search the keys, locks and leases of a group.
 pub async fn find(reader: &Reader, group: Option<GroupId>, message: FindKeysRequest) -> Result<KeysSummary, Failure> {
@@ -37,7 +22,7 @@ pub async fn find(reader: &Reader, group: Option<GroupId>, message: FindKeysRequ
 }
 
 /// A summary may have only the beginning of a key, which names nothing.
-fn key_id(whole: &[u8]) -> Option<ObjectId> {
+pub(super) fn key_id(whole: &[u8]) -> Option<ObjectId> {
     (!whole.is_empty()).then(|| ObjectId::Key(whole.to_vec()))
 }
 
@@ -67,72 +52,10 @@ fn word(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| !text.is_empty() && !text.contains('\0'))
 }
 
-pub fn lock_row(place: &LockRow) -> Row {
-    Row::new(&format!("{} {}", place.lock, place.token))
-        .name("lock", &place.lock)
-        .toned("state", if place.holds { "holds" } else { "waits" }, if place.holds { Tone::Good } else { Tone::Plain })
-        .field("client", &*place.client)
-        .field("token", place.token.unsigned_abs())
-        .field("lease", format!("{:x}", place.lease))
-        .field("left", Value::Span(place.left_s.saturating_mul(1000)))
-        .of(key_id(&place.whole_key))
+pub(super) async fn locks_and_leases(reader: &Reader) -> Result<KeysSummary, Failure> {
+    find(reader, reader.target.group, FindKeysRequest { without_keys: true, ..FindKeysRequest::default() }).await
 }
 
-pub fn lease_row(lease: &LeaseRow) -> Row {
-    let id = format!("{:x}", lease.lease);
-    Row::new(&id)
-        .of(ObjectId::Lease(lease.lease))
-        .name("lease", &id)
-        .field("ttl", Value::Span(lease.ttl_s.unsigned_abs().saturating_mul(1000)))
-        .field("left", Value::Span(lease.left_s.saturating_mul(1000)))
-        .field("keys", lease.key_count)
-        .field("first key", &*lease.first_key)
-}
-
-pub fn lock_json(place: &LockRow) -> serde_json::Value {
-    json!({
-        "lock": place.lock, "holds": place.holds, "client": place.client, "token": place.token,
-        "lease": format!("{:x}", place.lease), "left_s": place.left_s,
-    })
-}
-
-pub fn lease_json(lease: &LeaseRow) -> serde_json::Value {
-    json!({
-        "lease": format!("{:x}", lease.lease), "ttl_s": lease.ttl_s, "left_s": lease.left_s,
-        "keys": lease.key_count, "first_key": lease.first_key,
-    })
-}
-
-/// A range of keys that clients watch. Each node has watches of its own.
-#[derive(Debug, Serialize)]
-pub struct Watched {
-    watched: String,
-    watchers: u64,
-    by_node: BTreeMap<String, u64>,
-}
-
-impl Watched {
-    /// Takes the summary of each node, with its name.
-    pub fn of_all<'a>(summaries: impl IntoIterator<Item = (&'a str, &'a KeysSummary)>) -> Vec<Watched> {
-        let mut spans: BTreeMap<&str, BTreeMap<String, u64>> = BTreeMap::new();
-        for (node, summary) in summaries {
-            for row in &summary.watches {
-                spans.entry(&row.span).or_default().insert(node.to_owned(), row.watchers);
-            }
-        }
-        let all = spans.into_iter().map(|(span, by_node)| Watched {
-            watched: span.to_owned(),
-            watchers: by_node.values().copied().fold(0, u64::saturating_add),
-            by_node,
-        });
-        all.collect()
-    }
-
-    pub fn row(&self) -> Row {
-        let nodes = Vec::from_iter(self.by_node.iter().map(|(node, watchers)| format!("{watchers} on {node}")));
-        Row::new(&self.watched)
-            .name("watched", &self.watched)
-            .field("watchers", self.watchers)
-            .field("by node", nodes.join(", "))
-    }
+pub(super) fn beyond_limit(things: &str, has_more: bool) -> Vec<Missing> {
+    Vec::from_iter(has_more.then(|| Missing::new(&format!("further {things}"), "a node lists only the first ones")))
 }

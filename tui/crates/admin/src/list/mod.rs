@@ -1,12 +1,18 @@
-//! One read model for each kind of object: how it is read, its row, and its JSON.
+//! How a list is declared, read and printed. Each list implements [`Resource`] in the directory of its noun.
 //!
-//! The console and the command line both call these. A read of several groups or nodes returns what it got, and names the rest.
+//! The console and the command line share these declarations. A read of several groups or nodes returns what it got, and names
+//! the rest.
 
 pub mod object;
-pub(crate) mod reader;
+mod reader;
+mod resource;
 pub mod row;
-pub mod sources;
-pub mod table;
+mod table;
 
-pub use self::reader::{Missing, NameOf, Partial, Reader};
-pub use self::table::Table;
+pub use self::{
+    object::ObjectId,
+    reader::{Missing, NameOf, Partial, Reader},
+    resource::{PerGroup, Resource},
+    row::{Row, Value},
+    table::{Column, Columns, column, table},
+};

@@ -15,14 +15,12 @@ use raftdeck_shared::{
     ids::{GroupId, NodeId},
     wire::admin_client::AdminClient,
 };
-use serde_json::Value;
 use tokio::sync::OnceCell;
 use tonic::{Request, Response, Status};
 
 use crate::{
     connect::{CALL_TIMEOUT, Target, one_node::for_group},
     failure::Failure,
-    out::Out,
 };
 
 /// Returns the name of a node.
@@ -42,6 +40,12 @@ pub struct Missing {
     pub why: String,
 }
 
+impl Missing {
+    pub(crate) fn new(source: &impl ToString, why: &str) -> Missing {
+        Missing { source: source.to_string(), why: why.to_owned() }
+    }
+}
+
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the rows of {} are missing: {}", self.source, self.why)
@@ -49,14 +53,12 @@ impl fmt::Display for Missing {
 }
 
 impl<T> Partial<T> {
-    /// Prints what was found. If a part is missing it then fails, so that no script takes the rest for all.
-    pub fn print(&self, out: &Out, mut json: Value, text: impl FnOnce() -> String) -> Result<(), Failure> {
-        if self.missing.is_empty() {
-            return out.print(&json, text);
-        }
-        json["unavailable"] = self.missing.iter().map(|missing| missing.source.clone()).collect();
-        out.print(&json, text)?;
-        Err(Vec::from_iter(self.missing.iter().map(Missing::to_string)).join("; ").into())
+    pub fn complete(found: T) -> Partial<T> {
+        Partial { found, missing: Vec::new() }
+    }
+
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Partial<U> {
+        Partial { found: convert(self.found), missing: self.missing }
     }
 }
 
@@ -134,7 +136,7 @@ impl Reader {
     ) -> Result<Partial<T>, Failure> {
         if self.snapshot.get().is_none_or(|snapshot| leaderless(snapshot).is_empty()) {
             let error = match read(Arc::clone(&self.client), self.timeout).await {
-                Ok(found) => return Ok(Partial { found, missing: Vec::new() }),
+                Ok(found) => return Ok(Partial::complete(found)),
                 Err(error) => error,
             };
             if matches!(error, ClientError::Refused { .. })
@@ -155,10 +157,7 @@ impl Reader {
         let snapshot = self.snapshot().await?;
         let (leaderless, led): (Vec<GroupId>, Vec<GroupId>) =
             GroupSet::all(snapshot.group_count()).iter().partition(|group| leaderless(snapshot).contains(group));
-        let missing = leaderless
-            .iter()
-            .map(|group| Missing { source: group.to_string(), why: "it has no leader".to_owned() })
-            .collect();
+        let missing = leaderless.iter().map(|group| Missing::new(group, "it has no leader")).collect();
         let mut all = Partial { found: T::default(), missing };
         let reads = Vec::from_iter(led.iter().map(|group| read(Arc::new(self.client.in_group(*group)), self.timeout)));
         for (group, reply) in led.iter().zip(join_all(reads).await) {

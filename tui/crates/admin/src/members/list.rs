@@ -9,22 +9,17 @@ use clap::Args;
 use raftdeck_cluster::snapshot::{Snapshot, Status};
 use raftdeck_shared::{
     client::ClientError,
-    ids::{GroupId, NodeId},
+    ids::NodeId,
     plain::plain,
     wire::{self, MemberRole, MembersReply},
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::read::{name, role};
 use crate::{
-    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    connect::{CALL_TIMEOUT, InGroup, Target},
+    command::{ANYBODY, Roles},
     failure::Failure,
-    list::{
-        Table,
-        row::{Row, Value::Text},
-    },
-    out::Out,
+    list::{Columns, Partial, Reader, Resource, Row, Value, column, table},
 };
 
 /// Letters of a storage id that are printed.
@@ -33,40 +28,107 @@ const STORAGE_SHORT: usize = 8;
 /// Without a leader, an election gets this long before the members are printed as they were last known.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The addresses are left out first: `status` has them too.
-const TABLE: Table<9> = Table {
-    columns: [
-        ("NODE", "name"),
-        ("ID", "id"),
-        ("ROLE", "role"),
-        ("API", "api"),
-        ("PEER", "peer"),
-        ("STORAGE", "storage"),
-        ("MATCH", "match"),
-        ("LAG", "lag"),
-        ("NOTE", "note"),
-    ],
-    short: None,
-    optional: &[4, 3, 5, 6, 1],
-};
+#[derive(Clone, Debug, Args)]
+pub struct Members {}
 
-#[derive(Debug, Default, Args)]
-pub struct Members {
-    #[command(flatten)]
-    group: InGroup,
+#[derive(Debug, Serialize)]
+pub struct Report {
+    leader: Option<String>,
+    term: u64,
+    settled: bool,
+    members: Vec<Member>,
 }
 
-impl Execute for Members {
+impl Resource for Members {
     const ROLES: Roles = ANYBODY;
-    const IMPACT: Impact = Impact::ReadOnly;
+    /// The addresses are left out first: `status` has them too.
+    const COLUMNS: Columns = &[
+        column("node", 0),
+        column("id", 1),
+        column("role", 0),
+        column("api", 4),
+        column("peer", 5),
+        column("storage", 3),
+        column("match", 2),
+        column("lag", 0),
+        column("note", 0),
+    ];
+    type Report = Report;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&self.group.select(context.target()?).await?, &context.out).await?;
-        Ok(Outcome::PRINTED)
+    async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
+        let snapshot = reader.snapshot().await?;
+        let timeout = if snapshot.selected_group().leader.is_some() { reader.timeout } else { ELECTION_TIMEOUT };
+        let reply = match (reader.client.members(timeout).await, snapshot.newest()) {
+            (Err(ClientError::NotDone(_) | ClientError::Unknown(_)), Some(status)) => last_known(snapshot, status),
+            (reply, _) => reply?,
+        };
+        let members: Vec<Member> = reply.members.iter().map(|member| Member::of(member, &reply)).collect();
+        let leader = members.iter().find(|member| member.leader).map(|member| member.name.clone());
+        Ok(Partial::complete(Report { leader, term: reply.term, settled: reply.settled, members }))
     }
 
-    fn in_group(&self, group: GroupId) -> Option<Self> {
-        Some(Members { group: self.group.default_to(group)? })
+    fn rows(report: &Report) -> Vec<Row> {
+        report.members.iter().map(Member::row).collect()
+    }
+
+    fn text(report: &Report, width: Option<usize>) -> String {
+        let table = table(Self::COLUMNS, width, &Self::rows(report));
+        let change = if report.settled { "" } else { "; members are changing" };
+        match &report.leader {
+            Some(leader) => format!("{table}\nleader {leader} (term {}){change}", report.term),
+            None => format!("{table}\nno leader (term {}): these are the last known members{change}", report.term),
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct Member {
+    id: u64,
+    name: String,
+    role: &'static str,
+    leader: bool,
+    peer: String,
+    api: String,
+    storage: Option<String>,
+    r#match: u64,
+    lag: u64,
+    heard_ms: Option<u64>,
+    damaged: bool,
+    snapshot: Option<wire::SnapshotProgress>,
+    #[serde(skip)]
+    notes: String,
+}
+
+impl Member {
+    fn of(member: &wire::Member, reply: &MembersReply) -> Member {
+        Member {
+            id: member.node,
+            name: name(member),
+            role: role(member),
+            leader: member.node == reply.leader,
+            peer: plain(&member.peer),
+            api: plain(&member.api),
+            storage: (!member.storage_id.is_empty()).then(|| member.storage_id.chars().take(STORAGE_SHORT).collect()),
+            r#match: member.match_index,
+            lag: reply.last.saturating_sub(member.match_index),
+            heard_ms: member.heard_ms,
+            damaged: member.damaged,
+            snapshot: member.snapshot,
+            notes: notes(member, reply.leader),
+        }
+    }
+
+    fn row(&self) -> Row {
+        Row::new(&self.id)
+            .name("node", &self.name)
+            .field("id", self.id)
+            .field("role", self.role)
+            .field("api", &*self.api)
+            .field("peer", &*self.peer)
+            .field("storage", self.storage.as_deref())
+            .field("match", self.r#match)
+            .field("lag", self.lag)
+            .field("note", Value::Text(self.notes.clone()))
     }
 }
 
@@ -96,61 +158,6 @@ fn last_known(snapshot: &Snapshot, status: &Status) -> MembersReply {
         members: all.map(member).collect(),
         ..MembersReply::default()
     }
-}
-
-async fn run(target: &Target, out: &Out) -> Result<(), Failure> {
-    let snapshot = target.snapshot().await?;
-    let timeout = if snapshot.selected_group().leader.is_some() { CALL_TIMEOUT } else { ELECTION_TIMEOUT };
-    let reply = match (target.client_of_caller()?.members(timeout).await, snapshot.newest()) {
-        (Err(ClientError::NotDone(_) | ClientError::Unknown(_)), Some(status)) => last_known(&snapshot, status),
-        (reply, _) => reply?,
-    };
-    print(&reply, out)
-}
-
-fn print(reply: &MembersReply, out: &Out) -> Result<(), Failure> {
-    let storage = |m: &wire::Member| {
-        (!m.storage_id.is_empty()).then(|| m.storage_id.chars().take(STORAGE_SHORT).collect::<String>())
-    };
-    let member = |m: &wire::Member| {
-        json!({
-            "id": m.node,
-            "name": name(m),
-            "role": role(m),
-            "leader": m.node == reply.leader,
-            "peer": plain(&m.peer),
-            "api": plain(&m.api),
-            "storage": storage(m),
-            "match": m.match_index,
-            "lag": reply.last.saturating_sub(m.match_index),
-            "heard_ms": m.heard_ms,
-            "damaged": m.damaged,
-            "snapshot": m.snapshot.map(|s| json!({ "stored": s.stored, "bytes": s.bytes })),
-        })
-    };
-    let members: Vec<Value> = reply.members.iter().map(member).collect();
-    let leader = reply.members.iter().find(|m| m.node == reply.leader).map(name);
-    let (term, settled) = (reply.term, reply.settled);
-    out.print(&json!({ "leader": leader, "term": term, "settled": settled, "members": members }), || {
-        let row = |member: &wire::Member| {
-            Row::new(&member.node)
-                .name("name", &member.name)
-                .field("id", member.node)
-                .field("role", role(member))
-                .field("api", &*member.api)
-                .field("peer", &*member.peer)
-                .field("storage", storage(member))
-                .field("match", member.match_index)
-                .field("lag", reply.last.saturating_sub(member.match_index))
-                .field("note", Text(notes(member, reply.leader)))
-        };
-        let table = TABLE.text(out.columns, &reply.members.iter().map(row).collect::<Vec<_>>());
-        let change = if settled { "" } else { "; members are changing" };
-        match &leader {
-            Some(leader) => format!("{table}\nleader {leader} (term {term}){change}"),
-            None => format!("{table}\nno leader (term {term}): these are the last known members{change}"),
-        }
-    })
 }
 
 /// A member that the leader has not heard for longer is probably down: it answers every heartbeat.

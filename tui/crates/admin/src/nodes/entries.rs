@@ -1,20 +1,51 @@
-//! The entries of the Raft log of one node. The node decides how much of them a user may see.
+//! `entries`: the Raft log of one node. The node decides how much of it a user may see.
 
+use clap::Args;
 use raftdeck_shared::{
     ids::GroupId,
     wire::{LogRangeReply, LogRangeRequest, LogRow},
 };
 use raftdeck_text::tone::Tone;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::{
+    command::{Roles, roles},
     failure::Failure,
-    list::{reader::Reader, row::Row, table::Columns},
+    list::{Columns, Partial, Reader, Resource, Row, column},
 };
 
-pub const COLUMNS: Columns = &[("index", 0), ("term", 0), ("bytes", 1), ("contains", 0)];
-
 pub const PAGE_MAX: u64 = 100;
+
+#[derive(Clone, Debug, Args)]
+pub struct Entries {
+    /// Name of the node [default: the leader]
+    node: Option<String>,
+    /// Only entries before this index, for the next page
+    #[arg(long, value_name = "INDEX")]
+    before: Option<u64>,
+}
+
+impl Resource for Entries {
+    const ROLES: Roles = roles::READERS;
+    const COLUMNS: Columns = &[column("index", 0), column("term", 0), column("bytes", 1), column("contains", 0)];
+    const JSON_FIELD: Option<&str> = Some("entries");
+    type Report = Vec<Entry>;
+
+    async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Entry>>, Failure> {
+        let group = reader.target.group;
+        let node = match &self.node {
+            Some(node) => node,
+            None => &reader.snapshot().await?.server(group.unwrap_or(GroupId::FIRST))?.name,
+        };
+        let newest = self.before.map_or(u64::MAX, |before| before.saturating_sub(1));
+        let log = read(reader, node, group, newest, PAGE_MAX).await?;
+        Ok(Partial::complete(log.rows.iter().map(Entry::of).collect()))
+    }
+
+    fn rows(entries: &Self::Report) -> Vec<Row> {
+        entries.iter().map(Entry::row).collect()
+    }
+}
 
 /// Reads at most `count` entries up to the index `newest`, and returns the newest first.
 pub async fn read(
@@ -40,11 +71,21 @@ pub async fn read(
     Ok(log)
 }
 
-pub fn to_json(entry: &LogRow) -> Value {
-    json!({ "index": entry.index, "term": entry.term, "bytes": entry.payload_bytes, "contains": entry.summary })
+#[derive(Debug, Serialize)]
+pub struct Entry {
+    index: u64,
+    term: u64,
+    bytes: u64,
+    contains: String,
 }
 
-pub fn row(entry: &LogRow) -> Row {
-    let row = Row::new(&entry.index).field("index", entry.index).toned("term", entry.term, Tone::Term(entry.term));
-    row.field("bytes", entry.payload_bytes).field("contains", &*entry.summary)
+impl Entry {
+    pub fn of(entry: &LogRow) -> Entry {
+        Entry { index: entry.index, term: entry.term, bytes: entry.payload_bytes, contains: entry.summary.clone() }
+    }
+
+    pub fn row(&self) -> Row {
+        let row = Row::new(&self.index).field("index", self.index).toned("term", self.term, Tone::Term(self.term));
+        row.field("bytes", self.bytes).field("contains", &*self.contains)
+    }
 }

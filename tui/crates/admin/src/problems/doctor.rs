@@ -6,7 +6,10 @@
 use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
 
 use clap::Args;
-use raftdeck_cluster::{diagnosis, snapshot::Snapshot};
+use raftdeck_cluster::{
+    diagnosis::{Finding, diagnose, serialize_findings},
+    snapshot::Snapshot,
+};
 use raftdeck_shared::{
     cluster::{ClusterFile, Text},
     plain::plain,
@@ -14,8 +17,8 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{clock, day, now_ms};
 use serde::Serialize;
-use serde_json::json;
 
+use super::incidents::Incidents;
 use crate::{
     audit::list::Audit,
     caller::{Buffer, Caller},
@@ -25,10 +28,8 @@ use crate::{
     connect::Target,
     failure::Failure,
     faults::list::Faults,
-    list::sources::{Incidents, List},
     members::list::Members,
     nodes::logs::Logs,
-    out::Out,
     queues::{limits::Limits, list::Queues},
 };
 
@@ -44,8 +45,7 @@ impl Execute for Doctor {
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        run(&context.target()?, self, &context.out).await?;
-        Ok(Outcome::PRINTED)
+        run(&context.target()?, self).await
     }
 }
 
@@ -54,7 +54,23 @@ const LOG_LINES: usize = 20_000;
 
 const REMOVED: &str = "(removed)";
 
-async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
+#[derive(Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    files: Files<'a>,
+    #[serde(serialize_with = "serialize_findings")]
+    problems: Vec<Finding>,
+    sqlite: Vec<SqliteBuild>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Files<'a> {
+    Printed { contents: BTreeMap<&'a str, String> },
+    Written { folder: PathBuf, files: Vec<&'a str> },
+}
+
+async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
     let now = now_ms();
     let time = clock(now).split('.').next().unwrap_or_default().replace(':', "");
     let directory = args.output.clone().unwrap_or_else(|| format!("raftdeck-doctor-{}-{time}", day(now)).into());
@@ -64,7 +80,7 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
             .map_err(|error| format!("{}: {error}; `--output -` prints the report", directory.display()))?;
     }
     let snapshot = target.ask().await.snapshot();
-    let findings = diagnosis::diagnose(&snapshot);
+    let findings = diagnose(&snapshot);
     let found: String = findings.iter().map(|finding| finding.text(now) + "\n").collect();
     let builds = sqlite_builds(&snapshot);
     let sqlite: String = builds.iter().map(|build| format!("{build}\n")).collect();
@@ -74,8 +90,8 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
     }
     files.extend([
         ("status.json", output_of(Status::default(), target, Format::Json).await),
-        ("incidents.json", output_of(List::<Incidents>::default(), target, Format::Json).await),
-        ("members.json", output_of(Members::default(), target, Format::Json).await),
+        ("incidents.json", output_of(Incidents {}, target, Format::Json).await),
+        ("members.json", output_of(Members {}, target, Format::Json).await),
         ("queues.json", output_of(Queues {}, target, Format::Json).await),
         ("limits.json", output_of(Limits {}, target, Format::Json).await),
         ("faults.json", output_of(Faults {}, target, Format::Json).await),
@@ -83,24 +99,22 @@ async fn run(target: &Target, args: &Doctor, out: &Out) -> Result<(), Failure> {
         ("certificates.json", output_of(certificates::List {}, target, Format::Json).await),
         ("nodes.log", output_of(Logs { node: None, follow: false, lines: LOG_LINES }, target, Format::Text).await),
     ]);
+    let report = |files| Report { files, problems: findings, sqlite: builds };
     if is_printed {
-        let sections = files.iter().map(|(name, text)| format!("==> {name} <==\n{text}"));
-        let contents: BTreeMap<&str, &String> = files.iter().map(|(name, text)| (*name, text)).collect();
-        let json = json!({ "contents": contents, "problems": diagnosis::to_json(&findings), "sqlite": builds });
-        return out.print(&json, || Vec::from_iter(sections).join("\n"));
+        let sections = Vec::from_iter(files.iter().map(|(name, text)| format!("==> {name} <==\n{text}")));
+        return Ok(Outcome::new(
+            &report(Files::Printed { contents: files.into_iter().collect() }),
+            sections.join("\n"),
+        ));
     }
     for (name, text) in &files {
         let path = directory.join(name);
         fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))?;
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
-    let problems = diagnosis::to_json(&findings);
-    out.print(&json!({ "folder": directory, "files": names, "problems": problems, "sqlite": builds }), || {
-        let (directory, names) = (directory.display(), names.join(", "));
-        format!(
-            "{found}{sqlite}{directory}: {names}\nThey have no payloads, keys and passwords. Look at them before you send them."
-        )
-    })
+    let advice = "They have no payloads, keys and passwords. Look at them before you send them.";
+    let text = format!("{found}{sqlite}{}: {}\n{advice}", directory.display(), names.join(", "));
+    Ok(Outcome::new(&report(Files::Written { folder: directory, files: names }), text))
 }
 
 #[derive(Clone, Copy, PartialEq)]

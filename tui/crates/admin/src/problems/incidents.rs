@@ -1,37 +1,52 @@
 //! The problems of the past and the present, from the journals of the nodes.
 
+use clap::Args;
 use raftdeck_cluster::diagnosis::{
     diagnose,
     incidents::{History, Incident},
 };
 use raftdeck_shared::wire::{JournalRequest, journal_client::JournalClient};
 
-use super::rows;
+use super::list::{row_id, with_fields};
 use crate::{
-    connect::{Target, one_node},
+    command::{Roles, roles},
+    connect::one_node,
     failure::Failure,
-    list::{
-        reader::{Missing, Partial, Reader},
-        row::{Row, Value},
-        table::Columns,
-    },
+    list::{Columns, Missing, Partial, Reader, Resource, Row, Value, column},
 };
 
-pub const COLUMNS: Columns =
-    &[("since", 0), ("duration", 0), ("object", 0), ("severity", 2), ("cause", 1), ("problem", 0)];
+#[derive(Debug, Args)]
+pub struct Incidents {}
 
-/// The journals of the others tell of a node that is down, so that one does not count as missing.
-pub async fn read(target: &Target) -> Result<Partial<Vec<Incident>>, Failure> {
-    let snapshot = target.snapshot().await?;
-    let reader = Reader::of(target)?;
-    let mut history = History::default();
-    let mut missing = Vec::new();
-    for row in snapshot.nodes.iter().filter(|row| row.answers()) {
-        if let Err(why) = add_journal(&mut history, &reader, &row.api).await {
-            missing.push(Missing { source: row.name.clone(), why: why.message().to_owned() });
+impl Resource for Incidents {
+    const ROLES: Roles = roles::READERS;
+    const COLUMNS: Columns = &[
+        column("since", 0),
+        column("duration", 0),
+        column("object", 0),
+        column("severity", 2),
+        column("cause", 1),
+        column("problem", 0),
+    ];
+    const JSON_FIELD: Option<&str> = Some("incidents");
+    type Report = Vec<Incident>;
+
+    /// A node that is down does not count as missing, because the journals of the other nodes report it.
+    async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Incident>>, Failure> {
+        let snapshot = reader.snapshot().await?;
+        let mut history = History::default();
+        let mut missing = Vec::new();
+        for node in snapshot.nodes.iter().filter(|node| node.answers()) {
+            if let Err(why) = add_journal(&mut history, reader, &node.api).await {
+                missing.push(Missing::new(&node.name, why.message()));
+            }
         }
+        Ok(Partial { found: history.incidents(snapshot, &diagnose(snapshot)), missing })
     }
-    Ok(Partial { found: history.incidents(&snapshot, &diagnose(&snapshot)), missing })
+
+    fn rows(incidents: &Self::Report) -> Vec<Row> {
+        incidents.iter().map(row).collect()
+    }
 }
 
 async fn add_journal(history: &mut History, reader: &Reader, address: &str) -> Result<(), Failure> {
@@ -50,8 +65,8 @@ async fn add_journal(history: &mut History, reader: &Reader, address: &str) -> R
 
 pub fn row(incident: &Incident) -> Row {
     let since_ms = incident.since_ms();
-    let id = format!("{since_ms} {}", rows::row_id(&incident.finding));
-    rows::with_fields(Row::new(&id), &incident.finding)
+    let id = format!("{since_ms} {}", row_id(&incident.finding));
+    with_fields(Row::new(&id), &incident.finding)
         .field("until", incident.until_ms().map(Value::Time))
         .field("duration", duration(incident.until_ms().map(|until_ms| until_ms.saturating_sub(since_ms))))
         .argument("at_ms", Some(since_ms))

@@ -2,4 +2,4 @@
 
 pub mod doctor;
 pub mod incidents;
-pub mod rows;
+pub mod list;

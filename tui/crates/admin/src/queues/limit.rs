@@ -11,7 +11,7 @@ use raftdeck_types::{Subject, queue_name};
 use serde_json::json;
 
 use super::{
-    limit_rows::{PPM_PER_PERCENT, UNLIMITED, describe_limits, limit_values, of_partitions},
+    limits::{PPM_PER_PERCENT, UNLIMITED, describe_limits, limit_values, of_partitions},
     undo,
 };
 use crate::{

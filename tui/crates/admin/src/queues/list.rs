@@ -1,26 +1,361 @@
-//! `queues`: the jobs of each queue by state, and which queues are paused.
+//! `queues`: the queues of all groups: their jobs in each state, and what their handlers did lately.
+
+use std::collections::BTreeMap;
 
 use clap::Args;
-use serde_json::{Value, json};
-
-use super::rows::{self, Queue};
-use crate::{
-    command::{ANYBODY, Context, Execute, Impact, Outcome, Roles},
-    failure::Failure,
-    list::Reader,
+use futures_util::future::join_all;
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{
+    groups::GroupSet,
+    ids::GroupId,
+    plain::plain,
+    query::Query,
+    wire::{HandlerFigures, NodeStatus, QueueStatus, StatusRequest},
 };
+use raftdeck_text::{span_ms, tone::Tone};
+use serde::{Serialize, Serializer};
+
+use crate::{
+    command::{ANYBODY, Roles},
+    failure::Failure,
+    list::{Columns, Missing, ObjectId, Partial, Reader, Resource, Row, Value, column, table},
+};
+
+/// What happened lately, for each queue and handler.
+const HANDLERS: Columns = &[
+    column("queue", 0),
+    column("handler", 0),
+    column("oldest waits", 0).short("OLDEST"),
+    column("jobs/s", 1),
+    column("failed", 0),
+    column("wait p50", 3).short("WAIT50"),
+    column("wait p99", 0).short("WAIT99"),
+    column("run p50", 2).short("RUN50"),
+    column("run p99", 0).short("RUN99"),
+];
 
 #[derive(Debug, Args)]
 pub struct Queues {}
 
-impl Execute for Queues {
+impl Resource for Queues {
     const ROLES: Roles = ANYBODY;
-    const IMPACT: Impact = Impact::ReadOnly;
+    /// On a narrow terminal, the columns of finished jobs are left out first.
+    const COLUMNS: Columns = &[
+        column("queue", 0),
+        column("waiting", 0).titled("AVAILABLE").short("AVAIL"),
+        column("running", 0).short("RUN"),
+        column("scheduled", 1).short("SCHED"),
+        column("retryable", 0).short("RETRY"),
+        column("completed", 3).short("DONE"),
+        column("cancelled", 4).short("CANC"),
+        column("discarded", 2).short("DISC"),
+        column("paused", 0),
+    ];
+    const JSON_FIELD: Option<&str> = Some("queues");
+    type Report = Vec<Queue>;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let read = rows::read(&Reader::of(&context.target()?)?, usize::MAX).await?;
-        let json = json!({ "queues": Value::from_iter(read.found.iter().map(Queue::to_json)) });
-        read.print(&context.out, json, || rows::table_with_handlers(&read.found, context.out.columns))?;
-        Ok(Outcome::PRINTED)
+    async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Queue>>, Failure> {
+        read(reader, usize::MAX).await
+    }
+
+    fn rows(queues: &Self::Report) -> Vec<Row> {
+        queues.iter().map(Queue::table_row).collect()
+    }
+
+    fn text(queues: &Self::Report, width: Option<usize>) -> String {
+        let counts = counts_table(queues, width);
+        let mut handlers = Vec::new();
+        for queue in queues {
+            handlers.extend(
+                queue.handlers().map(|(group, figures)| queue.handler(group, figures).row(queue.label(&[group]))),
+            );
+        }
+        if handlers.is_empty() { counts } else { format!("{counts}\n\n{}", table(HANDLERS, width, &handlers)) }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Queue {
+    pub name: String,
+    /// Its status in each group that has a part of it.
+    parts: BTreeMap<GroupId, QueueStatus>,
+    /// Whether the cluster has several groups, so that they are named.
+    has_groups: bool,
+    /// A group does not list its partition, which is therefore neither used nor paused.
+    has_unused_part: bool,
+    /// The time of the status, by the clock of its node.
+    at_ms: u64,
+}
+
+/// Reads at most `pages_max` pages of each group, beside its busiest queues.
+pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue>>, Failure> {
+    let count = reader.snapshot().await?.group_count();
+    let groups = Vec::from_iter(GroupSet::all(count).iter());
+    let reads = Vec::from_iter(groups.iter().map(|group| of_group(reader, *group, pages_max)));
+    let mut queues: BTreeMap<String, Queue> = BTreeMap::new();
+    let mut missing = Vec::new();
+    let mut complete = Vec::new();
+    for (group, read) in groups.iter().zip(join_all(reads).await) {
+        let status = match read {
+            Ok(status) => status,
+            Err(why) if count == 1 => return Err(why),
+            Err(why) => {
+                missing.push(Missing::new(group, why.message()));
+                continue;
+            }
+        };
+        if status.other_queue_count > 0 {
+            missing.push(Missing::new(&format!("a part of {group}"), "`raftdeck queues` lists all"));
+        } else {
+            complete.push(*group);
+        }
+        for part in status.queues {
+            let new =
+                || Queue { name: part.name.clone(), has_groups: count > 1, at_ms: status.at_ms, ..Queue::default() };
+            queues.entry(part.name.clone()).or_insert_with(new).parts.insert(*group, part);
+        }
+    }
+    for queue in queues.values_mut() {
+        let mut holders = GroupSet::of_queue(&queue.name, count).iter();
+        queue.has_unused_part = holders.any(|group| complete.contains(&group) && !queue.parts.contains_key(&group));
+    }
+    Ok(Partial { found: queues.into_values().collect(), missing })
+}
+
+/// Returns a status to which the further pages of queues are added. It may list a queue twice.
+async fn of_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<NodeStatus, Failure> {
+    let to = (&*reader.snapshot().await?.server(group)?.api, Some(group));
+    let ask = |queues_after| {
+        reader.admin(
+            to,
+            StatusRequest { queues_after },
+            |mut admin, request| async move { admin.status(request).await },
+        )
+    };
+    // Only a plain status has the paused queues that never had a job.
+    let mut status = ask(None).await?;
+    let mut after = String::new();
+    let mut pages = 0;
+    while status.other_queue_count > 0 && pages < pages_max {
+        let page = ask(Some(after.clone())).await?.queues;
+        match page.last() {
+            Some(last) => after.clone_from(&last.name),
+            None => status.other_queue_count = 0,
+        }
+        status.queues.extend(page);
+        pages += 1;
+    }
+    Ok(status)
+}
+
+impl Queue {
+    /// Takes a queue from the status of a node. `group` is that of the status, if it is to be named.
+    pub fn of_status(status: &QueueStatus, group: Option<GroupId>, at_ms: u64) -> Queue {
+        let parts = [(group.unwrap_or(GroupId::FIRST), status.clone())].into();
+        Queue { name: status.name.clone(), parts, has_groups: group.is_some(), has_unused_part: false, at_ms }
+    }
+
+    /// Adds up the counts of its partitions.
+    pub fn sum(&self) -> QueueStatus {
+        let count = |state| self.parts.values().fold(0, |sum: u64, part| sum.saturating_add(part.count(state)));
+        let is_running = self.has_unused_part || self.parts.values().any(|part| !part.paused);
+        QueueStatus::new(self.name.clone(), self.has_paused_part() && !is_running, count)
+    }
+
+    /// A `pause` or `resume` that has failed may have reached only some groups.
+    pub(crate) fn has_paused_part(&self) -> bool {
+        self.parts.values().any(|part| part.paused)
+    }
+
+    /// Percentiles do not add up, so each partition keeps its handlers.
+    pub fn handlers(&self) -> impl Iterator<Item = (GroupId, &HandlerFigures)> {
+        self.parts.iter().flat_map(|(group, part)| part.handlers.iter().map(|figures| (*group, figures)))
+    }
+
+    pub fn row(&self) -> Row {
+        let all = self.sum();
+        let count = |state| all.count(state);
+        let handlers = || self.handlers().map(|(_, figures)| figures);
+        let groups = self.has_groups.then(|| Vec::from_iter(self.parts.keys().map(GroupId::to_string)).join(","));
+        let mut row = Row::new(&self.name)
+            .of(ObjectId::Queue(self.name.clone()))
+            .leading_to(Query::default().in_queues([self.name.as_str()]))
+            .paused(all.paused)
+            .name("queue", &self.name)
+            .field("group", groups);
+        for (title, state, tone) in [
+            ("waiting", JobState::Available, Tone::Title),
+            ("running", JobState::Running, Tone::Focus),
+            ("scheduled", JobState::Scheduled, Tone::Plain),
+            ("retryable", JobState::Retryable, Tone::Warn),
+            ("blocked", JobState::Blocked, Tone::Plain),
+            ("suspended", JobState::Suspended, Tone::Warn),
+            ("completed", JobState::Completed, Tone::Good),
+            ("cancelled", JobState::Cancelled, Tone::Plain),
+            ("discarded", JobState::Discarded, Tone::Bad),
+        ] {
+            let is_shown = count(state) > 0 || !matches!(state, JobState::Blocked | JobState::Suspended);
+            row = row.toned(title, is_shown.then_some(count(state)), if count(state) == 0 { Tone::Dim } else { tone });
+        }
+
+        row.field("oldest", handlers().filter_map(|figures| figures.waiting_since_ms).min().map(Value::Age))
+            .field("jobs/s", handlers().map(|figures| figures.completed_per_s(self.at_ms)).sum::<f64>().round() as u64)
+            .toned("paused", self.has_paused_part().then_some(if all.paused { "paused" } else { "partly" }), Tone::Bad)
+            .field("handlers", Vec::from_iter(handlers().map(|figures| self.describe(figures))).join("\n"))
+            .argument("handler", Some(Vec::from_iter(handlers().map(|figures| &*figures.handler)).join(" ")))
+    }
+
+    fn describe(&self, figures: &HandlerFigures) -> String {
+        let percentiles = |p50, p99| format!("{} (p99 {})", span_ms(p50), span_ms(p99));
+        let wait = percentiles(figures.wait_p50_ms, figures.wait_p99_ms);
+        let run = percentiles(figures.run_p50_ms, figures.run_p99_ms);
+        format!(
+            "{}: {}/s, {} errors, wait {wait}, run {run}",
+            figures.handler,
+            figures.completed_per_s(self.at_ms),
+            figures.failed
+        )
+    }
+
+    /// Returns its name with some groups: `mail (g2,g3)`. Many groups are only counted.
+    fn label(&self, groups: &[GroupId]) -> String {
+        match groups.len() {
+            _ if !self.has_groups => self.name.clone(),
+            ..=4 => format!("{} ({})", self.name, Vec::from_iter(groups.iter().map(GroupId::to_string)).join(",")),
+            many => format!("{} ({many} groups)", self.name),
+        }
+    }
+
+    /// The command line has no column for the groups, so it adds them to the name.
+    fn table_row(&self) -> Row {
+        let mut row = self.row();
+        row.set("queue", self.label(&Vec::from_iter(self.parts.keys().copied())));
+        if row.is_paused {
+            row.set("paused", "yes".to_owned());
+        }
+        row
+    }
+
+    fn handler(&self, group: GroupId, figures: &HandlerFigures) -> Handler {
+        Handler {
+            handler: figures.handler.clone(),
+            oldest_waits_ms: figures.waiting_since_ms.map(|since_ms| self.at_ms.saturating_sub(since_ms)),
+            completed_per_s: figures.completed_per_s(self.at_ms),
+            completed: figures.completed,
+            failed: figures.failed,
+            wait_p50_ms: figures.wait_p50_ms,
+            wait_p99_ms: figures.wait_p99_ms,
+            run_p50_ms: figures.run_p50_ms,
+            run_p99_ms: figures.run_p99_ms,
+            group: self.has_groups.then_some(group.0),
+        }
+    }
+}
+
+impl Serialize for Queue {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Listed {
+            #[serde(flatten)]
+            counts: Counts,
+            handlers: Vec<Handler>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            groups: Option<Vec<u64>>,
+        }
+        let handlers = self.handlers().map(|(group, figures)| self.handler(group, figures)).collect();
+        let groups = self.has_groups.then(|| self.parts.keys().map(|group| group.0).collect());
+        Listed { counts: Counts::of(&self.sum()), handlers, groups }.serialize(serializer)
+    }
+}
+
+#[derive(Serialize)]
+struct Handler {
+    handler: String,
+    oldest_waits_ms: Option<u64>,
+    completed_per_s: f64,
+    completed: u64,
+    failed: u64,
+    wait_p50_ms: u64,
+    wait_p99_ms: u64,
+    run_p50_ms: u64,
+    run_p99_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    group: Option<u64>,
+}
+
+impl Handler {
+    fn row(&self, queue: String) -> Row {
+        Row::default()
+            .field("queue", queue)
+            .field("handler", &*self.handler)
+            .field("oldest waits", self.oldest_waits_ms.map(span_ms))
+            .field("jobs/s", format!("{:?}", self.completed_per_s))
+            .field("failed", self.failed)
+            .field("wait p50", span_ms(self.wait_p50_ms))
+            .field("wait p99", span_ms(self.wait_p99_ms))
+            .field("run p50", span_ms(self.run_p50_ms))
+            .field("run p99", span_ms(self.run_p99_ms))
+    }
+}
+
+#[derive(Serialize)]
+pub(crate) struct Counts {
+    name: String,
+    available: u64,
+    running: u64,
+    scheduled: u64,
+    retryable: u64,
+    blocked: u64,
+    suspended: u64,
+    completed: u64,
+    cancelled: u64,
+    discarded: u64,
+    paused: bool,
+}
+
+impl Counts {
+    pub(crate) fn of(queue: &QueueStatus) -> Counts {
+        Counts {
+            name: queue.name.clone(),
+            available: queue.available,
+            running: queue.running,
+            scheduled: queue.scheduled,
+            retryable: queue.retryable,
+            blocked: queue.count(JobState::Blocked),
+            suspended: queue.count(JobState::Suspended),
+            completed: queue.completed,
+            cancelled: queue.cancelled,
+            discarded: queue.discarded,
+            paused: queue.paused,
+        }
+    }
+}
+
+/// The table, and below it the blocked and suspended jobs, which most queues do not have.
+pub(crate) fn counts_table(queues: &[Queue], width: Option<usize>) -> String {
+    let mut text = table(Queues::COLUMNS, width, &Vec::from_iter(queues.iter().map(Queue::table_row)));
+    for queue in queues.iter().map(Queue::sum) {
+        for state in [JobState::Blocked, JobState::Suspended].into_iter().filter(|state| queue.count(*state) > 0) {
+            text += &format!("\n{}: {} {state}", plain(&queue.name), queue.count(state));
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_partitioned_queue_names_its_groups() {
+        let part = QueueStatus { handlers: vec![HandlerFigures::default()], ..QueueStatus::default() };
+        let parts = [(GroupId(2), part.clone()), (GroupId(3), part)].into();
+        let queue = Queue { has_unused_part: false, name: "hot".into(), parts, has_groups: true, at_ms: 0 };
+        assert_eq!(json!(queue)["groups"], json!([2, 3]));
+        let text = Queues::text(&vec![queue.clone()], None);
+        assert!(["hot (g2,g3)", "hot (g2)", "hot (g3)"].into_iter().all(|label| text.contains(label)), "{text}");
+        assert!(!json!(Queue { has_groups: false, ..queue }).to_string().contains("group"));
     }
 }

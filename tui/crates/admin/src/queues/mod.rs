@@ -1,9 +1,8 @@
 //! Queues: their list, their limits, and `pause` and `resume`.
 
 pub mod limit;
-pub mod limit_rows;
 pub mod limits;
 pub mod list;
 pub mod pause;
-pub mod rows;
+pub mod throttled;
 pub(crate) mod undo;

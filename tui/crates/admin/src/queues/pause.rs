@@ -8,8 +8,8 @@ use raftdeck_types::{Subject, queue_name};
 use serde_json::json;
 
 use super::{
-    limit_rows,
-    rows::{self, Queue},
+    limits,
+    list::{self, Queue},
     undo,
 };
 use crate::{
@@ -53,12 +53,12 @@ impl Named {
         queue_name(Subject::QueueName, name)?;
         let with_leaders = async {
             // Any replica has a status. Like the change, this read needs the leader of each group of the queue.
-            limit_rows::of_partitions(&reader.client, name, reader.snapshot().await?.group_count()).await?;
-            rows::read(reader, usize::MAX).await
+            limits::of_partitions(&reader.client, name, reader.snapshot().await?.group_count()).await?;
+            list::read(reader, usize::MAX).await
         };
         let listed = match context.for_preview(with_leaders).await? {
             Some(listed) => Some(listed),
-            None => context.for_hint(rows::read(reader, usize::MAX)).await,
+            None => context.for_hint(list::read(reader, usize::MAX)).await,
         };
         let Some(Partial { found, missing }) = listed else { return Ok(Named::Unknown) };
         if let Some(queue) = found.iter().find(|queue| queue.name == name) {
@@ -115,7 +115,7 @@ impl Change for Pause {
         let reader = Reader::of(&context.target()?)?;
         let is_node = reader.snapshot().await?.present().any(|node| node.name == *name);
         // Nearly always, the operator means the node.
-        if is_node && rows::read(&reader, usize::MAX).await?.found.iter().all(|queue| queue.name != *name) {
+        if is_node && list::read(&reader, usize::MAX).await?.found.iter().all(|queue| queue.name != *name) {
             let freeze = format!("to freeze the node, use `raftdeck freeze {name}`");
             return Err(format!("{name} is a node, and no queue has this name; {freeze}").into());
         }

@@ -1,70 +1,180 @@
-//! `schedule list` and `schedule history`.
+//! `schedule list`: the schedules and their next runs.
 
 use clap::Args;
-use raftdeck_shared::{client::Client, plain::plain, wire};
-use raftdeck_text::values;
-use serde_json::{Value, json};
-
-use super::rows;
-use crate::{
-    command::{Context, Execute, Impact, Outcome, Roles, roles},
-    connect::CALL_TIMEOUT,
-    failure::Failure,
-    list::{Reader, Table, row::Row},
-    out::Out,
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{
+    plain::plain,
+    states,
+    wire::{ScheduleStatus, SchedulesReply},
 };
+use raftdeck_text::{BytesField, tone::Tone};
+use serde::Serialize;
 
-const HISTORY: Table<2> = Table { columns: [("TIME (UTC)", "time"), ("JOB", "job")], short: None, optional: &[] };
+use crate::{
+    command::{Roles, roles},
+    failure::Failure,
+    jobs::text::job_state,
+    list::{Columns, ObjectId, Partial, Reader, Resource, Row, Value, column, table},
+};
 
 #[derive(Debug, Args)]
 pub struct List {}
 
-impl Execute for List {
+#[derive(Debug, Serialize)]
+pub struct Report {
+    pub schedules: Vec<Schedule>,
+    applied: u64,
+}
+
+impl Resource for List {
     const ROLES: Roles = roles::READERS_OF_JOBS;
-    const IMPACT: Impact = Impact::ReadOnly;
+    const COLUMNS: Columns = &[
+        column("schedule", 0),
+        column("cron", 0),
+        column("zone", 2).titled("TIME ZONE"),
+        column("handler", 1),
+        column("queue", 3),
+        column("next", 0).titled("NEXT (UTC)"),
+        column("last job", 0),
+    ];
+    type Report = Report;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let read = rows::read(&Reader::of(&context.target()?)?).await?;
-        let reply = &read.found;
-        let all: Vec<Value> = reply.schedules.iter().map(rows::schedule_json).collect();
-        let json = json!({ "schedules": all, "applied": reply.applied });
-        read.print(&context.out, json, || rows::schedules(&reply.schedules, context.out.columns))?;
-        Ok(Outcome::PRINTED)
+    async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
+        let read = reader
+            .of_all_groups(|client, timeout| async move { client.schedules("", timeout).await }, SchedulesReply::append)
+            .await?;
+        Ok(read.map(|reply| Report {
+            schedules: reply.schedules.iter().map(Schedule::of).collect(),
+            applied: reply.applied,
+        }))
     }
-}
 
-#[derive(Debug, Args)]
-pub struct History {
-    /// Name of the schedule
-    name: String,
-}
-
-impl Execute for History {
-    const ROLES: Roles = roles::READERS_OF_JOBS;
-    const IMPACT: Impact = Impact::ReadOnly;
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let client = context.target()?.client_of_caller()?;
-        history(&client, &self.name, &context.out).await?;
-        Ok(Outcome::PRINTED)
+    fn rows(report: &Report) -> Vec<Row> {
+        report.schedules.iter().map(Schedule::row).collect()
     }
-}
 
-async fn history(client: &Client, name: &str, out: &Out) -> Result<(), Failure> {
-    let reply = client.schedules(name, CALL_TIMEOUT).await?;
-    let fires = reply.schedules.into_iter().next().map(|status| status.history).unwrap_or_default();
-    let to_json = |fire: &wire::ScheduleFire| {
-        let mut json = json!({ "scheduled_at_ms": fire.scheduled_at_ms, "job": fire.job });
-        if fire.job.is_none() {
-            json["skipped"] = fire.skipped.as_str().into();
+    fn text(report: &Report, width: Option<usize>) -> String {
+        let mut text = table(Self::COLUMNS, width, &Vec::from_iter(report.schedules.iter().map(Schedule::table_row)));
+        for schedule in &report.schedules {
+            if let Some(trouble) = &schedule.trouble {
+                text += &format!("\n{}: {trouble}", plain(&schedule.name));
+            }
         }
-        json
-    };
-    out.print(&fires.iter().map(to_json).collect::<Vec<_>>(), || {
-        let row = |fire: &wire::ScheduleFire| {
-            let job = fire.job.map_or_else(|| format!("none ({})", plain(&fire.skipped)), |job| job.to_string());
-            Row::default().field("time", values::date_time(fire.scheduled_at_ms)).field("job", job)
+        text
+    }
+}
+
+#[derive(Debug, Serialize)]
+pub struct Schedule {
+    pub name: String,
+    pub cron: String,
+    time_zone: String,
+    handler: String,
+    pub queue: String,
+    next_ms: Option<u64>,
+    paused: bool,
+    /// The note of the pause, which may be empty. `None` unless the schedule is paused.
+    note: Option<String>,
+    last_job: Option<u64>,
+    last_state: Option<&'static str>,
+    last_error: Option<String>,
+    overlap: String,
+    catch_up: String,
+    catch_up_ms: Option<u64>,
+    clock_change: String,
+    jitter_ms: u64,
+    start_ms: Option<u64>,
+    end_ms: Option<u64>,
+    #[serde(flatten)]
+    payload: Option<BytesField>,
+    #[serde(skip)]
+    trouble: Option<String>,
+}
+
+impl Schedule {
+    pub fn of(status: &ScheduleStatus) -> Schedule {
+        let schedule = status.schedule.clone().unwrap_or_default();
+        let job = schedule.job.unwrap_or_default();
+        Schedule {
+            name: schedule.name,
+            cron: schedule.cron,
+            time_zone: schedule.time_zone,
+            handler: job.handler,
+            queue: job.queue,
+            next_ms: status.next_ms,
+            paused: status.paused.is_some(),
+            note: status.paused.clone(),
+            last_job: status.last_job,
+            last_state: (status.last_state != 0).then(|| job_state(status.last_state)),
+            last_error: (!status.last_error.is_empty()).then(|| status.last_error.clone()),
+            overlap: schedule.overlap,
+            catch_up: schedule.catch_up,
+            catch_up_ms: schedule.catch_up_ms,
+            clock_change: schedule.clock_change,
+            jitter_ms: schedule.jitter_ms,
+            start_ms: schedule.start_ms,
+            end_ms: schedule.end_ms,
+            payload: (!job.payload.is_empty()).then(|| BytesField::new("payload", Some(&job.payload))),
+            trouble: trouble(status),
+        }
+    }
+
+    pub fn row(&self) -> Row {
+        let (state, tone) = match (&self.note, self.next_ms) {
+            (Some(note), _) => (format!("paused {note}"), Tone::Warn),
+            (None, Some(_)) if self.last_error.is_some() => ("failing".into(), Tone::Warn),
+            (None, Some(_)) if self.trouble.is_some() => ("waiting".into(), Tone::Warn),
+            (None, Some(_)) => ("active".into(), Tone::Good),
+            (None, None) => ("ended".into(), Tone::Dim),
         };
-        HISTORY.text(out.columns, &fires.iter().map(row).collect::<Vec<_>>())
-    })
+        Row::new(&self.name)
+            .name("schedule", &self.name)
+            .toned("state", state, tone)
+            .field("cron", &*self.cron)
+            .field("zone", &*self.time_zone)
+            .field("handler", &*self.handler)
+            .field("queue", &*self.queue)
+            .field("due", self.next_ms.map(Value::Age))
+            .field("next", self.next_ms.map(Value::Time))
+            .field("last job", self.last_job)
+            .field("trouble", self.trouble.as_deref())
+            .field("overlap", &*self.overlap)
+            .field("catch up", &*self.catch_up)
+            .field("payload", self.payload.as_ref().and_then(|payload| payload.bytes.as_deref()).map(Value::block))
+            .paused(self.paused)
+            .of(ObjectId::Schedule(self.name.clone()))
+    }
+
+    /// The table on the command line has no column for the state, so other columns show it.
+    fn table_row(&self) -> Row {
+        let mut row = self.row();
+        match (&self.note, self.next_ms) {
+            (Some(note), _) if note.is_empty() => row.set("next", "paused".into()),
+            (Some(note), _) => row.set("next", format!("paused: {note}")),
+            (None, Some(_)) => {}
+            (None, None) => row.set("next", "ended".into()),
+        }
+        if let (Some(id), Some(state)) = (self.last_job, self.last_state) {
+            row.set("last job", format!("{id} {state}"));
+        }
+        row
+    }
+}
+
+/// Describes the last job of a schedule, if it fails or waits for more than a worker.
+fn trouble(status: &ScheduleStatus) -> Option<String> {
+    let (id, state) = (status.last_job?, states::from_number(status.last_state)?);
+    let is_stuck = matches!(state, JobState::Blocked | JobState::Suspended);
+    let error = (!status.last_error.is_empty())
+        .then(|| format!(" (attempt {}: {})", status.last_attempt, plain(&status.last_error)));
+    let skips = status.schedule.as_ref().is_some_and(|schedule| schedule.overlap == "skip") && status.next_ms.is_some();
+    let blocks = if status.last_superseded {
+        "; its definition was replaced, so the next run cancels it"
+    } else if skips && !state.is_final() {
+        "; times are left out until it has finished"
+    } else {
+        ""
+    };
+    (is_stuck || status.last_superseded || error.is_some())
+        .then(|| format!("job {id} is {state}{}{blocks}", error.unwrap_or_default()))
 }

@@ -2,13 +2,14 @@
 
 mod add;
 mod change;
+mod history;
 mod list;
 mod output;
-pub mod rows;
 mod stored;
 
 pub use self::{
     add::Add,
     change::{Backfill, Pause, Remove, Resume, RunNow},
-    list::{History, List},
+    history::History,
+    list::{List, Schedule},
 };

@@ -7,11 +7,11 @@ use raftdeck_shared::{
 use raftdeck_text::values;
 use serde_json::json;
 
-use super::rows;
+use super::Schedule;
 use crate::{failure::Failure, out::Out};
 
 pub(super) fn describe(status: &wire::ScheduleStatus) -> String {
-    let row = rows::schedule_row(status);
+    let row = Schedule::of(status).row();
     format!("{} at {}, queue {}; {}", row.cell("handler"), row.cell("cron"), row.cell("queue"), row.cell("state"))
 }
 

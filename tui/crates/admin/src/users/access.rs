@@ -11,14 +11,14 @@ use raftdeck_shared::{
     wire::{CertificateRecording, ClientCertificate, Grant, User, UsersReply},
 };
 use raftdeck_text::{count, day};
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
 
-use super::rows::{describe_grant, user_json, user_row};
+use super::rows::{describe_grant, user_row};
 use crate::{
     certificates,
     connect::Target,
     failure::Failure,
-    list::{reader::Reader, row::Row},
+    list::{Reader, Row},
 };
 
 #[derive(Clone, Debug, Default)]
@@ -100,25 +100,66 @@ impl AccessList {
             }
         }
     }
+}
 
-    /// Scripts pass the elements of `users` to commands that need a user, so certificates have an array of their own.
-    pub fn json(&self) -> Value {
-        let mut users = Vec::new();
-        let mut certificates = Vec::new();
+/// Scripts pass the elements of `users` to commands that need a user, so certificates have an array of their own.
+#[derive(Default, Serialize)]
+struct Report<'a> {
+    users: Vec<ListedUser<'a>>,
+    certificates: Vec<ListedCertificate<'a>>,
+}
+
+#[derive(Serialize)]
+struct ListedUser<'a> {
+    name: &'a str,
+    role: String,
+    roles: Vec<String>,
+    disabled: bool,
+    queues: Vec<String>,
+    key_prefixes: Vec<String>,
+    tokens: Vec<ListedToken<'a>>,
+}
+
+#[derive(Serialize)]
+struct ListedToken<'a> {
+    id: &'a str,
+    expires_ms: u64,
+}
+
+#[derive(Serialize)]
+struct ListedCertificate<'a> {
+    name: &'a str,
+    role: Option<&'a str>,
+    roles_in_force: Vec<String>,
+    trusted: bool,
+    expires_ms: u64,
+}
+
+impl Serialize for AccessList {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut report = Report::default();
         for account in self.accounts() {
-            users.extend(account.user.as_ref().map(user_json));
+            report.users.extend(account.user.as_ref().map(listed_user));
             for (role, validity) in &account.certificates {
-                certificates.push(json!({
-                    "name": account.name,
-                    "role": role.map(Role::as_str),
-                    "roles_in_force": account.roles_in_force(*role, *validity),
-                    "trusted": validity.is_trusted,
-                    "expires_ms": validity.expires_ms,
-                }));
+                report.certificates.push(ListedCertificate {
+                    name: &account.name,
+                    role: role.map(Role::as_str),
+                    roles_in_force: account.roles_in_force(*role, *validity),
+                    trusted: validity.is_trusted,
+                    expires_ms: validity.expires_ms,
+                });
             }
         }
-        json!({ "users": users, "certificates": certificates })
+        report.serialize(serializer)
     }
+}
+
+fn listed_user(user: &User) -> ListedUser<'_> {
+    let grant = user.grant.clone().unwrap_or_default();
+    let roles = grant.all_roles().to_vec();
+    let Grant { role, queues, key_prefixes, .. } = grant;
+    let tokens = user.tokens.iter().map(|token| ListedToken { id: &token.id, expires_ms: token.expires_ms }).collect();
+    ListedUser { name: &user.name, role, roles, disabled: user.disabled, queues, key_prefixes, tokens }
 }
 
 impl Account {
@@ -212,6 +253,8 @@ pub async fn issued_here(target: &Target) -> Result<Vec<ClientCertificate>, Fail
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -227,6 +270,6 @@ mod tests {
         let row = list.get("ann").unwrap().row();
         assert_eq!(row.cell("role"), "viewer");
         assert!(row.cell("certificates").contains("(untrusted CA), viewer"));
-        assert_eq!(list.json()["certificates"][1]["roles_in_force"], json!([]));
+        assert_eq!(json!(list)["certificates"][1]["roles_in_force"], json!([]));
     }
 }

@@ -1,9 +1,11 @@
 //! `user` and `token`: manage the users of a cluster with TLS.
 
 pub mod access;
+mod list;
 mod request;
 pub mod rows;
 pub mod share;
+pub mod tokens;
 
 use std::time::Duration;
 
@@ -21,8 +23,9 @@ use raftdeck_text::{
     now_ms,
 };
 use raftdeck_users::celery_prefix;
-use serde_json::json;
+use serde::Serialize;
 
+pub use self::list::List;
 use self::{
     access::{AccessList, Account},
     request::{Facts, Plan, check_user_name, no_user, read_list},
@@ -30,11 +33,11 @@ use self::{
 };
 use crate::{
     command::{
-        ActionKind, Change, Chosen, Context, Difference, Execute, ForRows, Impact, Merge, Outcome, Preview, Risk,
-        Roles, Shown, Statuses, roles, words,
+        ActionKind, Change, Chosen, Context, Difference, ForRows, Impact, Merge, Outcome, Preview, Risk, Roles, Shown,
+        Statuses, roles, words,
     },
     failure::Failure,
-    list::{Table, object::ObjectId, row::Row},
+    list::ObjectId,
 };
 
 #[derive(Clone, Debug, Args)]
@@ -208,24 +211,6 @@ impl Change for Set {
     }
 }
 
-#[derive(Debug, Args)]
-pub struct List {}
-
-impl Execute for List {
-    const ROLES: Roles = roles::ADMINS;
-    const IMPACT: Impact = Impact::ReadOnly;
-
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let out = &context.out;
-        let list = read_list(context).await?;
-        out.print(&list.json(), || TABLE.text(out.columns, &Vec::from_iter(list.accounts().map(table_row))))?;
-        if let Some(warning) = list.warning() {
-            out.warn(warning);
-        }
-        Ok(Outcome::PRINTED)
-    }
-}
-
 #[derive(Clone, Debug, Args)]
 pub struct Disable {
     /// Name of the user or the certificate
@@ -366,12 +351,19 @@ impl Change for CreateToken {
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let reply = plan.send(context).await?;
         let wire::TokenInfo { id, expires_ms } = reply.created.unwrap_or_default();
-        let json = json!({ "user": self.user, "id": id, "token": reply.token, "expires_ms": expires_ms });
-        Ok(Outcome::new(&json, plain(&reply.token)))
+        Ok(Outcome::new(&Created { user: &self.user, id, token: &reply.token, expires_ms }, plain(&reply.token)))
     }
 }
 
-#[derive(Clone, Debug, Args)]
+#[derive(Serialize)]
+struct Created<'a> {
+    user: &'a str,
+    id: String,
+    token: &'a str,
+    expires_ms: u64,
+}
+
+#[derive(Clone, Debug, Args, Serialize)]
 pub struct RevokeToken {
     /// Name of the user
     user: String,
@@ -407,7 +399,7 @@ impl Change for RevokeToken {
         let RevokeToken { user, id } = self;
         // A token never changes, so its id is all the condition that is needed.
         plan.send(context).await?;
-        Ok(Outcome::new(&json!({ "user": user, "id": id }), format!("token {id} of user {user} is revoked")))
+        Ok(Outcome::new(self, format!("token {id} of user {user} is revoked")))
     }
 }
 
@@ -431,32 +423,4 @@ impl RevokeToken {
         let advice = similar.map(|id| format!("; did you mean {id:?}?")).unwrap_or_default();
         Err(format!("user {} has no token {}{advice}", self.user, self.id).into())
     }
-}
-
-const TABLE: Table<7> = Table {
-    columns: [
-        ("USER", "user"),
-        ("ROLE", "role"),
-        ("DISABLED", "disabled"),
-        ("QUEUES", "queues"),
-        ("KEYS", "keys"),
-        ("TOKENS", "tokens"),
-        ("CERTIFICATES", "certificates"),
-    ],
-    short: None,
-    optional: &[6],
-};
-
-fn table_row(account: &Account) -> Row {
-    let mut row = account.row();
-    let mut tokens = Vec::new();
-    if let Some(user) = &account.user {
-        tokens.extend(user.tokens.iter().map(|token| format!("{} until {}", token.id, day(token.expires_ms))));
-        if user.disabled {
-            row = row.field("disabled", "yes");
-        }
-    }
-    // The console counts the tokens, because it has a list of its own for them.
-    row.set("tokens", if tokens.is_empty() { "-".into() } else { tokens.join(", ") });
-    row
 }

@@ -7,7 +7,7 @@ use raftdeck_shared::{
     wire::{self, change_user_request::Change},
 };
 use raftdeck_text::nearest::nearest;
-use serde_json::json;
+use serde::Serialize;
 use tonic::Code;
 
 use super::{
@@ -115,6 +115,12 @@ async fn ask_leader(context: &Context, request: &wire::ChangeUserRequest) -> Res
     }
 }
 
+#[derive(Serialize)]
+struct Changed<'a> {
+    user: &'a str,
+    index: u64,
+}
+
 impl Plan {
     /// Changes the rights of the user, and replies with what the cluster has stored.
     pub(super) async fn change_rights(self, context: &Context) -> Result<Outcome, Failure> {
@@ -133,7 +139,7 @@ impl Plan {
             // The change is committed, so the command must not fail.
             Err(why) => format!("is changed, but could not be read back: {}", why.message()),
         };
-        Ok(Outcome::new(&json!({ "user": name, "index": reply.index }), plain(&format!("user {name} {stored}"))))
+        Ok(Outcome::new(&Changed { user: &name, index: reply.index }, plain(&format!("user {name} {stored}"))))
     }
 
     pub(super) async fn send(self, context: &Context) -> Result<wire::ChangeUserReply, Failure> {

@@ -1,62 +1,9 @@
-//! Users and their tokens.
+//! How a user and its rights are shown.
 
-use raftdeck_shared::wire::{Grant, TokenInfo, User};
+use raftdeck_shared::wire::{Grant, User};
 use raftdeck_text::tone::Tone;
-use serde_json::json;
 
-use crate::{
-    failure::Failure,
-    list::{
-        object::ObjectId,
-        reader::Reader,
-        row::{Row, Value, Values},
-        table::Columns,
-    },
-};
-
-pub const TOKEN_COLUMNS: Columns = &[("user", 0), ("token", 0), ("ends", 0), ("expires", 1)];
-
-pub async fn read(reader: &Reader) -> Result<Vec<User>, Failure> {
-    Ok(reader.client.users(reader.timeout).await?.users)
-}
-
-pub fn user_json(user: &User) -> serde_json::Value {
-    let grant = user.grant.clone().unwrap_or_default();
-    let tokens =
-        Vec::from_iter(user.tokens.iter().map(|token| json!({ "id": token.id, "expires_ms": token.expires_ms })));
-    json!({
-        "name": user.name, "role": grant.role, "roles": grant.all_roles(), "disabled": user.disabled,
-        "queues": grant.queues, "key_prefixes": grant.key_prefixes, "tokens": tokens,
-    })
-}
-
-#[derive(Debug, serde::Serialize)]
-pub struct Token {
-    user: String,
-    id: String,
-    expires_ms: u64,
-}
-
-impl Token {
-    pub fn of_all(users: &[User]) -> Vec<Token> {
-        let token = |user: &User, token: &TokenInfo| Token {
-            user: user.name.clone(),
-            id: token.id.clone(),
-            expires_ms: token.expires_ms,
-        };
-        users.iter().flat_map(|user| user.tokens.iter().map(move |one| token(user, one))).collect()
-    }
-
-    pub fn row(&self) -> Row {
-        let Token { user, id, expires_ms } = self;
-        Row::new(&format!("{user} {id}"))
-            .of(ObjectId::Token { user: user.clone(), id: id.clone() })
-            .name("user", user)
-            .name("token", id)
-            .field("ends", Value::Age(*expires_ms))
-            .field("expires", Value::Time(*expires_ms))
-    }
-}
+use crate::list::{ObjectId, Row, row::Values};
 
 pub fn user_row(user: &User) -> Row {
     let grant = user.grant.clone().unwrap_or_default();

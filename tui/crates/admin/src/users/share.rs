@@ -2,22 +2,22 @@
 
 use clap::{ArgGroup, Args};
 use raftdeck_cluster::snapshot::Snapshot;
-use raftdeck_shared::wire::{FreeShareRequest, Share, ShareUsage};
+use raftdeck_shared::wire::{FreeShareRequest, Share, ShareHolding, ShareUsage};
 use raftdeck_text::{count, nearest::unknown_name};
 use raftdeck_types::size;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::access::AccessList;
 use crate::{
     command::{
-        ActionKind, Change, Condition, Context, Difference, Execute, Impact, Merge, Outcome, Preview, Roles, Statuses,
-        roles,
+        ActionKind, Change, Condition, Context, Difference, Impact, Merge, Outcome, Preview, Roles, Statuses, roles,
     },
     connect::CALL_TIMEOUT,
     failure::Failure,
     list::{
-        Reader, Table,
-        row::{Row, Values, describe_values},
+        Columns, Partial, Reader, Resource, Row, column,
+        row::{Values, describe_values},
+        table,
     },
 };
 
@@ -156,6 +156,13 @@ impl Change for Remove {
     }
 }
 
+#[derive(Serialize)]
+struct Stored {
+    user: String,
+    memory_bytes_max: Option<u64>,
+    jobs_max: Option<u64>,
+}
+
 async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
     context.target()?.client_of_caller()?.set_share(share.clone(), CALL_TIMEOUT).await?;
     let Share { user, memory_bytes, jobs } = share;
@@ -167,7 +174,7 @@ async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
     } else {
         format!("user {user} may hold {}", limits.join(" and "))
     };
-    Ok(Outcome::new(&json!({ "user": user, "memory_bytes_max": memory_bytes, "jobs_max": jobs }), text))
+    Ok(Outcome::new(&Stored { user, memory_bytes_max: memory_bytes, jobs_max: jobs }, text))
 }
 
 #[derive(Clone, Debug, Args)]
@@ -213,63 +220,83 @@ impl Change for Free {
         let keys = count(freed.keys as usize, "idempotency key");
         let jobs = count(freed.jobs as usize, "job");
         let text = format!("forgot {keys} and terminated {jobs} of user {}", self.user);
-        Ok(Outcome::new(&json!({ "user": self.user, "keys": freed.keys, "jobs": freed.jobs }), text))
+        Ok(Outcome::new(&Freed { user: &self.user, keys: freed.keys, jobs: freed.jobs }, text))
     }
+}
+
+#[derive(Serialize)]
+struct Freed<'a> {
+    user: &'a str,
+    keys: u64,
+    jobs: u64,
 }
 
 #[derive(Debug, Args)]
 pub struct List {}
 
-const TABLE: Table<5> = Table {
-    columns: [("USER", "user"), ("GROUP", "group"), ("MEMORY", "memory"), ("JOBS", "jobs"), ("HOLDS", "holds")],
-    short: None,
-    optional: &[],
-};
-
-impl Execute for List {
+impl Resource for List {
     const ROLES: Roles = roles::READERS;
-    const IMPACT: Impact = Impact::ReadOnly;
+    const COLUMNS: Columns =
+        &[column("user", 0), column("group", 0), column("memory", 0), column("jobs", 0), column("holds", 0)];
+    const JSON_FIELD: Option<&str> = Some("shares");
+    type Report = Vec<Usage>;
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        let mut users = context.target()?.client_of_caller()?.shares(CALL_TIMEOUT).await?;
+    async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Usage>>, Failure> {
+        let mut users = reader.client.shares(reader.timeout).await?;
         users.sort_by_key(|usage| std::cmp::Reverse(usage.memory_bytes));
-        context.out.print(&json!({ "shares": Value::from_iter(users.iter().map(to_json)) }), || {
-            if users.is_empty() {
-                return "no user has a share or holds anything".into();
-            }
-            TABLE.text(context.out.columns, &Vec::from_iter(users.iter().map(to_row)))
-        })?;
-        Ok(Outcome::PRINTED)
+        Ok(Partial::complete(users.into_iter().map(Usage::of).collect()))
+    }
+
+    fn rows(shares: &Self::Report) -> Vec<Row> {
+        shares.iter().map(Usage::row).collect()
+    }
+
+    fn text(shares: &Self::Report, width: Option<usize>) -> String {
+        if shares.is_empty() {
+            return "no user has a share or holds anything".into();
+        }
+        table(Self::COLUMNS, width, &Self::rows(shares))
     }
 }
 
-fn to_json(usage: &ShareUsage) -> Value {
-    let share = usage.share.clone().unwrap_or_default();
-    let holdings = usage.holdings.iter();
-    let holdings =
-        holdings.map(|held| json!({ "kind": held.kind, "count": held.count, "memory_bytes": held.memory_bytes }));
-    json!({
-        "user": share.user,
-        "group": usage.group,
-        "memory_bytes": usage.memory_bytes,
-        "memory_bytes_max": share.memory_bytes,
-        "jobs": usage.jobs,
-        "jobs_max": share.jobs,
-        "holdings": Value::from_iter(holdings),
-    })
+/// What a user holds in one group, and its limits.
+#[derive(Debug, Serialize)]
+pub struct Usage {
+    user: String,
+    group: u64,
+    memory_bytes: u64,
+    memory_bytes_max: Option<u64>,
+    jobs: u64,
+    jobs_max: Option<u64>,
+    holdings: Vec<Holding>,
 }
 
-fn to_row(usage: &ShareUsage) -> Row {
-    let share = usage.share.clone().unwrap_or_default();
-    let of = |used: u64, limit: Option<u64>, show: fn(u64) -> String| match limit {
-        Some(limit) => format!("{} of {}", show(used), show(limit)),
-        None => show(used),
-    };
-    let holds = Vec::from_iter(usage.holdings.iter().map(|held| format!("{}: {}", held.kind, held.count)));
-    Row::new(&share.user)
-        .name("user", &share.user)
-        .field("group", usage.group)
-        .field("memory", of(usage.memory_bytes, share.memory_bytes, size::format))
-        .field("jobs", of(usage.jobs, share.jobs, |jobs| jobs.to_string()))
-        .field("holds", holds.join(", "))
+#[derive(Debug, Serialize)]
+struct Holding {
+    kind: String,
+    count: u64,
+    memory_bytes: u64,
+}
+
+impl Usage {
+    fn of(ShareUsage { share, group, memory_bytes, jobs, holdings }: ShareUsage) -> Usage {
+        let Share { user, memory_bytes: memory_bytes_max, jobs: jobs_max } = share.unwrap_or_default();
+        let holding = |ShareHolding { kind, count, memory_bytes }| Holding { kind, count, memory_bytes };
+        let holdings = holdings.into_iter().map(holding).collect();
+        Usage { user, group, memory_bytes, memory_bytes_max, jobs, jobs_max, holdings }
+    }
+
+    fn row(&self) -> Row {
+        let of = |used: u64, limit: Option<u64>, show: fn(u64) -> String| match limit {
+            Some(limit) => format!("{} of {}", show(used), show(limit)),
+            None => show(used),
+        };
+        let holds = Vec::from_iter(self.holdings.iter().map(|held| format!("{}: {}", held.kind, held.count)));
+        Row::new(&self.user)
+            .name("user", &self.user)
+            .field("group", self.group)
+            .field("memory", of(self.memory_bytes, self.memory_bytes_max, size::format))
+            .field("jobs", of(self.jobs, self.jobs_max, |jobs| jobs.to_string()))
+            .field("holds", holds.join(", "))
+    }
 }

@@ -1,36 +1,131 @@
 //! `raftdeck workers` lists the workers that have registered.
 
 use clap::Args;
-use serde_json::{Value, json};
-
-use super::rows;
-use crate::{
-    command::{Context, Execute, Impact, Outcome, Roles, roles},
-    connect::Target,
-    failure::Failure,
-    list::Reader,
-    out::Out,
+use raftdeck_jobs::JobState;
+use raftdeck_shared::{
+    query::Query,
+    wire::{self, Label, WorkersReply},
 };
+use raftdeck_text::{now_ms, tone::Tone};
+use serde::{Serialize, Serializer};
+
+use crate::{
+    command::{Roles, roles},
+    failure::Failure,
+    list::{Columns, ObjectId, Partial, Reader, Resource, Row, Value, column, table},
+};
+
+/// A worker registers every 30 s. It counts as lost if it has been silent for this long.
+const LOST_AFTER_MS: u64 = 45_000;
 
 #[derive(Debug, Args)]
 pub struct Workers {}
 
-impl Execute for Workers {
-    const ROLES: Roles = roles::READERS_OF_JOBS;
-    const IMPACT: Impact = Impact::ReadOnly;
+#[derive(Debug, Serialize)]
+pub struct Report {
+    pub workers: Vec<Worker>,
+    applied: u64,
+}
 
-    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
-        list(&context.target()?, &context.out).await?;
-        Ok(Outcome::PRINTED)
+impl Resource for Workers {
+    const ROLES: Roles = roles::READERS_OF_JOBS;
+    const COLUMNS: Columns =
+        &[column("worker", 0), column("state", 0), column("running", 0), column("labels", 1), column("handlers", 2)];
+    type Report = Report;
+
+    async fn read(&self, reader: &Reader) -> Result<Partial<Report>, Failure> {
+        let read = reader
+            .of_all_groups(|client, timeout| async move { client.workers(timeout).await }, WorkersReply::append)
+            .await?;
+        Ok(read.map(|reply| Report {
+            workers: reply.workers.into_iter().map(|worker| Worker::of(worker, now_ms())).collect(),
+            applied: reply.applied,
+        }))
+    }
+
+    fn rows(report: &Report) -> Vec<Row> {
+        report.workers.iter().map(Worker::row).collect()
+    }
+
+    fn text(report: &Report, width: Option<usize>) -> String {
+        if report.workers.is_empty() {
+            return "no worker has registered; nodes run jobs too, but register only if they have labels".into();
+        }
+        table(Self::COLUMNS, width, &Self::rows(report))
     }
 }
 
-async fn list(target: &Target, out: &Out) -> Result<(), Failure> {
-    let read = rows::read(&Reader::of(target)?).await?;
-    let reply = &read.found;
-    let workers: Value = reply.workers.iter().map(rows::worker_json).collect();
-    read.print(out, json!({ "workers": workers, "applied": reply.applied }), || match reply.workers.is_empty() {
-        true => "no worker has registered; nodes run jobs too, but register only if they have labels".into(),
-        false => rows::workers(&reply.workers, out.columns),
-    })
+#[derive(Debug, Serialize)]
+pub struct Worker {
+    pub name: String,
+    state: &'static str,
+    pub running: u32,
+    #[serde(serialize_with = "capacities")]
+    labels: Vec<Label>,
+    pub handlers: Vec<String>,
+    seen_at_ms: u64,
+    /// Released scripts know only three values of `state`, so this is a separate field.
+    lost: bool,
+    #[serde(skip)]
+    is_quiet: bool,
+}
+
+impl Worker {
+    pub fn of(worker: wire::Worker, now_ms: u64) -> Worker {
+        let wire::Worker { name, handlers, labels, quiet, stopping, running, seen_at_ms } = worker;
+        let state = match (stopping, quiet) {
+            (true, _) => "stopping",
+            (false, true) => "quiet",
+            (false, false) => "active",
+        };
+        let lost = !stopping && now_ms.saturating_sub(seen_at_ms) >= LOST_AFTER_MS;
+        Worker { name, state, running, labels, handlers, seen_at_ms, lost, is_quiet: quiet }
+    }
+
+    pub fn row(&self) -> Row {
+        let (state, tone) = match self.state {
+            _ if self.lost => ("lost", Tone::Bad),
+            "active" => (self.state, Tone::Good),
+            _ => (self.state, Tone::Warn),
+        };
+        let label =
+            |Label { name, capacity }: &Label| if *capacity == 0 { name.clone() } else { format!("{name}={capacity}") };
+        Row::new(&self.name)
+            .name("worker", &self.name)
+            .toned("state", state, tone)
+            .field("running", self.running)
+            .field("seen", Value::Age(self.seen_at_ms))
+            .field("labels", Vec::from_iter(self.labels.iter().map(label)).join(" "))
+            .field("handlers", self.handlers.join(" "))
+            .argument("handler", Some(self.handlers.join(" ")))
+            .leading_to(Query::default().in_states(&[JobState::Running]).held_by(&self.name))
+            .paused(self.is_quiet)
+            .of(ObjectId::Worker(self.name.clone()))
+    }
+}
+
+fn capacities<S: Serializer>(labels: &[Label], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(labels.iter().map(|label| (&label.name, label.capacity)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_and_json_agree_that_a_worker_is_lost() {
+        for (stopping, quiet, silent_ms, in_table, in_json) in [
+            (false, false, LOST_AFTER_MS - 1, "active", "active"),
+            (false, false, LOST_AFTER_MS, "lost", "active"),
+            (false, true, 0, "quiet", "quiet"),
+            (false, true, LOST_AFTER_MS, "lost", "quiet"),
+            (true, false, LOST_AFTER_MS, "stopping", "stopping"),
+        ] {
+            let worker = Worker::of(wire::Worker { stopping, quiet, ..wire::Worker::default() }, silent_ms);
+            let json = serde_json::to_value(&worker).unwrap();
+            assert_eq!(worker.row().cell("state"), in_table);
+            assert_eq!(json["state"], in_json);
+            assert_eq!(json["lost"], in_table == "lost");
+        }
+    }
 }

@@ -2,4 +2,3 @@
 
 pub mod list;
 pub mod quiet;
-pub mod rows;

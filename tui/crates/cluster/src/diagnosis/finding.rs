@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt};
 use raftdeck_diagnosis::{Command, Kind, Remedy, Severity};
 use raftdeck_shared::wire::{Problem, ProblemCause};
 use raftdeck_text::{cells::clean, span_ms};
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
 
 /// What has a problem.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -188,32 +188,50 @@ impl Finding {
         line
     }
 
-    pub(super) fn to_json(&self, effect_of: Option<usize>) -> Value {
-        json!({
-            "cause": self.kind.name(),
-            "node": self.node,
-            "detail": self.detail,
-            "seen_from": self.seen_from,
-            "remedy": self.remedy(),
-            "command": self.command().map(Command::words),
-            "severity": self.severity().name(),
-            "object": self.object.to_string(),
-            "queue": (!self.queue.is_empty()).then_some(&self.queue),
-            "handler": (!self.handler.is_empty()).then_some(&self.handler),
-            "groups": self.groups,
-            "since_ms": self.since_ms,
-            "effect_of": effect_of,
-        })
+    pub(super) fn to_json(&self, effect_of: Option<usize>) -> FindingJson<'_> {
+        FindingJson {
+            cause: self.kind.name(),
+            node: &self.node,
+            detail: &self.detail,
+            seen_from: &self.seen_from,
+            remedy: self.remedy(),
+            command: self.command().map(Command::words),
+            severity: self.severity().name(),
+            object: self.object.to_string(),
+            queue: (!self.queue.is_empty()).then_some(&self.queue),
+            handler: (!self.handler.is_empty()).then_some(&self.handler),
+            groups: &self.groups,
+            since_ms: self.since_ms,
+            effect_of,
+        }
     }
 }
 
-/// Returns a flat list, so that a script that looks for a cause also finds it among the effects.
-pub fn to_json(findings: &[Finding]) -> Vec<Value> {
+#[derive(Serialize)]
+pub(super) struct FindingJson<'a> {
+    cause: String,
+    node: &'a str,
+    detail: &'a str,
+    seen_from: &'a [String],
+    remedy: String,
+    command: Option<Vec<String>>,
+    severity: &'a str,
+    object: String,
+    queue: Option<&'a str>,
+    handler: Option<&'a str>,
+    groups: &'a BTreeSet<u64>,
+    since_ms: Option<u64>,
+    /// The position of its cause in the list.
+    effect_of: Option<usize>,
+}
+
+/// Serializes a flat list, so that a script that looks for a cause also finds it among the effects.
+pub fn serialize_findings<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
     let mut all = Vec::new();
     for finding in findings {
         let position = all.len();
         all.push(finding.to_json(None));
         all.extend(finding.effects.iter().map(|effect| effect.to_json(Some(position))));
     }
-    all
+    all.serialize(serializer)
 }

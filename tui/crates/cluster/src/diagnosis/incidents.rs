@@ -13,9 +13,12 @@ use raftdeck_shared::{
     ids::NodeId,
     wire::{Downtime, JournalRecord, Problem, ProblemCause},
 };
-use serde_json::Value;
+use serde::{Serialize, Serializer};
 
-use super::{effects, finding::Finding};
+use super::{
+    effects,
+    finding::{Finding, FindingJson},
+};
 use crate::{health::Health, snapshot::Snapshot};
 
 /// The maximum of problems, of downtimes and of leader gaps that are kept.
@@ -38,6 +41,20 @@ pub struct Incident {
     is_downtime: bool,
 }
 
+impl Serialize for Incident {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct IncidentJson<'a> {
+            #[serde(flatten)]
+            finding: FindingJson<'a>,
+            until_ms: Option<u64>,
+            effects: Vec<String>,
+        }
+        let effects = self.finding.effects.iter().map(|effect| effect.kind.name()).collect();
+        IncidentJson { finding: self.finding.to_json(None), until_ms: self.until_ms(), effects }.serialize(serializer)
+    }
+}
+
 impl Incident {
     pub fn since_ms(&self) -> u64 {
         self.finding.since_ms.unwrap_or(0)
@@ -46,13 +63,6 @@ impl Incident {
     /// `None` while it lasts.
     pub fn until_ms(&self) -> Option<u64> {
         (self.until_ms != ONGOING).then_some(self.until_ms)
-    }
-
-    pub fn to_json(&self) -> Value {
-        let mut json = self.finding.to_json(None);
-        json["until_ms"] = self.until_ms().into();
-        json["effects"] = self.finding.effects.iter().map(|effect| effect.kind.name()).collect();
-        json
     }
 
     /// Late or lost work is one incident, whatever explains it. A problem without a handler is one of all handlers of its queue.

@@ -16,7 +16,7 @@ use raftdeck_shared::{ids::NodeId, plain::plain};
 
 use crate::snapshot::{Node, Reach, Snapshot};
 
-pub use self::finding::{Finding, Object, to_json};
+pub use self::finding::{Finding, Object, serialize_findings};
 
 /// How this program appears among those that have seen a problem.
 const HERE: &str = "here";

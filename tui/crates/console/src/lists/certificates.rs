@@ -4,7 +4,7 @@ use raftdeck_admin::certificates::rows::{Listed, listed};
 use raftdeck_shared::task;
 
 use super::{
-    declaration::{Does, FormSpec, List, Word, on},
+    declaration::{Does, FormSpec, List, Word, column, on},
     row::Table,
     source::{Answer, Reader, Request},
 };
@@ -12,7 +12,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "certificates",
     about: "certificates, and when they expire",
-    columns: &[("file", 0), ("days", 0), ("expires", 1), ("owner", 0)],
+    columns: &[column("file", 0), column("days", 0), column("expires", 1), column("owner", 0)],
     read: Some(|reader, request| Box::pin(read(reader, request))),
     actions: &[
         on(&["A"], "add-certificate", "make a certificate for a person or a program", Does::Form(&CLIENT)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Does, List, on},
+    declaration::{Does, List, column, on},
     row::{Row, Value, lines},
     source::Known,
 };
@@ -13,7 +13,7 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "commands",
     about: "the commands of this console, with their output",
-    columns: &[("age", 1), ("state", 0), ("command", 0), ("error", 0), ("output", 0)],
+    columns: &[column("age", 1), column("state", 0), column("command", 0), column("error", 0), column("output", 0)],
     known: Some(|Known { outputs, .. }| outputs.iter().rev().map(row).collect()),
     empty: "none yet (: runs one)",
     actions: &[on(&["c"], "stop", "stop the command", Does::Stop)],

@@ -3,7 +3,8 @@
 use std::mem::discriminant;
 
 pub(crate) use raftdeck_admin::command::operation::{Arity, Operation};
-use raftdeck_admin::list::table::Columns;
+pub(super) use raftdeck_admin::list::column;
+use raftdeck_admin::list::{Columns, Resource};
 use raftdeck_cluster::world::events::filter::{Fields, Takes};
 use raftdeck_shared::identity::Role;
 use raftdeck_types::JobState;
@@ -76,11 +77,16 @@ impl List {
         actions: &[],
     };
 
+    /// Takes the columns and the roles from the declaration that the command line uses.
+    pub(super) const fn of<R: Resource>() -> List {
+        List { columns: R::COLUMNS, roles: R::ROLES, ..List::PLAIN }
+    }
+
     pub(crate) fn filter_fields(&self) -> Vec<(&'static str, Takes)> {
         if self.has_query {
             return raftdeck_shared::query::Query::field_names().map(|name| (name, Takes::JobQuery)).collect();
         }
-        self.fields.iter().copied().chain(self.columns.iter().map(|(name, _)| (*name, Takes::Any))).collect()
+        self.fields.iter().copied().chain(self.columns.iter().map(|column| (column.field, Takes::Any))).collect()
     }
 }
 

@@ -1,7 +1,6 @@
 //! The entries of the Raft log of one node, newest first. The node decides how much of them a user may see.
 
-use raftdeck_admin::nodes::entries::{self, row};
-use raftdeck_shared::operations::roles::READERS;
+use raftdeck_admin::nodes::entries::{self, Entries, Entry};
 
 use super::{
     declaration::{List, Scope},
@@ -12,20 +11,22 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "entries",
     about: "entries of the Raft log of the node under the cursor",
-    columns: entries::COLUMNS,
     scope: Scope::Replica,
     read: Some(|reader, request| Box::pin(read(reader, request))),
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
-    roles: READERS,
     empty: "its log is empty",
-    ..List::PLAIN
+    ..List::of::<Entries>()
 };
 
 async fn read(reader: Reader, request: Request) -> Answer {
     let newest = request.query.from.parse().unwrap_or(u64::MAX);
     let log = entries::read(&reader, &request.query.node, request.query.group, newest, entries::PAGE_MAX).await?;
     let next = log.rows.last().filter(|oldest| oldest.index > log.first).map(|oldest| (oldest.index - 1).to_string());
-    Ok(Table { next, state: format!("its log has {}..{}", log.first, log.last), ..log.rows.iter().map(row).collect() })
+    Ok(Table {
+        next,
+        state: format!("its log has {}..{}", log.first, log.last),
+        ..log.rows.iter().map(|entry| Entry::of(entry).row()).collect()
+    })
 }
 
 async fn read_details(reader: Reader, request: Request) -> Answer {
@@ -36,5 +37,5 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
         .pop()
         .filter(|entry| entry.index == index);
     let entry = entry.ok_or_else(|| format!("the log of {} has no entry {index}", request.query.node))?;
-    Ok([row(&entry).field("calls", entry.details.join("\n"))].into_iter().collect())
+    Ok([Entry::of(&entry).row().field("calls", entry.details.join("\n"))].into_iter().collect())
 }

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use raftdeck_admin::jobs::{
-    errors::{self, row},
+    errors::{self, Errors, row},
     filter::describe_unavailable,
 };
 use raftdeck_shared::{
-    operations::roles::READERS_OF_JOBS,
     query::Query,
     wire::{JobSummary, ListRequest},
 };
@@ -24,11 +23,9 @@ pub(crate) const LIST: List = List {
     name: "errors",
     about: "failed jobs, grouped by their errors",
     view: "problems",
-    columns: errors::COLUMNS,
     read: Some(|reader, request| Box::pin(read(reader, request))),
     has_query: true,
     is_costly: true,
-    roles: READERS_OF_JOBS,
     empty: "no job has failed",
     open: Some(Does::JobsOfRow),
     actions: &[
@@ -51,7 +48,7 @@ pub(crate) const LIST: List = List {
             Does::Apply(Operation::new("purge", Arity::Each)),
         ),
     ],
-    ..List::PLAIN
+    ..List::of::<Errors>()
 };
 
 async fn read(reader: Reader, mut request: Request) -> Answer {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_admin::faults::rows::Listed;
+use raftdeck_admin::faults::list::Listed;
 use raftdeck_cluster::{faults, world::fact::NEVER};
 
 use super::{
-    declaration::{Arity, Does, List, Operation, on},
+    declaration::{Arity, Does, List, Operation, column, on},
     row::{Row, Table, Value},
     source::Known,
 };
@@ -15,7 +15,7 @@ pub(crate) const LIST: List = List {
     name: "faults",
     about: "active faults",
     view: "faults",
-    columns: &[("fault", 0), ("heals in", 0), ("effect", 1), ("by", 2)],
+    columns: &[column("fault", 0), column("heals in", 0), column("effect", 1), column("by", 2)],
     known: Some(known),
     empty: "no active faults",
     actions: &[on(

@@ -8,7 +8,7 @@ use raftdeck_cluster::{
 use raftdeck_types::JobState;
 
 use super::{
-    declaration::{Does, FormSpec, List, Word, on},
+    declaration::{Does, FormSpec, List, Word, column, on},
     row::Row,
     source::Known,
 };
@@ -17,17 +17,17 @@ pub(crate) const LIST: List = List {
     name: "groups",
     about: "Raft groups with their leaders and replicas",
     columns: &[
-        ("group", 0),
-        ("state", 0),
-        ("leader", 0),
-        ("term", 3),
-        ("commit", 4),
-        ("behind", 5),
-        ("waiting", 1),
-        ("jobs", 2),
-        ("replicas", 0),
-        ("missing", 1),
-        ("moving", 1),
+        column("group", 0),
+        column("state", 0),
+        column("leader", 0),
+        column("term", 3),
+        column("commit", 4),
+        column("behind", 5),
+        column("waiting", 1),
+        column("jobs", 2),
+        column("replicas", 0),
+        column("missing", 1),
+        column("moving", 1),
     ],
     known: Some(|Known { world, .. }| world.worst_groups_first().iter().map(|group| row(world, group)).collect()),
     empty: ONE_GROUP,
@@ -46,6 +46,6 @@ const MOVE: FormSpec = FormSpec::new(
 );
 
 fn row(world: &World, group: &Group) -> Row {
-    groups::rows::row(&|id| world.name(id), group)
+    groups::list::row(&|id| world.name(id), group)
         .field("waiting", world.jobs_of(group.id).map(|jobs| jobs.count(JobState::Available)))
 }

@@ -5,7 +5,7 @@ use raftdeck_cluster::world::outage::Outage;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Does, List},
+    declaration::{Does, List, column},
     row::{Row, Table},
     source::Known,
 };
@@ -14,7 +14,13 @@ pub(crate) const LIST: List = List {
     name: "incidents",
     about: "past and present problems, with their start and end",
     view: "faults",
-    columns: &[("since", 0), ("duration", 0), ("object", 0), ("severity", 2), ("problem", 0)],
+    columns: &[
+        column("since", 0),
+        column("duration", 0),
+        column("object", 0),
+        column("severity", 2),
+        column("problem", 0),
+    ],
     fields: super::problems::CAUSE,
     known: Some(known),
     details: &["problem", "effects"],

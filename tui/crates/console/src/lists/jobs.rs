@@ -10,7 +10,8 @@ use raftdeck_admin::{
     failure::Failure,
     jobs::{
         filter::{describe_group, describe_search, describe_unavailable},
-        rows::{row, with_details},
+        list::row,
+        show::with_details,
         text::job_error,
     },
 };
@@ -24,7 +25,7 @@ use raftdeck_text::{now_ms, tone::Tone};
 use raftdeck_types::JobState;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, on},
+    declaration::{Arity, Does, List, Operation, column, on},
     row::Table,
     source::{Answer, CALL_MAX, Known, Reader, Request, SEARCH_MAX},
 };
@@ -34,17 +35,17 @@ pub(crate) const LIST: List = List {
     about: "jobs",
     view: "jobs",
     columns: &[
-        ("id", 0),
-        ("state", 0),
-        ("queue", 1),
-        ("handler", 1),
-        ("prio", 5),
-        ("attempt", 3),
-        ("age", 2),
-        ("submitted", 6),
-        ("due", 2),
-        ("ran", 4),
-        ("worker, error", 0),
+        column("id", 0),
+        column("state", 0),
+        column("queue", 1),
+        column("handler", 1),
+        column("prio", 5),
+        column("attempt", 3),
+        column("age", 2),
+        column("submitted", 6),
+        column("due", 2),
+        column("ran", 4),
+        column("worker, error", 0),
     ],
     has_query: true,
     details: &["error", "payload", "output", "waiting", "history"],

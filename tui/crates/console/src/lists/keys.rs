@@ -15,7 +15,7 @@ use raftdeck_shared::{
 use raftdeck_text::count;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Scope, Word, on},
+    declaration::{Arity, Does, FormSpec, List, Operation, Scope, Word, column, on},
     row::{Table, Value},
     source::{Answer, CALL_MAX, Known, Reader, Request, SEARCH_MAX},
 };
@@ -24,7 +24,7 @@ pub(crate) const LIST: List = List {
     name: "keys",
     about: "coordination keys",
     view: "keys",
-    columns: &[("key", 0), ("revision", 1), ("lease", 2), ("value", 0)],
+    columns: &[column("key", 0), column("revision", 1), column("lease", 2), column("value", 0)],
     scope: Scope::Group,
     read: Some(|reader, request| Box::pin(read(reader, request))),
     known: Some(|Known { world, .. }| Table { is_partial: true, ..world.key_summary().map(table).unwrap_or_default() }),

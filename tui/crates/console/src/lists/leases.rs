@@ -1,7 +1,7 @@
 //! The leases of keys.
 
-use raftdeck_admin::keys::rows;
-use raftdeck_shared::{operations::roles::READERS, wire::KeysSummary};
+use raftdeck_admin::keys::leases::{Lease, Leases};
+use raftdeck_shared::wire::KeysSummary;
 use raftdeck_text::tone::Tone;
 
 use super::{
@@ -15,21 +15,19 @@ pub(crate) const LIST: List = List {
     name: "leases",
     about: "leases of keys",
     view: "keys",
-    columns: rows::LEASE_COLUMNS,
     scope: Scope::Group,
     read: Some(|reader, request| Box::pin(async move { Ok(table(&keys::find(&reader, &request, None).await?)) })),
     known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
-    roles: READERS,
     actions: &[on(
         &["D"],
         "revoke-lease",
         "end the lease, and delete its keys",
         Does::Apply(Operation::new("keys revoke", Arity::Each)),
     )],
-    ..List::PLAIN
+    ..List::of::<Leases>()
 };
 
 fn table(of: &KeysSummary) -> Table {
     let more = (of.more_leases > 0).then(|| format!("and {} more (/ searches the first 5000)", of.more_leases));
-    of.leases.iter().map(rows::lease_row).collect::<Table>().lacking(Tone::Dim, more)
+    of.leases.iter().map(|lease| Lease::of(lease).row()).collect::<Table>().lacking(Tone::Dim, more)
 }

@@ -1,7 +1,7 @@
 //! The clients that hold a lock or wait for it, in their order. An election is a lock, too.
 
-use raftdeck_admin::keys::rows;
-use raftdeck_shared::{operations::roles::READERS, wire::KeysSummary};
+use raftdeck_admin::keys::locks::{Claim, Locks};
+use raftdeck_shared::wire::KeysSummary;
 use raftdeck_text::tone::Tone;
 
 use super::{
@@ -15,22 +15,25 @@ pub(crate) const LIST: List = List {
     name: "locks",
     about: "locks with their holders and waiters",
     view: "keys",
-    columns: rows::LOCK_COLUMNS,
     scope: Scope::Group,
     read: Some(|reader, request| Box::pin(async move { Ok(table(&keys::find(&reader, &request, None).await?)) })),
     known: Some(|Known { world, .. }| world.key_summary().map(table).unwrap_or_default()),
-    roles: READERS,
     actions: &[on(
         &["D"],
         "release",
         "take the lock, or its place in the queue, from this client",
         Does::Apply(Operation::new("keys delete", Arity::Each)),
     )],
-    ..List::PLAIN
+    ..List::of::<Locks>()
 };
 
 fn table(of: &KeysSummary) -> Table {
     let unknown = of.locks_unknown.then(|| "locks are not shown: there are too many leases to search".into());
     let more = (of.more_locks > 0).then(|| format!("and {} more (/ searches them)", of.more_locks));
-    of.locks.iter().map(rows::lock_row).collect::<Table>().lacking(Tone::Warn, unknown).lacking(Tone::Dim, more)
+    of.locks
+        .iter()
+        .map(|claim| Claim::of(claim).row())
+        .collect::<Table>()
+        .lacking(Tone::Warn, unknown)
+        .lacking(Tone::Dim, more)
 }

@@ -20,11 +20,10 @@ pub(crate) const REMOVE: Operation = Operation::new("remove", Arity::One);
 pub(crate) const LIST: List = List {
     name: "nodes",
     about: "nodes with their addresses, versions, memory and disks",
-    columns: nodes::rows::COLUMNS,
     known: Some(|Known { world, .. }| {
         let findings = world.problems();
         let snapshot = world.snapshot();
-        snapshot.nodes.iter().map(|node| nodes::rows::row(snapshot, node, &findings)).collect()
+        snapshot.nodes.iter().map(|node| nodes::list::row(snapshot, node, &findings)).collect()
     }),
     open: Some(Does::Node),
     actions: &[
@@ -39,9 +38,9 @@ pub(crate) const LIST: List = List {
         on(&["x"], "cut", "cut the marked nodes, or the one under the cursor, from the others", Does::Apply(CUT)),
         on(&["T"], "transfer", "make the node under the cursor the leader", Does::Apply(TRANSFER)),
     ],
-    ..List::PLAIN
+    ..List::of::<nodes::list::Nodes>()
 };
 
 pub(crate) fn row(world: &World, node: &Node) -> Row {
-    nodes::rows::row(world.snapshot(), &node.report(world.now), &world.problems())
+    nodes::list::row(world.snapshot(), &node.report(world.now), &world.problems())
 }

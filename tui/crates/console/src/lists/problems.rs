@@ -1,7 +1,7 @@
 //! The problems of the cluster. Each leads to the list that has its object and its actions.
 
 use raftdeck_admin::problems;
-pub(crate) use raftdeck_admin::problems::rows::{row_id, tone};
+pub(crate) use raftdeck_admin::problems::list::{row_id, tone};
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind, Object},
     world::events::filter::{Fields, Filter, Takes},
@@ -10,7 +10,7 @@ use raftdeck_shared::query::Query;
 use raftdeck_types::JobState;
 
 use super::{
-    declaration::{Does, List, on},
+    declaration::{Does, List, column, on},
     errors, faults, groups, jobs, limits, nodes, queues, schedules,
     source::Known,
     throttled, users, workers,
@@ -23,9 +23,9 @@ pub(crate) const LIST: List = List {
     name: "problems",
     about: "what is wrong, since when, and what to do",
     view: "problems",
-    columns: &[("object", 0), ("severity", 2), ("for", 0), ("problem", 0)],
+    columns: &[column("object", 0), column("severity", 2), column("for", 0), column("problem", 0)],
     fields: CAUSE,
-    known: Some(|Known { world, .. }| world.problems().iter().map(problems::rows::row).collect()),
+    known: Some(|Known { world, .. }| world.problems().iter().map(problems::list::row).collect()),
     details: &["remedy", "problem", "effects"],
     empty: "no problems",
     open: Some(Does::Follow),

@@ -2,15 +2,16 @@
 
 use raftdeck_admin::{
     failure::Failure,
-    list::Partial,
-    queues::{self, limit_rows, rows::Queue},
-    schedules, workers,
+    list::{Partial, Resource as _},
+    queues::{self, limits, list::Queue},
+    schedules,
+    workers::list::Workers,
 };
 use raftdeck_cluster::world::node::Node;
-use raftdeck_text::{now_ms, tone::Tone};
+use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, on},
+    declaration::{Arity, Does, List, Operation, column, on},
     row::Table,
     source::{Answer, Known, Reader, Request},
 };
@@ -20,20 +21,20 @@ pub(crate) const LIST: List = List {
     about: "queues with job counts",
     view: "queues",
     columns: &[
-        ("queue", 0),
-        ("group", 2),
-        ("waiting", 0),
-        ("oldest", 0),
-        ("running", 0),
-        ("scheduled", 3),
-        ("retryable", 4),
-        ("blocked", 5),
-        ("suspended", 5),
-        ("completed", 6),
-        ("cancelled", 8),
-        ("discarded", 1),
-        ("jobs/s", 7),
-        ("paused", 1),
+        column("queue", 0),
+        column("group", 2),
+        column("waiting", 0),
+        column("oldest", 0),
+        column("running", 0),
+        column("scheduled", 3),
+        column("retryable", 4),
+        column("blocked", 5),
+        column("suspended", 5),
+        column("completed", 6),
+        column("cancelled", 8),
+        column("discarded", 1),
+        column("jobs/s", 7),
+        column("paused", 1),
     ],
     read: Some(|reader, request| Box::pin(read(reader, request))),
     known: Some(known),
@@ -62,7 +63,7 @@ pub(crate) const LIST: List = List {
 const PAGES_MAX: usize = 10;
 
 async fn read(reader: Reader, _: Request) -> Answer {
-    let Partial { found, missing } = queues::rows::read(&reader, PAGES_MAX).await?;
+    let Partial { found, missing } = queues::list::read(&reader, PAGES_MAX).await?;
     Ok(Table::from_iter(found.iter().map(Queue::row)).without(&missing))
 }
 
@@ -77,10 +78,10 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
 async fn read_details(reader: Reader, request: Request) -> Answer {
     let name = &request.query.from;
     let (queues, limits, workers, schedules) = tokio::join!(
-        queues::rows::read(&reader, PAGES_MAX),
-        limit_rows::of_queue(&reader, name),
-        workers::rows::read(&reader),
-        schedules::rows::read(&reader)
+        queues::list::read(&reader, PAGES_MAX),
+        limits::of_queue(&reader, name),
+        Workers {}.read(&reader),
+        schedules::List {}.read(&reader)
     );
     let queue = queues?.found.into_iter().find(|queue| queue.name == *name).ok_or("the queue is gone")?;
     let workers = workers.map(|read| {
@@ -90,24 +91,15 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
             .workers
             .iter()
             .filter(|worker| queue.handlers().any(|(_, figures)| worker.handlers.contains(&figures.handler)));
-        own.map(|worker| {
-            format!(
-                "{} ({}, runs {})",
-                worker.name,
-                workers::rows::worker_row(worker, now_ms()).cell("state"),
-                worker.running
-            )
-        })
-        .collect()
+        own.map(|worker| format!("{} ({}, runs {})", worker.name, worker.row().cell("state"), worker.running)).collect()
     });
     let schedules = schedules.map(|read| {
-        let all = read.found.schedules.into_iter().filter_map(|status| status.schedule);
-        let own = all.filter(|schedule| schedule.job.as_ref().is_some_and(|job| job.queue == *name));
+        let own = read.found.schedules.iter().filter(|schedule| schedule.queue == *name);
         own.map(|schedule| format!("{} ({})", schedule.name, schedule.cron)).collect()
     });
     let row = queue
         .row()
-        .field("limits", listed(limits.map(|own| vec![limit_rows::describe_limits(&own)]), "none"))
+        .field("limits", listed(limits.map(|own| vec![limits::describe_limits(&own)]), "none"))
         .field("workers", listed(workers, "none has registered its handlers"))
         .field("schedules", listed(schedules, "none"));
     Ok(Table::from_iter([row]))

@@ -1,16 +1,12 @@
 //! The schedules with their next times. The page of one has its past times.
 
-use raftdeck_admin::schedules::{self, rows::schedule_row};
-use raftdeck_shared::{
-    operations::roles::READERS_OF_JOBS,
-    wire::{ScheduleFire, ScheduleStatus},
-};
+use raftdeck_admin::schedules::{self, Schedule};
+use raftdeck_shared::wire::{ScheduleFire, ScheduleStatus};
 use raftdeck_text::values::date_time;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
-    row::Table,
-    source::{Answer, CALL_MAX, Reader, Request},
+    declaration::{Arity, Does, FormSpec, List, Operation, Word, column, on},
+    source::{Answer, CALL_MAX, Reader, Request, read_resource},
 };
 
 pub(crate) const LIST: List = List {
@@ -18,19 +14,18 @@ pub(crate) const LIST: List = List {
     about: "schedules and their next times",
     view: "flow",
     columns: &[
-        ("schedule", 0),
-        ("cron", 0),
-        ("zone", 3),
-        ("handler", 1),
-        ("queue", 4),
-        ("due", 0),
-        ("next", 5),
-        ("last job", 2),
-        ("state", 0),
+        column("schedule", 0),
+        column("cron", 0),
+        column("zone", 3),
+        column("handler", 1),
+        column("queue", 4),
+        column("due", 0),
+        column("next", 5),
+        column("last job", 2),
+        column("state", 0),
     ],
-    read: Some(|reader, request| Box::pin(read(reader, request))),
+    read: Some(|reader, _| Box::pin(read_resource(schedules::List {}, reader))),
     read_details: Some(|reader, request| Box::pin(read_details(reader, request))),
-    roles: READERS_OF_JOBS,
     empty: "none (A adds one)",
     actions: &[
         on(
@@ -48,7 +43,7 @@ pub(crate) const LIST: List = List {
             Does::Apply(Operation::new("schedule remove", Arity::Each)),
         ),
     ],
-    ..List::PLAIN
+    ..List::of::<schedules::List>()
 };
 
 const ADD: FormSpec = FormSpec {
@@ -60,18 +55,13 @@ const ADD: FormSpec = FormSpec {
     )
 };
 
-async fn read(reader: Reader, _: Request) -> Answer {
-    let read = schedules::rows::read(&reader).await?;
-    Ok(Table::from_iter(read.found.schedules.iter().map(schedule_row)).without(&read.missing))
-}
-
 async fn read_details(reader: Reader, request: Request) -> Answer {
     let time = |fire: &ScheduleFire| {
         let job = fire.job.map_or_else(|| format!("no job: {}", fire.skipped), |job| format!("job {job}"));
         format!("{} UTC  {job}", date_time(fire.scheduled_at_ms))
     };
     let with_history = |status: &ScheduleStatus| {
-        schedule_row(status).field("history", Vec::from_iter(status.history.iter().rev().map(time)).join("\n"))
+        Schedule::of(status).row().field("history", Vec::from_iter(status.history.iter().rev().map(time)).join("\n"))
     };
     Ok(reader.client.schedules(&request.query.from, CALL_MAX).await?.schedules.iter().map(with_history).collect())
 }

@@ -3,10 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use raftdeck_admin::failure::Failure;
 pub(crate) use raftdeck_admin::list::Reader;
-use raftdeck_cluster::snapshot::Snapshot;
-use raftdeck_cluster::world::{World, events::filter::Filter};
+use raftdeck_admin::{failure::Failure, list::Resource};
+use raftdeck_cluster::{
+    snapshot::Snapshot,
+    world::{World, events::filter::Filter},
+};
 use raftdeck_shared::{ids::GroupId, wire::ListReply};
 
 use super::{commands::Output, row::Table};
@@ -19,6 +21,12 @@ pub(super) const SEARCH_MAX: Duration = Duration::from_millis(700);
 
 pub(crate) type Read = fn(Reader, Request) -> BoxFuture<'static, Answer>;
 pub(super) type Answer = Result<Table, Failure>;
+
+/// Reads a list in the same way as its command does.
+pub(super) async fn read_resource<R: Resource>(resource: R, reader: Reader) -> Answer {
+    let read = resource.read(&reader).await?;
+    Ok(Table::from_iter(R::rows(&read.found)).without(&read.missing))
+}
 
 pub(crate) struct Known<'a> {
     pub(crate) world: &'a World,

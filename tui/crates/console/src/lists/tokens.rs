@@ -1,19 +1,16 @@
 //! The tokens of all users. The cluster keeps only their ids and hashes.
 
-use raftdeck_admin::users::{self, rows::Token};
-use raftdeck_shared::operations::roles::ADMINS;
+use raftdeck_admin::users::tokens::Tokens;
 
 use super::{
     declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
-    source::{Answer, Reader, Request},
+    source::read_resource,
 };
 
 pub(crate) const LIST: List = List {
     name: "tokens",
     about: "tokens of users",
-    columns: users::rows::TOKEN_COLUMNS,
-    read: Some(|reader, request| Box::pin(read(reader, request))),
-    roles: ADMINS,
+    read: Some(|reader, _| Box::pin(read_resource(Tokens {}, reader))),
     empty: "none (A creates one)",
     actions: &[
         on(&["A"], "add-token", "create a token", Does::Form(&CREATE)),
@@ -24,11 +21,7 @@ pub(crate) const LIST: List = List {
             Does::Apply(Operation::new("token revoke", Arity::Each)),
         ),
     ],
-    ..List::PLAIN
+    ..List::of::<Tokens>()
 };
 
 pub(super) const CREATE: FormSpec = FormSpec::new("Create a token", "token create _", &[("user", Word::Name)]);
-
-async fn read(reader: Reader, _: Request) -> Answer {
-    Ok(Token::of_all(&users::rows::read(&reader).await?).iter().map(Token::row).collect())
-}

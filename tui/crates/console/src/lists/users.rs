@@ -1,11 +1,13 @@
 //! Who has access to a cluster with TLS: its users, and the holders of certificates.
 
-use raftdeck_admin::users::access::{AccessList, Account};
-use raftdeck_shared::operations::roles::ADMINS;
+use raftdeck_admin::users::{
+    self,
+    access::{AccessList, Account},
+};
 use raftdeck_text::tone::Tone;
 
 use super::{
-    declaration::{Arity, Does, FormSpec, List, Operation, Word, on},
+    declaration::{Arity, Does, FormSpec, List, Operation, Word, column, on},
     row::Table,
     source::{Answer, Reader, Request},
 };
@@ -13,9 +15,16 @@ use super::{
 pub(crate) const LIST: List = List {
     name: "users",
     about: "users with their roles",
-    columns: &[("user", 0), ("role", 0), ("state", 0), ("tokens", 1), ("queues", 0), ("keys", 2), ("certificates", 1)],
+    columns: &[
+        column("user", 0),
+        column("role", 0),
+        column("state", 0),
+        column("tokens", 1),
+        column("queues", 0),
+        column("keys", 2),
+        column("certificates", 1),
+    ],
     read: Some(|reader, request| Box::pin(read(reader, request))),
-    roles: ADMINS,
     empty: "none (A adds one)",
     actions: &[
         on(
@@ -39,7 +48,7 @@ pub(crate) const LIST: List = List {
             Does::Apply(Operation::new("user remove", Arity::Each)),
         ),
     ],
-    ..List::PLAIN
+    ..List::of::<users::List>()
 };
 
 const SET: FormSpec = FormSpec::new("A user", "user set _", &[("user", Word::Text("its name"))]);

@@ -1,6 +1,9 @@
 //! The ranges of keys that clients watch. Each node has watches of its own.
 
-use raftdeck_admin::keys::{self, rows::Watched};
+use raftdeck_admin::{
+    keys::watches::{Watched, Watches},
+    list::Resource as _,
+};
 use raftdeck_text::tone::Tone;
 
 use super::{
@@ -13,7 +16,7 @@ pub(crate) const LIST: List = List {
     name: "watches",
     about: "watches of keys",
     view: "keys",
-    columns: keys::rows::WATCH_COLUMNS,
+    columns: Watches::COLUMNS,
     scope: Scope::Group,
     known: Some(known),
     ..List::PLAIN

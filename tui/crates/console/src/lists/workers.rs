@@ -1,22 +1,25 @@
 //! The workers that have registered.
 
-use raftdeck_admin::workers;
-use raftdeck_shared::operations::roles::READERS_OF_JOBS;
-use raftdeck_text::now_ms;
+use raftdeck_admin::workers::list::Workers;
 
 use super::{
-    declaration::{Arity, Does, List, Operation, on},
-    row::Table,
-    source::{Answer, Reader, Request},
+    declaration::{Arity, Does, List, Operation, column, on},
+    source::read_resource,
 };
 
 pub(crate) const LIST: List = List {
     name: "workers",
     about: "workers with their handlers and labels",
     view: "flow",
-    columns: &[("worker", 0), ("state", 0), ("running", 0), ("seen", 2), ("labels", 3), ("handlers", 1)],
-    read: Some(|reader, request| Box::pin(read(reader, request))),
-    roles: READERS_OF_JOBS,
+    columns: &[
+        column("worker", 0),
+        column("state", 0),
+        column("running", 0),
+        column("seen", 2),
+        column("labels", 3),
+        column("handlers", 1),
+    ],
+    read: Some(|reader, _| Box::pin(read_resource(Workers {}, reader))),
     empty: "none registered; the nodes run jobs themselves",
     actions: &[
         on(
@@ -27,11 +30,5 @@ pub(crate) const LIST: List = List {
         ),
         on(&["m"], "jobs-of-worker", "the jobs that the worker runs", Does::JobsOfRow),
     ],
-    ..List::PLAIN
+    ..List::of::<Workers>()
 };
-
-async fn read(reader: Reader, _: Request) -> Answer {
-    let read = workers::rows::read(&reader).await?;
-    Ok(Table::from_iter(read.found.workers.iter().map(|worker| workers::rows::worker_row(worker, now_ms())))
-        .without(&read.missing))
-}

@@ -192,7 +192,7 @@ impl Model {
             (0..table.rows.len()).filter(|at| filter.is_none_or(|filter| row::matches(&table.rows[*at], filter))),
         );
         let is_whole = table.next.is_none() && listing.pages.is_empty();
-        if is_whole && let Some((column, _)) = listing.sort.map(|at| list.columns[at]) {
+        if is_whole && let Some(column) = listing.sort.map(|at| list.columns[at].field) {
             let value = |at: &usize| table.rows[*at].get(column).map(|(value, _)| value);
             order.sort_by(|a, b| Value::order(value(a), value(b)));
         }

@@ -1,8 +1,8 @@
 //! The diagnosis of a whole cluster, its pane, and where its problems lead.
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::queues::limit_rows::wait_row;
-use raftdeck_cluster::diagnosis::{Finding, Kind, Severity, to_json};
+use raftdeck_admin::queues::throttled::Wait;
+use raftdeck_cluster::diagnosis::{Finding, Kind, Severity, serialize_findings};
 use raftdeck_shared::wire::{self, LinkState, Problem, ProblemCause};
 use raftdeck_text::tone::Tone;
 
@@ -70,7 +70,7 @@ fn effects_are_under_their_causes_and_raise_their_severity() {
     assert_eq!(outline(&console), ["queue default paused +1", "n3 slow_disk +1"]);
     let findings = console.model.live.problems();
     assert_eq!(findings[0].severity(), Severity::Critical);
-    assert_eq!(to_json(&findings)[3]["effect_of"], 2);
+    assert_eq!(serialize_findings(&findings, serde_json::value::Serializer).unwrap()[3]["effect_of"], 2);
     snapshot("problems", &[console.draw(80, 24), console.draw(120, 40)].concat());
     console.status(status(2));
     assert!(outline(&console).is_empty());
@@ -142,7 +142,8 @@ fn held_keys_lead_to_the_jobs_of_exactly_their_queue_and_key() {
     let mut console = reporting(vec![of_queue(Kind::HeldByKeys, "held")]);
     console.keys("!");
     console.press(KeyCode::Enter);
-    let wait = |queue: &str| wait_row(&wire::Wait { queue: queue.into(), key: "a*, b".into(), ..Default::default() });
+    let wait =
+        |queue: &str| Wait::of(wire::Wait { queue: queue.into(), key: "a*, b".into(), ..Default::default() }).row();
     console.answer(&throttled::LIST, Part::Rows, ["default-2", "Default", "default"].into_iter().map(wait).collect());
     assert_eq!(console.model.listed(&throttled::LIST).len(), 1);
     console.press(KeyCode::Enter);

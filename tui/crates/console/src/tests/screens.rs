@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use crossterm::event::KeyCode;
-use raftdeck_admin::{queues::limit_rows, schedules, workers};
+use raftdeck_admin::{
+    queues::{limits, throttled::Wait},
+    schedules, workers,
+};
 use raftdeck_cluster::world::fact::{Fact, KeysRead, Slot};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire;
@@ -213,10 +216,13 @@ pub(super) fn answer_flow(console: &mut TestConsole) {
     };
     let worker = wire::Worker { name: "w1".into(), handlers: vec!["send".into()], quiet: true, ..Default::default() };
     for (list, row) in [
-        (&lists::schedules::LIST, schedules::rows::schedule_row(&schedule)),
-        (&lists::limits::LIST, limit_rows::limits_row(&limits.queues[0])),
-        (&lists::throttled::LIST, limit_rows::wait_row(&limits.waits[0])),
-        (&lists::workers::LIST, workers::rows::worker_row(&wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS)),
+        (&lists::schedules::LIST, schedules::Schedule::of(&schedule).row()),
+        (&lists::limits::LIST, limits::Listed::of(&limits.queues[0]).row()),
+        (&lists::throttled::LIST, Wait::of(limits.waits[0].clone()).row()),
+        (
+            &lists::workers::LIST,
+            workers::list::Worker::of(wire::Worker { seen_at_ms: UNIX_MS, ..worker }, UNIX_MS).row(),
+        ),
     ] {
         console.answer(list, Part::Rows, Table::from_iter([row]));
     }

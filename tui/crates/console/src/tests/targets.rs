@@ -7,7 +7,7 @@ use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 use raftdeck_admin::{
     jobs::{self, errors},
     keys,
-    queues::{limit_rows, rows::Queue},
+    queues::{limits, list::Queue},
     schedules, users, workers,
 };
 use raftdeck_shared::wire;
@@ -63,7 +63,7 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
         "jobs" => {
             let state = if id == 2 { wire::JobState::Suspended } else { wire::JobState::Available };
             (
-                jobs::rows::row(&wire::Job { id, error: own, state: state.into(), ..Default::default() }, 0),
+                jobs::list::row(&wire::Job { id, error: own, state: state.into(), ..Default::default() }, 0),
                 id.to_string(),
             )
         }
@@ -81,19 +81,20 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
             own,
         ),
         "limits" => (
-            limit_rows::limits_row(&wire::QueueLimits { queue: own.clone(), running: Some(1), ..Default::default() }),
+            limits::Listed::of(&wire::QueueLimits { queue: own.clone(), running: Some(1), ..Default::default() }).row(),
             own,
         ),
         "schedules" => {
             let schedule = Some(wire::Schedule { name: own.clone(), ..Default::default() });
-            (schedules::rows::schedule_row(&wire::ScheduleStatus { schedule, ..Default::default() }), own)
+            (schedules::Schedule::of(&wire::ScheduleStatus { schedule, ..Default::default() }).row(), own)
         }
         "workers" => (
-            workers::rows::worker_row(&wire::Worker { name: own.clone(), quiet: id == 2, ..Default::default() }, 0),
+            workers::list::Worker::of(wire::Worker { name: own.clone(), quiet: id == 2, ..Default::default() }, 0)
+                .row(),
             own,
         ),
         "users" => (users::rows::user_row(&user), own),
-        "tokens" => (users::rows::Token::of_all(&[user])[0].row(), format!("t{id}")),
+        "tokens" => (users::tokens::Token::of_all(&[user])[0].row(), format!("t{id}")),
         "keys" => (
             keys::rows::key_row(&wire::KeyRow {
                 whole_key: own.clone().into(),
@@ -103,15 +104,17 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
             own,
         ),
         "locks" => (
-            keys::rows::lock_row(&wire::LockRow {
+            keys::locks::Claim::of(&wire::LockRow {
                 lock: own,
                 whole_key: format!("{name}/1").into(),
                 ..Default::default()
-            }),
+            })
+            .row(),
             format!("{name}/1"),
         ),
         "leases" => (
-            keys::rows::lease_row(&wire::LeaseRow { lease: 0xa0 + id as i64, first_key: own, ..Default::default() }),
+            keys::leases::Lease::of(&wire::LeaseRow { lease: 0xa0 + id as i64, first_key: own, ..Default::default() })
+                .row(),
             format!("a{id}"),
         ),
         "nodes" | "cluster" => (known(&lists::nodes::LIST, name), own),

@@ -170,7 +170,7 @@ fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: A
         Action::PreviousPane => rows::turn(model, list, -1),
         Action::Sort => {
             let (listed, from) = (model.listed(list), model.listing(list).sort.map_or(0, |column| column + 1));
-            let has_values = |at: &usize| listed.rows().any(|row| row.get(list.columns[*at].0).is_some());
+            let has_values = |at: &usize| listed.rows().any(|row| row.get(list.columns[*at].field).is_some());
             rows::sort(model, list, (from..list.columns.len()).find(has_values));
         }
         Action::Reverse => model.listing_mut(list).is_reversed ^= true,

@@ -47,7 +47,7 @@ pub(crate) fn hints(model: &Model, line: &str) -> Hints {
         "until" => Stop::NAMED.map(|stop| stop.name.to_owned()).into(),
         "theme" => Theme::ALL.map(|theme| theme.name().to_owned()).into(),
         "context" => model.contexts.clone(),
-        "sort" => model.list().iter().flat_map(|list| list.columns).map(|(name, _)| (*name).to_owned()).collect(),
+        "sort" => model.list().iter().flat_map(|list| list.columns).map(|column| column.field.to_owned()).collect(),
         _ => Vec::new(),
     };
     Hints::offer(
@@ -117,7 +117,7 @@ pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> 
 
 fn sort(model: &mut Model, word: &str) -> Result<(), String> {
     let Some(list) = model.list() else { return Order::named(word).map(|order| model.order = order) };
-    let names = Vec::from_iter(list.columns.iter().map(|(name, _)| *name));
+    let names = Vec::from_iter(list.columns.iter().map(|column| column.field));
     let column = names
         .iter()
         .position(|name| *name == word)

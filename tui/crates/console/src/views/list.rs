@@ -53,7 +53,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         let (list, row) = model.list().zip(model.row())?;
         let table = fitted(model, list, &model.listed(list), lists.width.saturating_sub(2).into());
         let is_whole = |column: &&Column<usize>| width(&cell(model, list, &row, column.key).0) <= column.width;
-        let in_row = Vec::from_iter(table.columns.iter().filter(is_whole).map(|column| list.columns[column.key].0));
+        let in_row = Vec::from_iter(table.columns.iter().filter(is_whole).map(|column| list.columns[column.key].field));
         Details::new(model, list, &row, &in_row)
     };
     if is_wide && let Some(details) = details(beside) {
@@ -217,7 +217,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
         (listed.len() > 0).then(|| count(listed.len(), "row").replacen(' ', &format!("{more} "), 1)),
         model.answer(list, Part::Count).filter(|_| !is_whole).map(|(table, _)| table.state.clone()),
         (!listing.pages.is_empty()).then(|| "further down (g: top)".into()),
-        if listed.is_whole { listing.sort.map(|at| format!("by {}", list.columns[at].0)) } else { None },
+        if listed.is_whole { listing.sort.map(|at| format!("by {}", list.columns[at].field)) } else { None },
         (listed.is_whole && listing.is_reversed).then(|| "reversed".into()),
         Some(clean(&listed.table.state)),
     ];
@@ -241,7 +241,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
 }
 
 fn cell(model: &Model, list: &List, row: &Row, column: usize) -> (String, Tone) {
-    let (value, tone) = row.get(list.columns[column].0).unwrap_or((&Value::None, Tone::Plain));
+    let (value, tone) = row.get(list.columns[column].field).unwrap_or((&Value::None, Tone::Plain));
     (value.brief(model.skin.zone, model.shown().now.unix_ms), tone)
 }
 
@@ -284,15 +284,22 @@ fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usi
     let measured = listed.rows().skip(window(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
     let mut wanted = BTreeMap::new();
     let mut columns = Vec::new();
-    for (key, (name, weight)) in list.columns.iter().copied().enumerate() {
+    for (key, column) in list.columns.iter().enumerate() {
+        let name = column.field;
         let widest = measured.clone().map(|row| width(&cell(model, list, row, key).0)).max().unwrap_or(0);
-        if widest == 0 && weight > 0 {
+        if widest == 0 && column.weight > 0 {
             continue;
         }
         let is_number = measured.clone().filter_map(|row| row.get(name)).any(|(value, _)| value.is_number());
         let limit = if key + 1 == list.columns.len() { LAST_COLUMN_MAX } else { COLUMN_MAX };
         wanted.insert(key, widest.max(name.len()));
-        columns.push(Column { key, title: name.to_owned(), width: wanted[&key].min(limit), is_number, weight });
+        columns.push(Column {
+            key,
+            title: name.to_owned(),
+            width: wanted[&key].min(limit),
+            is_number,
+            weight: column.weight,
+        });
     }
     // The last cell of a row need not stay empty.
     let mut table = Table::new(columns, 1, room + 1);

@@ -1,6 +1,6 @@
 //! The groups, the worst first: a row for each group or, if there are many, a character for each in the row of each node.
 
-use raftdeck_admin::groups::rows::tone;
+use raftdeck_admin::groups::list::tone;
 use raftdeck_cluster::{
     health::groups::{Group, State},
     world::{node::Node, overview::Overview},

@@ -1,0 +1,92 @@
+//! The declaration of a list, and the command that follows from it.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use raftdeck_shared::ids::GroupId;
+use serde::Serialize;
+
+use super::{Columns, Missing, Partial, Reader, Row, table};
+use crate::{
+    command::{Context, Execute, Impact, Outcome, Roles},
+    connect::{InGroup, Target},
+    failure::Failure,
+};
+
+/// A list, implemented on the arguments of its command. The table, `--json` and the console's rows all come from its report.
+pub trait Resource: Args + Send + Sync + 'static {
+    const ROLES: Roles;
+
+    const COLUMNS: Columns;
+
+    /// If this is set, `--json` prints an object that has the report in this field.
+    const JSON_FIELD: Option<&str> = None;
+
+    type Report: Serialize;
+
+    fn read(&self, reader: &Reader) -> impl Future<Output = Result<Partial<Self::Report>, Failure>>;
+
+    fn rows(report: &Self::Report) -> Vec<Row>;
+
+    /// Formats the report for a terminal of this width. Override it to print more than the table.
+    fn text(report: &Self::Report, width: Option<usize>) -> String {
+        table(Self::COLUMNS, width, &Self::rows(report))
+    }
+}
+
+impl<R: Resource> Execute for R {
+    const ROLES: Roles = <R as Resource>::ROLES;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        list(self, &context.target()?, context.out.columns).await
+    }
+}
+
+/// Adds the option `--group` to a list that reads one Raft group. The list finds the group in the target of its reader.
+#[derive(Clone, Debug, Args)]
+pub struct PerGroup<R: Args> {
+    #[command(flatten)]
+    resource: R,
+    #[command(flatten)]
+    group: InGroup,
+}
+
+impl<R: Resource + Clone> Execute for PerGroup<R> {
+    const ROLES: Roles = <R as Resource>::ROLES;
+    const IMPACT: Impact = Impact::ReadOnly;
+
+    async fn run(&self, context: &Context) -> Result<Outcome, Failure> {
+        list(&self.resource, &self.group.select(context.target()?).await?, context.out.columns).await
+    }
+
+    fn in_group(&self, group: GroupId) -> Option<Self> {
+        Some(PerGroup { group: self.group.default_to(group)?, ..self.clone() })
+    }
+}
+
+async fn list<R: Resource>(resource: &R, target: &Target, width: Option<usize>) -> Result<Outcome, Failure> {
+    let Partial { found, missing } = resource.read(&Reader::of(target)?).await?;
+    let text = R::text(&found, width);
+    Ok(match R::JSON_FIELD {
+        Some(field) => outcome(&BTreeMap::from([(field, found)]), &missing, text),
+        None => outcome(&found, &missing, text),
+    })
+}
+
+#[derive(Serialize)]
+struct Incomplete<'a, T> {
+    #[serde(flatten)]
+    report: &'a T,
+    unavailable: Vec<&'a str>,
+}
+
+/// If a part is missing, the command prints the rest and then fails, so that no script mistakes the rest for the whole list.
+fn outcome(report: &impl Serialize, missing: &[Missing], text: String) -> Outcome {
+    if missing.is_empty() {
+        return Outcome::new(report, text);
+    }
+    let unavailable = missing.iter().map(|part| part.source.as_str()).collect();
+    let reasons: Vec<String> = missing.iter().map(Missing::to_string).collect();
+    Outcome { failed: Some(reasons.join("; ")), ..Outcome::new(&Incomplete { report, unavailable }, text) }
+}
