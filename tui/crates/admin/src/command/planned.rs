@@ -59,7 +59,7 @@ impl Planned<'_> {
         let cluster = context.cluster_name();
         let mut lines = preview.lines(cluster.as_deref(), "now");
         lines.insert(0, format!("dry run: {}", plain(&preview.question)));
-        let report = DryRun { summary: preview.summary.as_ref().map(filter::summary_json), cluster, preview: &preview };
+        let report = DryRun { summary: preview.summary.as_ref().map(filter::Summary::of), cluster, preview: &preview };
         if let Some(summary) = &preview.summary {
             // Scripts read the count of jobs from stdout.
             context.out.print(&report, || filter::describe_summary(summary))?;

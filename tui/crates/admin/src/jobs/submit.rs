@@ -29,9 +29,8 @@ use raftdeck_shared::{
     query::error_line,
     wire::{Fence, Job, NewJob, Submitted},
 };
-use raftdeck_text::{add_bytes, excerpt, values};
+use raftdeck_text::{BytesField, excerpt, values};
 use serde::Serialize;
-use serde_json::Value;
 
 use super::{
     by_id::JobReport,
@@ -198,7 +197,7 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
         return Err(format!("queue {} takes no job: there is no quorum", job.queue).into());
     }
     let queues =
-        queues::rows::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?.found;
+        queues::list::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?.found;
     Ok(queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting()))
 }
 
@@ -394,7 +393,7 @@ struct SubmitReport<'a> {
 struct JobProgress<'a> {
     /// The field `result`, and also `result_base64` if the result is not text.
     #[serde(flatten)]
-    result: Value,
+    result: BytesField,
     error: Option<&'a str>,
     attempt: u32,
 }
@@ -402,8 +401,7 @@ struct JobProgress<'a> {
 fn report<'a>(job: &Submitted, ended: Option<&'a Job>, file: Option<String>) -> SubmitReport<'a> {
     let state = job_state(ended.map_or(job.state, |ended| ended.state));
     let progress = ended.map(|ended| {
-        let mut result = Value::Null;
-        add_bytes(&mut result, "result", job_output(ended));
+        let result = BytesField::new("result", job_output(ended));
         JobProgress { result, error: (!ended.error.is_empty()).then_some(ended.error.as_str()), attempt: ended.attempt }
     });
     SubmitReport { job: JobReport { id: job.id, state, index: job.index }, progress, duplicate: job.duplicate, file }

@@ -7,11 +7,11 @@ use raftdeck_shared::{
 use raftdeck_text::values;
 use serde::Serialize;
 
-use super::rows;
+use super::Schedule;
 use crate::command::Outcome;
 
 pub(super) fn describe(status: &wire::ScheduleStatus) -> String {
-    let row = rows::schedule_row(status);
+    let row = Schedule::of(status).row();
     format!("{} at {}, queue {}; {}", row.cell("handler"), row.cell("cron"), row.cell("queue"), row.cell("state"))
 }
 
