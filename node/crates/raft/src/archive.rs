@@ -1,7 +1,8 @@
-//! The *archive*: compacted entries that stay on the disk for followers that are behind.
+//! The *archive*: compacted entries that are kept on disk so that slow followers can catch up without a snapshot.
 //!
-//! The core remembers only their terms and sizes. It sends them through [`Output::send_archived`](crate::Output), and the driver reads
-//! them. The archive ends at the start of the log. It does not outlast the process, and nothing but speed depends on it.
+//! The core only remembers their terms and sizes. To send them, it puts an empty append into
+//! [`Output::send_archived`](crate::Output), and the driver fills in the entries from disk. The archive ends where the
+//! log starts. It is only an optimisation, and does not survive a restart.
 
 use std::collections::VecDeque;
 
@@ -9,11 +10,11 @@ use crate::{Entry, Index, Term};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Archive {
-    /// The entry before the first one.
+    /// The index just before the first archived entry.
     after: Index,
     entries: VecDeque<Archived>,
     bytes: usize,
-    /// Entries up to here are not wanted.
+    /// Entries up to this index need not be archived.
     wanted_after: Index,
 }
 
@@ -36,7 +37,7 @@ impl Archive {
         Archive { after: start, entries: VecDeque::new(), bytes: 0, wanted_after: Index(u64::MAX) }
     }
 
-    /// A follower that has this entry needs no snapshot.
+    /// Returns the index just before the archive. A follower that has this entry needs no snapshot.
     #[must_use]
     pub fn after(&self) -> Index {
         self.after
@@ -52,7 +53,7 @@ impl Archive {
         self.bytes
     }
 
-    /// The last of the oldest entries that weigh about so much; `None` if all weigh less.
+    /// Returns the index at which the oldest `bytes_max` bytes or so end, or `None` if the archive is within that size.
     #[must_use]
     pub fn end_of_oldest(&self, bytes_max: usize) -> Option<Index> {
         if self.bytes <= bytes_max {
@@ -61,10 +62,10 @@ impl Archive {
         self.batch(self.after, usize::MAX, bytes_max).map(|batch| batch.last)
     }
 
-    /// Takes the entries that leave the log, whose start has this term.
+    /// Archives entries that are being compacted. `previous_term` is the term of the entry before them.
     pub(crate) fn add(&mut self, mut previous_term: Term, entries: &[Entry]) {
         for entry in entries {
-            // The first append of a log has a rule of its own, which needs the content of its entries.
+            // Never archive entry 1: the first append is a special case that needs the entries' contents.
             if entry.index <= self.wanted_after.max(Index(1)) {
                 self.after = entry.index;
             } else {
@@ -75,7 +76,7 @@ impl Archive {
         }
     }
 
-    /// Returns whether it has dropped entries.
+    /// Drops the entries up to `index`, and stops archiving them. Returns whether any were dropped.
     pub(crate) fn keep_after(&mut self, index: Index) -> bool {
         self.wanted_after = index;
         let count = index.0.saturating_sub(self.after.0).min(self.entries.len() as u64);
@@ -87,7 +88,7 @@ impl Archive {
         count > 0
     }
 
-    /// The entries after `prev` that fit both limits, but at least one. `None` if the first is not here.
+    /// Returns the entries after `prev` that fit both limits (at least one), or `None` if the first is not archived.
     pub(crate) fn batch(&self, prev: Index, entries_max: usize, bytes_max: usize) -> Option<Batch> {
         let place = usize::try_from(prev.0.checked_sub(self.after.0)?).ok()?;
         let mut batch = Batch { prev_term: self.entries.get(place)?.previous_term, last: prev, bytes: 0 };

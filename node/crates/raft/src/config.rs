@@ -1,4 +1,4 @@
-//! What a node is given when it starts: its configuration and the state found on its disk.
+//! The inputs for starting a node: its configuration and the state found on its disk.
 
 use std::collections::BTreeSet;
 
@@ -7,43 +7,43 @@ use crate::{Entry, HardState, Index, LogStart, Membership, NodeId, StorageId, pr
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// This node.
+    /// This node's id.
     pub id: NodeId,
-    /// This node's data directory.
+    /// The id of this node's data directory.
     pub storage: StorageId,
-    /// The members as long as the log holds no membership: empty on a node that is to join an existing group.
+    /// The membership to use until the log contains one. Empty on a node that will join an existing group.
     pub bootstrap: Membership,
-    /// Nodes that may have joined the group later. They are asked before the first election, in case they have its log.
+    /// Nodes that may have joined the group later. We ask them before the first election, in case a log already exists.
     pub bootstrap_peers: BTreeSet<NodeId>,
-    /// Ticks between two heartbeats of a leader.
+    /// The interval between a leader's heartbeats.
     pub heartbeat_ticks: u32,
-    /// The shortest election timeout.
+    /// The minimum election timeout.
     pub election_ticks_min: u32,
-    /// The longest election timeout.
+    /// The maximum election timeout.
     pub election_ticks_max: u32,
-    /// Whether this node waits for its election timeout although the leader's process has ended.
+    /// Wait for the full election timeout even if the leader's process is known to have exited.
     pub always_wait: bool,
-    /// Whether the voters draw their election timeouts from separate parts of the range. It is for slow motion, where a message
-    /// takes so long that most elections would have several candidates.
+    /// Give each voter its own part of the range of election timeouts. This is meant for slow motion, where messages
+    /// take so long that most elections would otherwise have several candidates.
     pub spreads_timeouts: bool,
-    /// Entries in one append.
+    /// Maximum number of entries in one append.
     pub batch_entries_max: usize,
-    /// Bytes in one append; a single larger entry is sent alone.
+    /// Maximum size of one append. An entry that exceeds it is sent on its own.
     pub batch_bytes_max: usize,
-    /// Unanswered appends to one follower.
+    /// Maximum number of appends in flight to one follower.
     pub window_batches_max: usize,
-    /// Bytes of unanswered appends to one follower.
+    /// Maximum total size of the appends in flight to one follower.
     pub window_bytes_max: usize,
-    /// Bytes of uncommitted entries above which a leader refuses proposals.
+    /// A leader refuses proposals while its uncommitted entries exceed this size.
     pub uncommitted_bytes_max: usize,
-    /// Reads that may wait for confirmation; more are refused.
+    /// Maximum number of reads awaiting confirmation. Further reads are refused.
     pub reads_max: usize,
     /// Seed of this node's random election timeouts.
     pub seed: u64,
 }
 
 impl Config {
-    /// The usual limits, for ticks of 10 ms.
+    /// Creates a configuration with the default limits, which assume a tick of 10 ms.
     #[must_use]
     pub fn new(id: NodeId, storage: StorageId, bootstrap: Membership, seed: u64) -> Config {
         Config {
@@ -94,6 +94,6 @@ pub struct Restart {
     pub start: LogStart,
     /// All entries after the start.
     pub entries: Vec<Entry>,
-    /// The last entry that the state machine has applied; everything up to it is committed.
+    /// The last entry that the state machine has applied. All entries up to it are known to be committed.
     pub applied: Index,
 }

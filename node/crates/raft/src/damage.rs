@@ -1,24 +1,24 @@
-//! A disk that lost acknowledged entries, and when its node may vote again.
+//! Recovery of a *damaged* node, whose disk has lost entries that the node had acknowledged.
 //!
-//! At the start, storage finds that the log is shorter than its mark says, or corrupt (the idea is protocol-aware
-//! recovery, Alagappan et al., FAST 2018). If this node voted, it might elect a leader that lacks entries which were
-//! committed with this node's help. So it neither votes nor campaigns, and its acknowledgements count towards no
-//! majority, until one of these holds:
+//! At startup, storage may find that the log is corrupt or ends before its durable watermark (see protocol-aware
+//! recovery, Alagappan et al., FAST 2018). If this node voted, it could elect a leader that lacks entries which this
+//! node helped to commit. A damaged node therefore neither votes nor campaigns, and its acknowledgements do not count
+//! towards a majority. It recovers as soon as either of these is true:
 //!
-//! - its log agrees with the leader's beyond everything that it ever acknowledged;
-//! - it has an entry that was committed by a leader of a *later* term than any in which it voted. That leader was
-//!   elected without this node, so it had every committed entry, and now this node has them too.
+//! - Its log matches the leader's up to the last entry that it ever acknowledged.
+//! - It has an entry committed by the leader of a *later* term than any it voted in. That leader was elected without
+//!   this node and so had every committed entry, which means that this node now has them too.
 //!
-//! The damage is part of the persistent state, so that a crash before it ends does not hide it.
+//! The damage is recorded in the hard state, so the node still knows about it after a crash.
 //!
-//! Ignoring the acknowledgements is a second line of defence. As long as this node does not vote, every majority that
-//! elects a leader shares a healthy node with every majority that has committed an entry; and when the damage ends,
-//! this node has everything that it acknowledged in the meantime.
+//! Ignoring the acknowledgements is only a second line of defence. As long as this node does not vote, every majority
+//! that elects a leader shares a healthy node with every majority that committed an entry. And by the time this node
+//! recovers, it has everything that it acknowledged in the meantime.
 
 use crate::{Index, Observation, node::Node};
 
 impl Node {
-    /// Ends the damage if the log proves to be complete again.
+    /// Clears the damage if the log is known to be complete again.
     pub(crate) fn check_damage(&mut self) {
         let Some(damage) = self.damage() else { return };
         let is_restored = self.agreed >= damage.until;

@@ -1,20 +1,19 @@
 //! Elections: paper 5.2 and 5.4.1, with pre-votes (thesis 9.6).
 //!
-//! A node that hears no leader for its election timeout first asks, without entering a new term, whether the others
-//! would vote for it. Only when a majority grants such a pre-vote does it raise the term and campaign. So a node that
-//! was cut off, or whose log is behind, comes back without having raised the term, and does not disturb the leader.
+//! When a node has not heard from a leader for its election timeout, it first asks the others whether they would vote
+//! for it, without entering a new term. Only if a majority grants this *pre-vote* does it increment its term and
+//! campaign. A node that was cut off, or whose log is behind, therefore rejoins without disturbing the leader.
 //!
 //! Invariants:
-//! - a node votes once a term, for one candidate, and only if the candidate's log is at least as complete as its own;
-//! - a node does not vote while it has heard a leader within the shortest election timeout;
-//! - a request for votes leaves only when the candidate's whole log is on disk. Otherwise the candidate could crash,
-//!   lose the end of its log, campaign again in the same term, and be elected by votes that were given to the log it
-//!   has lost;
-//! - a candidate's vote for itself counts only when it is on disk;
-//! - a node with an empty log campaigns only if every member would vote for it, and so has an empty log, too. Otherwise
-//!   members that all lost their disks would begin a second log beside the one that the others still have. The first
-//!   entry answers this question for good. A witness ([`Config::bootstrap_peers`](crate::Config)) can prevent it as well, but
-//!   is not awaited for ever: it may never have run.
+//! - A node votes for at most one candidate per term, and only if that candidate's log is at least as up to date.
+//! - A node does not vote if it has heard from a leader within the minimum election timeout.
+//! - A vote request is sent only once the candidate's whole log is on disk. Otherwise the candidate could crash, lose
+//!   the end of its log, campaign again in the same term, and win with votes that were granted for the longer log.
+//! - A candidate's vote for itself counts only once it is on disk.
+//! - A node with an empty log campaigns only if *every* member grants its pre-vote, which shows that all their logs are
+//!   empty. Otherwise members that have lost their disks could start a second log while the others still have the
+//!   first. The rule no longer applies once the log has an entry. The [`Config::bootstrap_peers`](crate::Config) can
+//!   veto the first election too, but we only wait a limited time for them, since they may never have been started.
 
 #[cfg(test)]
 mod tests;
@@ -29,20 +28,20 @@ use crate::{
     role::{Leader, Role},
 };
 
-/// The first election waits for a silent witness for so many of the longest election timeouts.
+/// How long the first election waits for a non-member that may already have the log, in maximum election timeouts.
 const BOOTSTRAP_WAIT_TIMEOUTS: u64 = 10;
 
 impl Node {
-    /// Whether this node may ask for votes: it is a voter, with this data directory, and its disk is whole. It may
-    /// still be needed when an uncommitted entry removes it: the other nodes may be no majority of the membership
-    /// before, and this one may be the only one with all committed entries (thesis 4.2.2).
+    /// Returns whether this node may ask for votes. It must be a voter with this data directory, and its data must be
+    /// intact. A node still counts as a voter while its removal is uncommitted: the others may not form a majority of
+    /// the previous membership, and it may be the only node with all committed entries (thesis 4.2.2).
     pub(crate) fn may_campaign(&self) -> bool {
         let memberships = [self.membership(), self.log.membership_at(self.commit)];
         let is_voter = memberships.iter().any(|m| m.counts(self.id(), self.config.storage));
         self.damage().is_none() && !self.is_installing() && !self.is_halted() && is_voter && !self.lacks_state
     }
 
-    /// The nodes that are asked before the first election; none if the log has entries.
+    /// Returns the nodes to ask before the group's first election. Empty once the log has entries.
     fn asked_first(&self) -> BTreeSet<NodeId> {
         if self.log.last().0 > Index(0) {
             return BTreeSet::new();
@@ -56,14 +55,14 @@ impl Node {
             .collect()
     }
 
-    /// The first node that must still grant its pre-vote, although a majority has: see the last invariant above.
+    /// Returns a node that blocks the first election by not having granted its pre-vote. See the last invariant above.
     fn missing_founder(&self, votes: &BTreeMap<NodeId, bool>) -> Option<NodeId> {
         let awaits_all = self.now < BOOTSTRAP_WAIT_TIMEOUTS * u64::from(self.config.election_ticks_max);
         let is_needed = |node| awaits_all || self.membership().contains(node) || self.peers_with_log.contains(&node);
         self.asked_first().into_iter().find(|node| is_needed(*node) && votes.get(node) != Some(&true))
     }
 
-    /// A node has shown that it has a log. Its silence no longer counts as consent to a first election.
+    /// Records that a non-member has a log. From now on, the first election waits for its pre-vote indefinitely.
     pub(crate) fn note_peer_with_log(&mut self, node: NodeId) {
         let membership = self.membership();
         if self.log.last().0 == Index(0) && membership.is_voter(self.id()) && !membership.contains(node) {
@@ -78,24 +77,24 @@ impl Node {
 }
 
 impl Raft {
-    /// Whether this node waits for the others to campaign when its election timer expires. It still takes over when its
-    /// leader asks it to.
+    /// Sets whether this node leaves campaigning to the others when its election timer expires. It still takes over if
+    /// the leader asks it to.
     pub fn let_others_campaign(&mut self, lets: bool) {
         self.node.lets_others_campaign = lets;
     }
 
-    /// The election timer has expired.
+    /// Handles the expiry of the election timer.
     pub(crate) fn start_election(&mut self) {
         if self.node.may_campaign() && !self.node.lets_others_campaign && !self.waits_for_fitter_node() {
             self.start_pre_vote();
         } else {
-            // This node can only wait, but the leader that it knew is not to be relied on.
+            // We cannot campaign, so forget the silent leader and keep waiting.
             self.role = Role::Follower { leader: None };
             self.node.restart_election_timer();
         }
     }
 
-    /// A timeout below the usual range was set because the leader's process is gone, see [`Raft::peer_gone`].
+    /// Returns why the timer expired. Only [`Raft::peer_gone`] sets a timeout below the configured minimum.
     fn cause_of_election(&self) -> Cause {
         let ticks = self.node.election_timer.timeout();
         match &self.role {
@@ -112,6 +111,7 @@ impl Raft {
     fn start_pre_vote(&mut self) {
         let cause = self.cause_of_election();
         self.report_missing_founder();
+        // Become a pre-candidate and grant our own pre-vote. The term does not change, so there is nothing to persist.
         self.role = Role::PreCandidate { votes: BTreeMap::from([(self.id(), true)]) };
         self.node.receiving = None;
         self.node.last_leader_contact_at = None;
@@ -124,10 +124,11 @@ impl Raft {
         for peer in asked {
             self.node.ask_about_term(peer, term, Body::RequestVote { pre: true, transfer: false, last });
         }
+        // If we are the only voter, our own pre-vote may already decide the round.
         self.count_votes();
     }
 
-    /// Reports the voter for which the last campaign has waited in vain, if it had a majority without it.
+    /// Reports the node that blocked the previous pre-vote round, if that round had otherwise won a majority.
     fn report_missing_founder(&mut self) {
         let Role::PreCandidate { votes } = &self.role else { return };
         if self.node.membership().tally(votes) == Tally::Won
@@ -138,7 +139,7 @@ impl Raft {
         }
     }
 
-    /// Enters the next term and asks for votes: a majority would vote for this node, or the leader asked it to take
+    /// Enters the next term and asks for votes. Called after we win the pre-vote, or when the leader asks us to take
     /// over.
     pub(crate) fn start_campaign(&mut self, cause: Cause, transfer: bool) {
         self.node.enter_term(self.term().next(), Some(self.id()), cause);
@@ -152,7 +153,7 @@ impl Raft {
         }
     }
 
-    /// This candidate's vote for itself is on disk.
+    /// Counts this candidate's vote for itself, now that the vote is on disk.
     pub(crate) fn count_own_vote(&mut self) {
         let own = self.id();
         if let Role::Candidate { votes, .. } = &mut self.role {
@@ -161,7 +162,7 @@ impl Raft {
         self.count_votes();
     }
 
-    /// A candidate asks for this node's vote.
+    /// Grants or refuses a candidate's request for a vote or pre-vote.
     pub(crate) fn handle_request_vote(&mut self, request: VoteRequest, message: u64) {
         let VoteRequest { candidate, term: asked, pre, .. } = request;
         let refused = self.refusal(request);
@@ -170,12 +171,12 @@ impl Raft {
             self.node.restart_election_timer();
         }
         self.node.observe(Observation::VoteCast { candidate, asked, pre, refused, message });
-        // A refusal waits for the disk too: it may show a term that is not on disk yet.
+        // Even a refusal waits for the disk, because it may carry a term that is not durable yet.
         self.node.send_durable(candidate, Body::Vote { pre, asked, refused });
     }
 
-    /// Why this node refuses its vote; `None` if it grants it. This node answers even if it is only a learner in its
-    /// own log: its promotion may be in entries that it does not have yet (etcd 10998).
+    /// Returns the reason to refuse the vote, or `None` to grant it. We vote even if our own log says that we are a
+    /// learner, because our promotion may be in entries that we have not received yet (etcd 10998).
     fn refusal(&self, request: VoteRequest) -> Option<VoteRefusal> {
         let VoteRequest { candidate, term, pre, transfer, last: (index, last_term) } = request;
         if self.node.damage().is_some() || self.node.is_installing() {
@@ -197,8 +198,8 @@ impl Raft {
         None
     }
 
-    /// The leader that this node has heard within the shortest election timeout, or this node itself if it leads. A
-    /// leader that asks for votes has stepped down and does not count.
+    /// Returns the leader if we have heard from it within the minimum election timeout, or our own id if we lead. If
+    /// the leader is itself the `candidate`, it has evidently stepped down and does not count.
     pub(crate) fn live_leader(&self, candidate: NodeId) -> Option<NodeId> {
         match self.role {
             Role::Leader(_) => Some(self.id()),
@@ -210,7 +211,7 @@ impl Raft {
         }
     }
 
-    /// A voter answers this candidate.
+    /// Records a voter's response to our request for a vote or pre-vote.
     pub(crate) fn handle_vote(
         &mut self,
         (voter, storage): (NodeId, StorageId),
@@ -225,13 +226,13 @@ impl Raft {
             self.node.note_peer_with_log(voter);
         }
         if !is_bootstrap_peer && !self.node.membership().counts(voter, storage) {
-            return; // The sender is no voter, or not with this data directory.
+            return; // The sender is not a voter, or is using a different data directory.
         }
         let term = self.term();
         let votes = match &mut self.role {
             Role::PreCandidate { votes } if pre && asked == term.next() => votes,
             Role::Candidate { votes, .. } if !pre && asked == term => votes,
-            // The campaign is over.
+            // The response belongs to a campaign that has ended.
             Role::PreCandidate { .. } | Role::Candidate { .. } | Role::Follower { .. } | Role::Leader(_) => return,
         };
         votes.insert(voter, refused.is_none());
@@ -256,7 +257,7 @@ impl Raft {
         }
     }
 
-    /// Leads, beginning with an entry of this term.
+    /// Becomes the leader and appends a no-op entry for the new term.
     fn become_leader(&mut self, votes: usize) {
         let Raft { node, role } = self;
         assert_eq!(node.voted_for(), Some(node.id()), "a leader that did not vote for itself");

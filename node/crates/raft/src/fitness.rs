@@ -1,7 +1,8 @@
-//! Whether a node may lead: the one answer for elections, transfers and the placement of leaders.
+//! Decides whether a node may lead. Elections, leadership transfers and leader placement all use this check.
 //!
-//! The host says which nodes are *unfit*, such as one with a corrupt state. No leadership is transferred to them. An unfit node campaigns
-//! only if no other has been elected for a while, because it may have the only complete log.
+//! The driver marks nodes as *unfit*, for example if their state is corrupt. Leadership is never transferred to an
+//! unfit node. An unfit node does campaign once the group has had no leader for a while, because it may have the only
+//! complete log.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use crate::{
     role::{Leader, Role},
 };
 
-/// An unfit node waits for so many of the longest election timeouts.
+/// How long an unfit node waits for another leader before it campaigns, in maximum election timeouts.
 const UNFIT_TIMEOUTS: u64 = 3;
 
 impl Raft {
@@ -19,7 +20,7 @@ impl Raft {
         self.node.unfit = nodes;
     }
 
-    /// Whether leadership may go to a node. Only a leader knows that of others.
+    /// Returns whether `node` may become the leader. Only a leader can tell for other nodes, so others return false.
     #[must_use]
     pub fn may_lead(&self, node: NodeId) -> bool {
         match &self.role {

@@ -1,24 +1,24 @@
-//! The numbers that only the core and its host use. Those of nodes, groups, terms and entries are in `raftdeck_types`.
+//! Ids used only by the core and its driver. Node ids, group ids, terms and indexes are in `raftdeck_types`.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A data directory. A new one is drawn at random whenever a node starts on an empty disk, so that a node which lost
-/// its disk is not taken for the one that voted and acknowledged (KIP-853 has the same idea).
+/// Identifies a data directory. A node draws a random id whenever it starts on an empty disk, so that a node that has
+/// lost its disk is not credited with its earlier votes and acknowledgements (KIP-853 uses the same idea).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct StorageId(pub u128);
 
-/// Names a write to this node's disk. Writes are numbered from 1 in each run of the process.
+/// The sequence number of a write to this node's disk. Restarts at 1 with each run of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteSeq(pub u64);
 
-/// Names a read that a client asked for.
+/// Identifies a client's read request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Names a round of heartbeats by which a leader makes sure that it still leads.
+/// Identifies a round of heartbeats with which a leader confirms that it still leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadRound(pub u64);
 

@@ -1,13 +1,14 @@
-//! What a leader does at each tick, and when it should no longer lead.
+//! A leader's periodic work, and the two cases in which it gives up leadership on its own.
 //!
-//! A leader that has not heard a majority for the longest election timeout steps down (thesis 6.2). Otherwise, if its
-//! messages still went out but none came in, its followers would follow it for ever although nothing could commit, and
-//! its clients would wait instead of looking for another leader.
+//! A leader steps down if it has not heard from a majority for the maximum election timeout (thesis 6.2). Without this
+//! rule, a leader that can send but not receive would keep its followers for ever while committing nothing, and its
+//! clients would wait instead of looking for another leader.
 //!
-//! A leader whose own disk stalls can still commit with the disks of its followers. But it keeps in memory everything
-//! that they commit, and does not count towards any majority. So when its disk has not moved for the longest election
-//! timeout while more was committed, it hands over to a follower. It does not simply step down, because until another
-//! node takes over it is still useful. If all disks are slow, none is behind the commit index, and the leader stays.
+//! A leader whose own disk stalls can still commit through its followers' disks. However, it must keep all those
+//! entries in memory, and it no longer contributes to the majority. It therefore transfers leadership once its disk has
+//! been behind the commit index, without progress, for the maximum election timeout. It does not simply step down,
+//! because it remains useful until another node takes over. If all disks are slow, the commit index does not get ahead
+//! of the leader's disk, and the leader stays.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -19,7 +20,7 @@ use crate::{
 };
 
 impl Leader {
-    /// The state of a leader that was just elected.
+    /// Creates the state of a newly elected leader.
     pub(crate) fn new(node: &Node) -> Leader {
         let (last, now) = (node.log.last().0, node.now);
         let others = node.membership().members().into_iter().filter(|member| *member != node.id());
@@ -37,7 +38,7 @@ impl Leader {
         }
     }
 
-    /// Does what a leader does from time to time.
+    /// Runs the leader's periodic work.
     pub(crate) fn tick(&mut self, node: &mut Node) {
         if node.now - self.heartbeat_at >= u64::from(node.config.heartbeat_ticks) {
             self.send_heartbeats(node);
@@ -60,7 +61,7 @@ impl Leader {
         next_heartbeat_at.saturating_sub(node.now).max(1)
     }
 
-    /// Adds to the output what is waiting to be sent.
+    /// Adds pending transfer requests, heartbeats for reads, and appends to the output.
     pub(crate) fn send_pending(&mut self, node: &mut Node) {
         self.continue_transfer(node);
         if self.begin_read_round(node) {
@@ -69,17 +70,17 @@ impl Leader {
         self.send_entries(node);
     }
 
-    /// Whether this leader should step down because it does not hear a majority.
+    /// Returns whether this leader should step down because it no longer hears from a majority.
     pub(crate) fn has_lost_majority(&self, node: &Node) -> bool {
         node.now >= self.grace_until && !self.hears_majority(node)
     }
 
-    /// Whether this leader has heard a majority, itself included, within the longest election timeout.
+    /// Returns whether we have heard from a majority, counting ourselves, within the maximum election timeout.
     pub(crate) fn hears_majority(&self, node: &Node) -> bool {
         self.hears_majority_at(node, node.now)
     }
 
-    /// Whether that will still be true at this tick, if no further message arrives.
+    /// Returns whether `hears_majority` will be true at `tick` if no further message arrives.
     fn hears_majority_at(&self, node: &Node, tick: u64) -> bool {
         let timeout = u64::from(node.config.election_ticks_max);
         let is_in_contact = |progress: &Progress| progress.last_contact_at().is_some_and(|at| tick <= at + timeout);
@@ -87,7 +88,7 @@ impl Leader {
             .majority_of(|voter| voter == node.id() || self.counted(node, voter).is_some_and(is_in_contact))
     }
 
-    /// The highest value that a majority of voters has reached, where this leader itself has reached `own`.
+    /// Returns the highest value that a majority of voters has reached. `own` is this leader's value.
     pub(crate) fn reached_by_majority<T>(&self, node: &Node, value_of: impl Fn(&Progress) -> T, own: T) -> T
     where
         T: Ord + Copy + Default,
@@ -97,22 +98,21 @@ impl Leader {
         })
     }
 
-    /// The progress of a follower, if it counts towards a majority: its disk is whole and is the one that the voter is
-    /// bound to.
+    /// Returns a follower's progress if the follower counts towards a majority: it must be undamaged, and use the data
+    /// directory that it is bound to.
     pub(crate) fn counted(&self, node: &Node, voter: NodeId) -> Option<&Progress> {
         let progress = self.followers.get(&voter).filter(|progress| !progress.is_damaged())?;
         let is_bound = progress.storage().is_none_or(|storage| node.membership().counts(voter, storage));
         is_bound.then_some(progress)
     }
 
-    /// Begins a transfer of leadership if this node's disk stalls and the disks of others do not.
+    /// Starts a leadership transfer if our disk has stalled while the followers keep committing.
     fn hand_over_if_disk_stalls(&mut self, node: &mut Node) {
         let (durable, now) = (node.log.durable(), node.now);
         if node.commit <= durable || self.own_disk.durable != durable {
             self.own_disk = OwnDisk { durable, since: now };
         } else if now - self.own_disk.since >= u64::from(node.config.election_ticks_max) {
-            // If the target does not take over, wait before the next attempt: nothing can be proposed during a
-            // transfer.
+            // Restart the clock so that a failed transfer is not retried at once, since transfers block proposals.
             self.own_disk.since = now;
             let is_able = |peer: &NodeId, progress: &Progress| {
                 let is_in_contact = progress.last_contact_at().is_some_and(|at| node.is_recent(at));
@@ -129,7 +129,7 @@ impl Leader {
 
 #[cfg(test)]
 impl Leader {
-    /// For the model: sets all times to now.
+    /// Resets all timestamps, for the model checker.
     pub(crate) fn forget_age(&mut self, node: &Node) {
         (self.elected_at, self.heartbeat_at, self.grace_until) = (0, 0, 0);
         self.own_disk = OwnDisk { durable: node.log.durable(), since: 0 };

@@ -1,75 +1,79 @@
-//! The consensus core of Raftdeck: Raft as a value that takes inputs and gives outputs.
+//! Raftdeck's consensus core: a deterministic implementation of Raft that does no I/O.
 //!
-//! Raft (Ongaro and Ousterhout 2014, "the paper"; Ongaro's dissertation, "the thesis") keeps the same log on a majority
-//! of nodes. A leader is elected for a *term*, and only the leader appends entries. An entry that a majority has on
-//! disk is *committed* and will be in the log of every later leader. Every node applies the committed entries in order.
+//! Raft (Ongaro and Ousterhout 2014, "the paper"; Ongaro's dissertation, "the thesis") replicates a log across a group
+//! of nodes. A leader is elected for a *term*, and only the leader appends entries. Once a majority has an entry on
+//! disk, the entry is *committed* and will be in the log of every later leader. Every node applies the committed
+//! entries in order.
 //!
-//! # Shape
+//! # Driving a node
 //!
-//! [`Raft`] has no clock, no disk, no network and no source of randomness. Its driver calls [`tick`](Raft::tick),
-//! [`receive`](Raft::receive), [`propose`](Raft::propose) and [`persisted`](Raft::persisted) as often as needed, and
-//! then takes one [`Output`]: what to write, send, apply and answer. A hundred proposals between two outputs become one
-//! write and one message for each peer. The value is `Clone + Eq + Hash`, so the same code runs in production, in the
-//! simulator and in the model checker.
+//! [`Raft`] has no clock, disk, network or source of randomness. The code that owns it, the *driver*, feeds it inputs
+//! by calling [`tick`](Raft::tick), [`receive`](Raft::receive), [`propose`](Raft::propose) and
+//! [`persisted`](Raft::persisted). The driver then takes an [`Output`], which lists what to write, send, apply and
+//! answer. Inputs are batched: a hundred proposals between two outputs become one write, and one message per peer.
+//! `Raft` is `Clone + Eq + Hash`, so the same code runs in production, in the simulator and in the model checker.
 //!
-//! # Order of disk and network
+//! # Ordering writes and messages
 //!
-//! The messages of an output come in two parts. `send_now` may leave at once: appends and heartbeats of a leader, whose
-//! own write is in flight at the same time (thesis 10.2.1). `send_durable` may leave only when the write `after` is on
-//! disk: votes, requests for votes and acknowledgements, because each of them vouches for something on this node's
-//! disk. A leader counts itself towards a majority by the same rule.
+//! The driver may send the messages in `send_now` immediately. These include a leader's appends and heartbeats, which
+//! go out while the leader's own write is still in flight (thesis 10.2.1). The driver must hold back the messages in
+//! `send_durable` until the write `after` is on disk. These are votes, vote requests and acknowledgements, each of
+//! which promises that something is on this node's disk. For the same reason, a leader counts itself towards a majority
+//! only for entries that are on its own disk.
 //!
 //! # Files
 //!
-//! Each file uses only those above it.
+//! The files are listed in reading order: first the data types, then the node, then the protocol.
 //!
 //! | file | content |
 //! |---|---|
-//! | `ids` | numbers as types: node, term, index |
-//! | `quorum`, `membership` | majorities; voters; joint memberships; the data directory of each member |
-//! | `log` | the entries in memory, and how much of them is on disk |
-//! | `message`, `output`, `observation`, `config` | the values that go in and out |
-//! | `progress` | what a leader knows of one follower: match index, next index, unanswered batches |
-//! | `random`, `timer` | the election timeout |
-//! | `role` | follower, candidate, leader, and the state that only one role has |
-//! | `node` | the state that a node has in every role |
-//! | `raft` | the inputs and the output; terms and changes of the role |
-//! | `status` | what can be read from a node |
-//! | `refusal` | messages that no correct node sends |
-//! | `origin` | which founding a log descends from; generations of a group that was recovered |
-//! | `election` | timeouts, pre-votes and votes |
-//! | `replication` | appends, agreement of logs, heartbeats, commitment |
-//! | `thrift` | a busy leader sends at once only to a majority |
-//! | `leader` | what a leader does at each tick, and when it should no longer lead |
+//! | `ids` | ids of data directories, writes and reads |
+//! | `quorum`, `membership` | majorities, voters and learners, joint consensus |
+//! | `log`, `archive` | the log in memory; compacted entries that are kept on disk for slow followers |
+//! | `message`, `output`, `observation`, `config` | a node's inputs and outputs |
+//! | `progress` | a leader's record of one follower: match index, next index, batches in flight |
+//! | `random`, `timer` | the randomised election timeout |
+//! | `role` | follower, candidate and leader, with the state specific to each |
+//! | `node` | the state common to all roles |
+//! | `raft` | the main entry points, term changes and role changes |
+//! | `status` | read-only accessors |
+//! | `refusal` | detecting messages that no correct node would send |
+//! | `origin` | telling apart logs from different bootstraps or recoveries of a group |
+//! | `election`, `fitness` | pre-votes and votes; which nodes may lead |
+//! | `replication` | appends, log matching, heartbeats and commits |
+//! | `thrift` | how a busy leader delays appends that it does not need for a majority |
+//! | `leader` | a leader's periodic work, and when it gives up leadership |
 //! | `read` | linearizable reads without a log entry |
-//! | `reconfigure` | changes of the membership, promotion of learners, removed leaders |
-//! | `transfer` | transfer of leadership |
-//! | `snapshot` | how a follower gets what was compacted |
-//! | `damage`, `lost_disk` | a disk that lost entries; a member with a new disk |
+//! | `reconfigure` | membership changes and the promotion of learners |
+//! | `transfer` | leadership transfer |
+//! | `snapshot` | sending a snapshot to a follower that needs compacted entries |
+//! | `damage`, `lost_state`, `lost_disk` | recovering from the loss of entries, the state machine or the whole disk |
+//! | `model`, `test_leader` | tests only: the model checker, and a leader fixture |
 //!
 //! # Invariants
 //!
-//! Assertions keep them in release builds too: a node that finds one broken stops. No message can bring that about: one
-//! that breaks an invariant is refused.
+//! Assertions stay enabled in release builds, so a node stops if it finds an invariant broken. A peer cannot trigger
+//! this, because a message that would break an invariant is refused.
 //!
-//! 1. The term never falls. A vote is never taken back or changed (paper 5.2).
+//! 1. The term never decreases. A vote is never withdrawn or changed (paper 5.2).
 //! 2. A leader never overwrites or removes entries of its own log (paper 5.3).
 //! 3. An entry at or below the commit index is never truncated (paper 5.4).
 //! 4. A leader counts acknowledgements only for entries of its own term (paper 5.4.2, figure 8).
-//! 5. A node vouches to its peers only for what is on its disk.
+//! 5. A node only confirms votes and entries that are on its disk.
 //! 6. There is at most one leader in a term.
-//! 7. A membership is in force from the moment it is appended, and there is one change at a time (thesis 4.1, 4.3).
-//! 8. The acknowledgements of a node whose disk has lost entries count towards no majority.
+//! 7. A membership takes effect as soon as it is appended, and only one change runs at a time (thesis 4.1, 4.3).
+//! 8. If a node's disk has lost entries, its acknowledgements do not count towards a majority.
 //!
 //! # Caveats
 //!
 //! - Entries are held in memory until they are compacted.
-//! - A member is bound to its data directory when a leader first hears from it. A disk that is lost before that goes
-//!   unnoticed.
-//! - An old copy of a whole directory has lost votes and entries without a trace. The host must detect it.
+//! - A member is bound to its data directory when a leader first hears from it. If the member loses its disk before
+//!   then, nobody notices.
+//! - The core cannot tell that a data directory was replaced by an older copy, which lacks votes and entries. The
+//!   driver must detect this.
 //! - There are no leader leases: a read costs a round of heartbeats, which all waiting reads share.
 //!
-//! `docs/design/raft-pitfalls.md` lists the bugs of other implementations and the tests which show that this one does not have them.
+//! `docs/design/raft-pitfalls.md` lists bugs found in other implementations, and our tests against each of them.
 
 mod archive;
 mod config;

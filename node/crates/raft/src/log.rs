@@ -1,17 +1,17 @@
-//! The log in memory, and how much of it is on disk.
+//! The in-memory log, which also tracks how much of it is on disk.
 //!
-//! A log begins after its *start*: entries up to there were compacted, or replaced by a snapshot, and are part of the
-//! state machine. The memberships that entries hold are also kept in a list, because a membership is in force as soon
-//! as it is appended, and a truncation takes it back.
+//! The log begins after its *start*. Earlier entries have been compacted or replaced by a snapshot, and survive only in
+//! the state machine. Membership entries are also kept in a separate list, because a membership takes effect as soon as
+//! it is appended and must be rolled back if its entry is truncated.
 //!
 //! Invariants:
-//! - entries are contiguous from the start on, and their terms never fall from one to the next;
-//! - `durable` never exceeds the last index, and everything up to it is on disk *as it is here*;
-//! - writes complete in the order in which they were requested.
+//! - Entries are contiguous from the start, and their terms never decrease.
+//! - `durable` never exceeds the last index, and up to `durable` the disk has *the same entries* as this log.
+//! - Writes complete in the order in which they were requested.
 //!
-//! The second invariant needs care because writes are asynchronous (etcd had this bug): a write of index 10 may complete
-//! after that entry was truncated and replaced by another one, whose own write is still in flight. So each write under
-//! way records up to which index it holds what is in the log, and a truncation lowers that index for all of them.
+//! The second invariant needs care because writes are asynchronous (etcd had this bug). A write of index 10 may
+//! complete after that entry has been truncated and replaced, while the write of the replacement is still in flight.
+//! Each write in flight therefore records the index up to which it matches the log, and a truncation lowers that index.
 
 use std::collections::VecDeque;
 
@@ -22,18 +22,17 @@ use crate::{Archive, Index, Membership, Term, WriteSeq};
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
-    /// Its position in the log.
+    /// The position in the log.
     pub index: Index,
     /// The term of the leader that created it.
     pub term: Term,
-    /// Its content.
     pub kind: EntryKind,
 }
 
 /// The content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum EntryKind {
-    /// The first entry of a new leader: committing it commits all earlier ones (paper 5.4.2).
+    /// A new leader's first entry. Committing it also commits all earlier entries (paper 5.4.2).
     Noop,
     /// A command for the state machine, opaque to Raft.
     Command(Bytes),
@@ -42,7 +41,7 @@ pub enum EntryKind {
 }
 
 impl Entry {
-    /// The size of the entry as counted against limits: its payload and a fixed amount for the rest.
+    /// Returns the entry's *weight*, the size that counts against limits: its payload plus a fixed overhead.
     #[must_use]
     pub fn weight_bytes(&self) -> usize {
         const OVERHEAD: usize = 32;
@@ -54,7 +53,7 @@ impl Entry {
     }
 }
 
-/// Where a log begins: everything up to this index is part of the state machine's state on disk.
+/// Where a log begins. All entries up to this index have been applied to the state machine and persisted there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LogStart {
     /// The last index that is no longer in the log; 0 if nothing was removed yet.
@@ -81,18 +80,18 @@ pub struct Log {
     entries: Vec<Entry>,
     /// The sum of the entries' weights.
     bytes: usize,
-    /// The memberships that the entries hold, in order.
+    /// The membership entries, in log order.
     memberships: Vec<(Index, Membership)>,
     durable: Index,
     in_flight: VecDeque<UnderWay>,
-    /// The first index that is not part of any write yet.
+    /// The first index that has not been handed to the driver for writing.
     unwritten: Index,
-    /// The start has changed and is not part of any write yet.
+    /// Whether the start has changed since the last write.
     start_unwritten: bool,
 }
 
 impl Log {
-    /// A log as found on disk.
+    /// Restores a log that was read from disk.
     pub(crate) fn restore(start: LogStart, entries: Vec<Entry>) -> Log {
         for (index, entry) in (start.index.0 + 1..).zip(&entries) {
             assert_eq!(entry.index, Index(index), "the stored log has a gap");
@@ -113,14 +112,14 @@ impl Log {
         }
     }
 
-    /// Sets the membership before the first entry, unless it is known or no longer matters.
+    /// Sets the initial membership. Does nothing if one is already set or the log has been compacted.
     pub(crate) fn set_first_membership(&mut self, membership: Membership) {
         if self.start == LogStart::default() {
             self.start.membership = membership;
         }
     }
 
-    /// The index of the first entry that holds a membership.
+    /// Returns the index of the first membership entry.
     pub(crate) fn first_membership_index(&self) -> Option<Index> {
         self.memberships.first().map(|(index, _)| *index)
     }
@@ -134,43 +133,43 @@ impl Log {
         self.start_unwritten |= self.archive.keep_after(index);
     }
 
-    /// Where a log would begin that was compacted up to an entry of this one.
+    /// Returns the start that the log would have if it were compacted up to `index`.
     #[must_use]
     pub fn start_at(&self, index: Index) -> Option<LogStart> {
         Some(LogStart { index, term: self.term_at(index)?, membership: self.membership_at(index).clone() })
     }
 
-    /// Where the log begins.
+    /// Returns where the log begins.
     #[must_use]
     pub fn start(&self) -> &LogStart {
         &self.start
     }
 
-    /// Index and term of the last entry; those of the start if the log is empty.
+    /// Returns the index and term of the last entry, or of the start if the log is empty.
     #[must_use]
     pub fn last(&self) -> (Index, Term) {
         self.entries.last().map_or((self.start.index, self.start.term), |e| (e.index, e.term))
     }
 
-    /// The log is on disk up to this index.
+    /// Returns the index up to which the log is on disk.
     #[must_use]
     pub fn durable(&self) -> Index {
         self.durable
     }
 
-    /// The membership in force: the last one in the log.
+    /// Returns the current membership, which is the last one in the log, whether committed or not.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         self.memberships.last().map_or(&self.start.membership, |(_, membership)| membership)
     }
 
-    /// The entry that holds the membership in force; the start if no entry does.
+    /// Returns the index of the current membership's entry, or the start index if the log has no such entry.
     #[must_use]
     pub fn membership_index(&self) -> Index {
         self.memberships.last().map_or(self.start.index, |(index, _)| *index)
     }
 
-    /// The membership as of an index that is not before the start.
+    /// Returns the membership as of `index`, which must not be before the start.
     #[must_use]
     pub fn membership_at(&self, index: Index) -> &Membership {
         assert!(index >= self.start.index, "memberships before index {} were compacted", self.start.index);
@@ -178,13 +177,13 @@ impl Log {
         known.map_or(&self.start.membership, |(_, membership)| membership)
     }
 
-    /// The sum of the entries' weights.
+    /// Returns the total weight of the entries.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The lowest index after which the entries weigh at most `bytes_max`.
+    /// Returns the lowest index such that the entries after it weigh at most `bytes_max`.
     #[must_use]
     pub fn first_within(&self, bytes_max: usize) -> Index {
         let mut bytes = 0;
@@ -195,25 +194,25 @@ impl Log {
         over_limit.map_or(self.start.index, |entry| entry.index)
     }
 
-    /// The number of entries up to an index, which may be before or after the log.
+    /// Returns the number of entries up to `index`, which may lie outside the log.
     fn count_to(&self, index: Index) -> usize {
         usize::try_from(index.0.saturating_sub(self.start.index.0)).unwrap_or(usize::MAX).min(self.entries.len())
     }
 
-    /// The entry at an index.
+    /// Returns the entry at `index`, if the log has it.
     #[must_use]
     pub fn get(&self, index: Index) -> Option<&Entry> {
         let position = usize::try_from(index.0.checked_sub(self.start.index.0 + 1)?).ok()?;
         self.entries.get(position)
     }
 
-    /// The term at an index; `None` after the log and before its start.
+    /// Returns the term at `index`, or `None` if `index` is before the start or after the last entry.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.start.index { Some(self.start.term) } else { self.get(index).map(|e| e.term) }
     }
 
-    /// The entries from `first` on that fit both limits, but at least one if there is one.
+    /// Returns as many entries from `first` as fit both limits. The first entry is included even if it is too large.
     #[must_use]
     pub fn batch(&self, first: Index, entries_max: usize, bytes_max: usize) -> Vec<Entry> {
         assert!(first > self.start.index, "entry {first} was compacted");
@@ -226,7 +225,7 @@ impl Log {
         tail.iter().take(entries_max).take_while(fits).cloned().collect()
     }
 
-    /// The entries from `first` to `last`, both included, as far as the log has them.
+    /// Returns the entries in `first..=last` that the log has.
     #[must_use]
     pub fn range(&self, first: Index, last: Index) -> &[Entry] {
         let end = self.count_to(last);
@@ -234,9 +233,9 @@ impl Log {
         &self.entries[start..end]
     }
 
-    /// The last entry at or before `index` whose term is at most `term`. Another log that has `term` at `index` may
-    /// agree with this one up to there, and cannot agree after it. Before the start nothing is known, so `index` itself
-    /// is returned.
+    /// Returns the last entry at or before `index` whose term is at most `term`. If another log has `term` at `index`,
+    /// this is the last point at which the two logs can match. We know nothing about entries before the start, so in
+    /// that case the arguments are returned unchanged.
     #[must_use]
     pub fn agreement_possible_at(&self, index: Index, term: Term) -> (Index, Term) {
         if index < self.start.index {
@@ -293,9 +292,9 @@ impl Log {
         self.start_unwritten = true;
     }
 
-    /// Begins after a snapshot. If the log has the snapshot's last entry, the entries after it are kept, whether or not
-    /// they are on disk yet: an acknowledgement of them may be waiting for a write that is in flight, and must not
-    /// vouch for entries that the next write removes.
+    /// Restarts the log after an installed snapshot. If the log contains the snapshot's last entry, we keep the entries
+    /// after it, even those that are not on disk yet. An acknowledgement for them may be waiting on a write in flight,
+    /// and it would become false if the next write removed them.
     pub(crate) fn begin_after(&mut self, start: LogStart) {
         self.archive = Archive::empty(start.index);
         if self.term_at(start.index) == Some(start.term) {
@@ -312,13 +311,13 @@ impl Log {
         self.start_unwritten = true;
     }
 
-    /// Whether something is not part of any write yet.
+    /// Returns whether the log has changed since the last write.
     pub(crate) fn has_unwritten(&self) -> bool {
         self.start_unwritten || self.unwritten <= self.last().0
     }
 
-    /// Everything that is not part of any write yet, for write `seq`: the start if it changed, and the entries from an
-    /// index on.
+    /// Collects the unwritten changes for write `seq`. Returns the start if it has changed, the first index to write,
+    /// and the entries from that index on.
     pub(crate) fn take_unwritten(&mut self, seq: WriteSeq) -> (Option<LogStart>, Index, Vec<Entry>) {
         let from = self.unwritten;
         let last = self.last().0;
@@ -329,7 +328,7 @@ impl Log {
         (start, from, entries)
     }
 
-    /// Write `seq` is on disk, and so is every earlier one.
+    /// Records that write `seq` and all earlier writes are on disk.
     pub(crate) fn persisted(&mut self, seq: WriteSeq) {
         while let Some(done) = self.in_flight.pop_front_if(|write| write.seq <= seq) {
             self.durable = self.durable.max(done.covers);
@@ -340,7 +339,7 @@ impl Log {
 
 #[cfg(test)]
 impl Log {
-    /// For the model: numbers writes from the last completed one on.
+    /// Renumbers the writes in flight relative to the last completed write, for the model checker.
     pub(crate) fn forget_age(&mut self, completed: u64) {
         self.in_flight.iter_mut().for_each(|write| write.seq.0 -= completed);
     }
@@ -379,7 +378,7 @@ mod tests {
         assert_eq!(log.durable(), Index(3));
     }
 
-    /// A write completes after every earlier one, so its completion covers them too. The reports may come in any order.
+    /// Writes complete in order, so one completion implies all earlier ones. They may be reported in any order.
     #[test]
     fn completed_writes_may_be_reported_in_any_order() {
         let mut log = Log::restore(LogStart::default(), Vec::new());

@@ -1,15 +1,14 @@
-//! A member that lost its disk: it comes back with a new data directory and becomes a learner.
+//! Handles a member that has lost its disk. It comes back with a new data directory and is demoted to a learner.
 //!
-//! A member is bound to its data directory (see `membership`), so the leader notices when another directory speaks in
-//! the member's name. That alone proves nothing: a message from a directory that was lost long ago may arrive late. So
-//! the leader sends the new directory a heartbeat, and believes that it exists only when it answers.
+//! Each member is bound to its data directory (see `membership`), so the leader notices when a member's message carries
+//! a different directory id. One message proves nothing, since it could be a delayed message from a directory that was
+//! lost long ago. The leader therefore sends a heartbeat, and trusts the new directory only once it replies.
 //!
 //! Invariants:
-//! - a new directory replaces the old one only while the old one is silent. If both speak, two processes use one node
-//!   id, and only the operator can help;
-//! - a leader whose process did not run for a while first gives the old directory time to send a message;
-//! - the member starts over as a learner, because its new directory has none of the votes and entries that the old one
-//!   promised.
+//! - A new directory replaces the old one only while the old one is silent. If both send messages, then two processes
+//!   share a node id, and the operator must intervene.
+//! - If the leader's process was suspended, the leader first gives the old directory time to send a message.
+//! - The member starts over as a learner, because the new directory has none of the old one's votes and entries.
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +25,7 @@ impl NewDirectory {
         NewDirectory { storage, asked: None, has_answered: false }
     }
 
-    /// A message came in the member's name. If it is from yet another directory, the leader has to ask that one.
+    /// Records a message from the member. If it comes from yet another directory, verification starts over.
     fn record_contact(&mut self, storage: StorageId, body: &Body) {
         if self.storage != storage {
             *self = NewDirectory::new(storage);
@@ -38,7 +37,7 @@ impl NewDirectory {
 }
 
 impl Leader {
-    /// A message of this term arrived, from a follower or from a new directory in a member's name.
+    /// Records a message of the current term, either from a follower or from a member with a new data directory.
     pub(crate) fn record_contact(&mut self, node: &Node, from: NodeId, storage: StorageId, body: &Body) {
         let membership = node.membership();
         if membership.contains(from) && !membership.admits(from, storage) {
@@ -49,12 +48,12 @@ impl Leader {
         }
     }
 
-    /// Whether this leader sends to a node with this data directory.
+    /// Returns whether `peer` is one of our followers and uses this data directory.
     pub(crate) fn has_follower(&self, peer: NodeId, storage: StorageId) -> bool {
         self.followers.get(&peer).is_some_and(|progress| progress.storage() == Some(storage))
     }
 
-    /// Sends a heartbeat to each new directory that was not asked yet.
+    /// Sends a heartbeat to each new directory that we have not tried to verify yet.
     pub(crate) fn ask_new_directories(&mut self, node: &mut Node) {
         let round = ReadRound(self.reads.round.0 + 1);
         for (peer, directory) in &mut self.new_directories {
@@ -65,8 +64,7 @@ impl Leader {
         }
     }
 
-    /// The membership in which a member that lost its disk is a learner with its new directory; `None` if there is no
-    /// such member.
+    /// If a member has lost its disk, returns a membership that makes it a learner bound to its new directory.
     pub(crate) fn with_replaced_disk(&self, node: &Node) -> Option<Membership> {
         let membership = node.membership();
         let is_silent = |peer: &NodeId| {

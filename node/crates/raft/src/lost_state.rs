@@ -1,10 +1,11 @@
-//! A node whose log is intact, but whose state machine lacks the entries that were compacted.
+//! Handles a node that has an intact log but has lost its state machine, and with it the compacted entries.
 //!
-//! A vote rests on the end of the log, so such a node votes. It cannot apply anything, so it does not campaign and takes no entries
-//! until a snapshot has replaced its state. It asks each leader for one.
+//! Such a node still votes, because voting depends only on the end of the log. It cannot apply anything, so it neither
+//! campaigns nor accepts entries until a snapshot has restored its state. It asks each leader for a snapshot.
 //!
-//! The state is the node's only copy of the compacted entries. So it may give that up only with proof that a majority has them without
-//! it, see [`Raft::may_drop_state`]. The model has the counterexample to doing so at any time.
+//! The state machine is a node's only copy of the compacted entries. A node may therefore discard it on purpose only if
+//! a majority is known to have those entries without this node: see [`Raft::may_drop_state`]. The model checker has a
+//! counterexample that shows why.
 
 use crate::{Body, Index, NodeId, Raft, Rejection, Restart, Term, node::Node};
 
@@ -14,13 +15,13 @@ impl Raft {
         self.node.lacks_state
     }
 
-    /// Whether its disk has lost neither entries nor the state.
+    /// Returns whether this node has lost neither log entries nor its state machine.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         !self.is_damaged() && !self.lacks_state()
     }
 
-    /// Whether it is offered a snapshot whose last entry was committed without this node.
+    /// Returns whether we are being offered a snapshot whose last entry was committed without this node.
     #[must_use]
     pub fn may_drop_state(&self) -> bool {
         let Some(receiving) = &self.node.receiving else { return false };
@@ -28,7 +29,7 @@ impl Raft {
         offered.index > self.node.commit && self.node.log.term_at(offered.index) != Some(offered.term)
     }
 
-    /// What this node would start with after the loss of its state. All its writes must be durable.
+    /// Returns the state to restart this node with after dropping its state machine. All writes must be durable.
     #[must_use]
     pub fn without_state(&self) -> Restart {
         let log = &self.node.log;
@@ -36,7 +37,7 @@ impl Raft {
         Restart { hard: self.node.hard(), start: log.start().clone(), entries, applied: Index(0) }
     }
 
-    /// Asks the leader for a snapshot in the place of the entries that this node lacks.
+    /// Asks the leader to send a snapshot instead of the entries that this node lacks.
     pub fn prefer_snapshot(&mut self) {
         if let Some(leader) = self.leader().filter(|leader| *leader != self.id()) {
             let last = self.node.log.last().0;
@@ -46,14 +47,14 @@ impl Raft {
 }
 
 impl Node {
-    /// `prev` is that of the append which this answers.
+    /// Asks for a snapshot by sending a rejection. `prev` is taken from the append being rejected.
     pub(crate) fn ask_for_snapshot(&mut self, leader: NodeId, prev: Index, at_least: Index) {
         let damaged = self.damage().is_some();
         let rejection = Rejection { prev, hint: (Index(0), Term(0)), damaged, wants_snapshot: Some(at_least) };
         self.send_now(leader, Body::Rejected(rejection));
     }
 
-    /// Whether a snapshot as of this entry brings the node further.
+    /// Returns whether installing a snapshot at `index` would advance this node or restore its lost state.
     pub(crate) fn can_use_snapshot(&self, index: Index) -> bool {
         index > self.commit || (self.lacks_state && index == self.commit)
     }

@@ -1,22 +1,21 @@
-//! The members of a group: voters, learners, and the joint membership between two sets of voters (paper 6, thesis 4.3).
+//! The members of a group: voters, learners and joint consensus (paper 6, thesis 4.3).
 //!
-//! A change from one set of voters to any other passes through a *joint* membership: while it is in force, a majority
-//! of the old set *and* a majority of the new set must agree, to elect a leader as well as to commit. So there is no
-//! moment at which two majorities could decide without sharing a node.
+//! Any change to the set of voters passes through a *joint* membership. While that is in effect, elections and commits
+//! need both a majority of the old voters *and* a majority of the new voters. As a result, two disjoint majorities can
+//! never exist at the same time.
 //!
-//! A membership is an entry of the log and is in force from the moment it is *appended*; a truncation puts the one
-//! before it back in force (thesis 4.1). Implementations that wait until it is applied need three more rules to be
+//! A membership is a log entry, and takes effect as soon as it is *appended*. Truncating the entry restores the
+//! previous membership (thesis 4.1). Implementations that wait until the entry is applied need three more rules to be
 //! safe.
 //!
-//! Each member is bound to its data directory: messages from another directory under the same node id do not count. A
-//! node that lost its disk therefore takes no part until the leader has added it again as a learner.
+//! Each member is bound to its data directory, and messages from another directory with the same node id do not count.
+//! A node that has lost its disk therefore takes no part until the leader has re-added it as a learner.
 //!
 //! Invariants:
-//! - there is at least one voter;
-//! - no node is both voter and learner, except one that is changing from voter to learner: it still votes with
-//!   `outgoing`;
-//! - two memberships that follow each other in a log share a majority: either their voters are the same, or one of them
-//!   is joint and contains the voters of the other.
+//! - There is at least one voter.
+//! - No node is both a voter and a learner, except that a voter being demoted still votes as part of `outgoing`.
+//! - The majorities of consecutive memberships overlap: either both have the same voters, or one is joint and contains
+//!   the other's voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,12 +27,12 @@ use crate::{
     quorum::{self, Tally},
 };
 
-/// A member that receives the log and has no vote.
+/// A member that receives the log but does not vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Learner {
-    /// The leader makes it a voter when it has caught up.
+    /// Whether the leader should promote the learner to a voter once it has caught up.
     pub promote: bool,
-    /// The data directory it is bound to; `None` until the leader has heard from it.
+    /// The data directory that the learner is bound to. `None` until the leader has heard from the learner.
     pub storage: Option<StorageId>,
 }
 
@@ -44,59 +43,59 @@ pub struct Membership {
     pub voters: BTreeSet<NodeId>,
     /// In a joint membership, the voters before the change; otherwise empty.
     pub outgoing: BTreeSet<NodeId>,
-    /// Members without a vote. A member of `outgoing` may be here already, bound to another directory.
+    /// The non-voting members. A node in `outgoing` may already be listed here, bound to a different directory.
     pub learners: BTreeMap<NodeId, Learner>,
     /// The data directory that each voter is bound to; no entry until the leader has heard from the voter.
     pub storages: BTreeMap<NodeId, StorageId>,
-    /// The addresses of members, which only the transport reads; no entry if the address is in the cluster file.
+    /// The members' addresses, used only by the transport. Addresses that come from the cluster file are omitted.
     pub addresses: BTreeMap<NodeId, Bytes>,
 }
 
 impl Membership {
-    /// A membership of these voters.
+    /// Creates a membership with these voters and no learners.
     #[must_use]
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         Membership { voters: voters.into_iter().collect(), ..Membership::default() }
     }
 
-    /// Whether two sets of voters must agree.
+    /// Returns whether this is a joint membership, in which both sets of voters must agree.
     #[must_use]
     pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
-    /// Whether a node votes, in either set.
+    /// Returns whether `node` is in either set of voters.
     #[must_use]
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.outgoing.contains(&node)
     }
 
-    /// Whether a node is a voter or a learner.
+    /// Returns whether `node` is a voter or a learner.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.is_voter(node) || self.learners.contains_key(&node)
     }
 
-    /// All voters and learners, in order.
+    /// Returns all voters and learners.
     #[must_use]
     pub fn members(&self) -> BTreeSet<NodeId> {
         self.voters.iter().chain(&self.outgoing).chain(self.learners.keys()).copied().collect()
     }
 
-    /// Whether a vote or acknowledgement of a node counts when it comes from this data directory.
+    /// Returns whether votes and acknowledgements from this node and data directory count towards a majority.
     #[must_use]
     pub fn counts(&self, node: NodeId, storage: StorageId) -> bool {
         self.is_voter(node) && self.storages.get(&node).is_none_or(|bound| *bound == storage)
     }
 
-    /// Whether a node is a member, as voter or learner, with this data directory.
+    /// Returns whether `node` is a voter or learner that may use this data directory.
     #[must_use]
     pub fn admits(&self, node: NodeId, storage: StorageId) -> bool {
         let as_learner = self.learners.get(&node).is_some_and(|l| l.storage.is_none_or(|bound| bound == storage));
         as_learner || self.counts(node, storage)
     }
 
-    /// Whether a majority of the voters satisfies a condition; in a joint membership, a majority of each set.
+    /// Returns whether a majority of the voters satisfies `condition`. A joint membership needs a majority of each set.
     #[must_use]
     pub fn majority_of(&self, condition: impl Fn(NodeId) -> bool) -> bool {
         let holds =
@@ -104,21 +103,20 @@ impl Membership {
         holds(&self.voters) && (!self.is_joint() || holds(&self.outgoing))
     }
 
-    /// Whether there is a majority without any one voter, which could resync that voter if it lost its data.
+    /// Returns whether any one voter could lose its data and still leave a majority to resync it.
     #[must_use]
     pub fn can_resync(&self) -> bool {
         self.voters.iter().all(|voter| self.majority_of(|node| node != *voter))
     }
 
-    /// The highest value that a majority of the voters has reached; in a joint membership, a majority of each set.
+    /// Returns the highest value that a majority of the voters has reached (of each set, in a joint membership).
     #[must_use]
     pub fn reached<T: Ord + Copy>(&self, value_of: impl Fn(NodeId) -> T) -> T {
         let reached = |set: &BTreeSet<NodeId>| quorum::reached_by_majority(set.iter().copied().map(&value_of));
         if self.is_joint() { reached(&self.voters).min(reached(&self.outgoing)) } else { reached(&self.voters) }
     }
 
-    /// The result of an election so far. In a joint membership it must be won in both sets, and is lost when it is lost
-    /// in one.
+    /// Returns the result of an election so far. In a joint membership, the candidate must win in both sets.
     pub(crate) fn tally(&self, votes: &BTreeMap<NodeId, bool>) -> Tally {
         let incoming = quorum::tally(&self.voters, votes);
         if !self.is_joint() {
@@ -131,21 +129,20 @@ impl Membership {
         }
     }
 
-    /// The membership to append now in order to get from this one to `next`: a joint one if the voters change, which
-    /// the leader ends when it is committed; otherwise `next` itself.
+    /// Returns the membership to append in order to move to `next`. If the voters change, this is a joint membership,
+    /// which the leader leaves once it is committed. Otherwise it is `next` itself.
     pub(crate) fn towards(&self, next: Membership) -> Membership {
         assert!(!self.is_joint() && !next.is_joint(), "a change begins and ends outside a joint membership");
         let outgoing = if self.voters == next.voters { BTreeSet::new() } else { self.voters.clone() };
         Membership { outgoing, ..next }.completed_from(self)
     }
 
-    /// The membership that ends this joint one: the new voters alone.
+    /// Returns the membership that follows this joint one, with only the new voters.
     pub(crate) fn after_joint(&self) -> Membership {
         Membership { outgoing: BTreeSet::new(), ..self.clone() }.completed_from(self)
     }
 
-    /// Adds the directories and addresses that were known before, and removes those of nodes that are no longer
-    /// members.
+    /// Carries over the directories and addresses from `before`, and drops those that are no longer needed.
     fn completed_from(mut self, before: &Membership) -> Membership {
         for (node, storage) in &before.storages {
             self.storages.entry(*node).or_insert(*storage);

@@ -1,9 +1,9 @@
 //! The messages that nodes send to each other.
 //!
 //! Invariants:
-//! - an envelope's `term` is the sender's term, except in a request for a pre-vote: there it is the term in which the
-//!   sender would campaign, and which it has not entered;
-//! - `id` counts the messages that a node has sent since its process started; observations on both sides name it.
+//! - An envelope's `term` is the sender's current term. The exception is a pre-vote request, which carries the term
+//!   that the sender would campaign in and has not entered yet.
+//! - `id` counts the messages that a node has sent since its process started. Observations on both nodes refer to it.
 
 use bytes::Bytes;
 
@@ -17,13 +17,11 @@ pub struct Envelope {
     pub from: NodeId,
     /// The sender's data directory.
     pub storage: StorageId,
-    /// The receiver.
     pub to: NodeId,
     /// The origin of the sender's log.
     pub origin: Origin,
     /// The sender's term, see the first invariant above.
     pub term: Term,
-    /// The message itself.
     pub body: Body,
 }
 
@@ -32,49 +30,48 @@ pub struct Envelope {
 pub enum Body {
     /// A candidate asks for a vote, or for a pre-vote (paper 5.2, thesis 9.6).
     RequestVote {
-        /// A pre-vote binds neither side.
+        /// Whether this is a pre-vote, which is not binding on either side.
         pre: bool,
-        /// The leader itself asked for this campaign (thesis 3.10), so a live leader is no reason to refuse.
+        /// Whether the leader asked for this campaign (thesis 3.10). If so, a live leader is no reason to refuse.
         transfer: bool,
         /// Index and term of the candidate's last entry.
         last: (Index, Term),
     },
-    /// The answer to a request for a vote or pre-vote.
+    /// The response to a request for a vote or pre-vote.
     Vote {
         /// Whether this answers a request for a pre-vote.
         pre: bool,
-        /// The term of the request, by which answers to an earlier campaign are recognized.
+        /// The term of the request, so that the candidate can ignore responses to an earlier campaign.
         asked: Term,
         /// Why the vote was refused; `None` if it was granted.
         refused: Option<VoteRefusal>,
     },
     /// The leader sends entries (paper 5.3).
     Append(Append),
-    /// The follower's log equals the leader's up to this index, and is on disk up to there.
+    /// The follower acknowledges an append: its log matches the leader's up to `index`, and is on disk.
     Appended {
-        /// The last index on which both logs agree.
         index: Index,
-        /// The follower's disk is damaged: this acknowledgement counts towards no majority.
+        /// The follower's disk is damaged, so this acknowledgement must not count towards a majority.
         damaged: bool,
     },
-    /// The follower does not have the entry before an append.
+    /// The follower rejects an append, usually because it lacks the preceding entry.
     Rejected(Rejection),
-    /// The leader shows that it is alive, and how far this follower may apply.
+    /// The leader shows that it is alive, and tells the follower how far it may apply.
     Heartbeat {
-        /// The commit index, but at most the last entry that the follower is known to have.
+        /// The commit index, capped at the last entry that the follower is known to have.
         commit: Index,
-        /// The latest round in which the leader makes sure that it still leads.
+        /// The leader's latest read round.
         read: ReadRound,
-        /// What the leader says about its state machine.
+        /// The hash of the leader's state machine.
         state: Option<StateHash>,
     },
-    /// The follower has heard the leader. Sent at once, however slow its disk is.
+    /// The follower responds to a heartbeat, without waiting for its log writes to finish.
     HeartbeatReply {
         /// The round of the heartbeat.
         read: ReadRound,
         /// As in [`Body::Appended`].
         damaged: bool,
-        /// What the follower says about its state machine.
+        /// The hash of the follower's state machine.
         state: Option<StateHash>,
     },
     /// The leader asks this node to campaign at once, in order to hand over leadership (thesis 3.10).
@@ -89,11 +86,11 @@ pub enum Body {
     },
     /// A part of a snapshot.
     SnapshotChunk(Chunk),
-    /// A message about a corrupt record or replica. It travels like the others, but the core neither sends nor reads it.
+    /// A message about a corrupt record or replica. It shares the transport, but the core neither sends nor reads it.
     Repair(Bytes),
 }
 
-/// A hash of the state machine, by which replicas are compared. The core only carries it.
+/// A hash of the state machine, used to compare replicas. The core passes it along without interpreting it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StateHash {
     /// The last entry that was applied.
@@ -101,19 +98,19 @@ pub struct StateHash {
     pub hash: u64,
     /// The format of the hash. Releases that compute the same hashes may share one.
     pub release: u64,
-    /// A majority of the voters has this hash.
+    /// Whether a majority of the voters has this hash.
     pub is_common: bool,
 }
 
 impl StateHash {
-    /// Whether two hashes must be equal.
+    /// Returns whether both hashes have the same index and format, so that they should be equal.
     #[must_use]
     pub fn is_comparable(&self, other: StateHash) -> bool {
         (self.index, self.release) == (other.index, other.release)
     }
 }
 
-/// A request for a vote as the voter sees it: [`Body::RequestVote`] with sender and term of its envelope.
+/// A [`Body::RequestVote`] together with the sender and term from its envelope.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VoteRequest {
     pub(crate) candidate: NodeId,
@@ -128,41 +125,41 @@ pub(crate) struct VoteRequest {
 pub struct Append {
     /// Index and term of the entry before the first one sent.
     pub prev: (Index, Term),
-    /// Contiguous from `prev + 1`; empty in a probe that only compares `prev`.
+    /// The entries, starting at `prev + 1`. Empty in a probe that only checks `prev`.
     pub entries: Vec<Entry>,
     /// The leader's commit index.
     pub commit: Index,
 }
 
-/// The answer to an append that does not continue the follower's log. It says where the logs may still agree.
+/// The response to an append that does not fit onto the follower's log, with a hint of where the logs may match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Rejection {
-    /// The index before the entries of the refused append.
+    /// The `prev` index of the rejected append.
     pub prev: Index,
     /// The follower's last entry at or before `prev` whose term is not above the term that the leader sent.
     pub hint: (Index, Term),
     /// The follower's disk is damaged.
     pub damaged: bool,
-    /// The follower takes no entries, but only a snapshot as of this entry or a later one. The other fields then say nothing.
+    /// If set, the follower accepts only a snapshot at this index or later, and the other fields are meaningless.
     pub wants_snapshot: Option<Index>,
 }
 
 /// Why a vote was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum VoteRefusal {
-    /// The candidate's term is over.
+    /// The candidate's term is out of date.
     StaleTerm,
     /// The voter has voted for another candidate in this term.
     AlreadyVoted(NodeId),
     /// The candidate's log lacks entries that the voter has (paper 5.4.1).
     LogBehind,
-    /// The voter has heard a leader within the shortest election timeout (thesis 4.2.3, 9.6).
+    /// The voter has heard from a leader within the minimum election timeout (thesis 4.2.3, 9.6).
     LeaderAlive(NodeId),
     /// The voter's disk is damaged, or it is installing a snapshot.
     Damaged,
 }
 
-/// Names a snapshot. Two snapshots at the same index may differ in their bytes.
+/// Identifies a snapshot. The index is not enough, since two snapshots at the same index may differ in their bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotId {
     /// The snapshot holds the state after this entry.
@@ -183,7 +180,7 @@ pub struct SnapshotMeta {
 }
 
 impl SnapshotMeta {
-    /// The name of the snapshot.
+    /// Returns the snapshot's id.
     #[must_use]
     pub fn id(&self) -> SnapshotId {
         SnapshotId { index: self.start.index, checksum: self.checksum }

@@ -1,28 +1,27 @@
-//! A model checker for the core: it explores every state that a small group can reach within bounds. This is not a
-//! model *of* the core; it runs the same value that runs in production.
+//! A model checker that explores every state that a small group can reach within given bounds. It runs the production
+//! code of the core, not an abstraction of it.
 //!
-//! A state consists of all nodes, each with its disk and the writes and messages that wait for it, and of the messages
-//! on their way. From each state, everything that can happen next is tried: a message arrives, a write completes, an
-//! election timer expires, a node crashes, a command or a change is proposed. After each step the invariants are checked
-//! (`invariants`), some of them against the whole history.
+//! A state consists of the messages in flight and of all nodes, each with its disk, its pending writes and the messages
+//! waiting for those writes. From each state we try every possible next event: a message arrives, a write completes, an
+//! election timer expires, a node crashes, or a command or membership change is proposed. After each step we check the
+//! invariants (see `invariants`), some of them against the whole history.
 //!
 //! # What is left out
 //!
-//! - *Time.* Ticks do not pass by themselves. An expired timer is one action; a vote request to a node that has not
-//!   heard its leader lately is another. So every order of timeouts is tried, including those that no real clock
-//!   produces. After each step all times and counters are reset (`Raft::forget_age`), so that states which differ only
-//!   in age are one.
-//! - *Randomness.* The range of election timeouts has one value.
-//! - *Loss.* A message that has not arrived when the exploration ends is lost. Links keep their order, as TCP does;
-//!   losing a message before one that arrives, and delivering one twice or early, are actions with a limit.
-//! - *Downtime.* A crash and the restart after it are one action: a node that is down is a node to which nothing is
-//!   delivered.
+//! - *Time.* Ticks do not pass by themselves. Instead, a timer expiring is an action, and so is a vote request reaching
+//!   a node that has not heard from its leader recently. This covers every order of timeouts, even those that no real
+//!   clock would produce. After each step, `Raft::forget_age` resets all times and counters, so that states that differ
+//!   only in age compare equal.
+//! - *Randomness.* The election timeout is fixed.
+//! - *Loss.* A message that is never delivered is in effect lost. Links preserve order, as TCP does. Dropping a message
+//!   ahead of others, and delivering one twice or early, are separate actions with a limited count.
+//! - *Downtime.* A crash and the following restart are one action. Downtime is the same as receiving no messages.
 //!
 //! # Caveats
 //!
-//! The bounds are small: one or two crashes, changes or elections beside a leader. The chunks of snapshots, batches of
-//! writes that complete together and persistent state machines are left to the simulator. The model checks that nothing
-//! wrong happens, and that each exploration reaches what it is about; it does not check liveness.
+//! The bounds are small: one or two crashes, membership changes or further elections. Snapshot chunks, batched write
+//! completions and persistent state machines are left to the simulator. The model checks safety, and that each
+//! exploration reaches the situation that it is meant to test. It does not check liveness.
 
 mod bounds;
 mod host;
@@ -159,7 +158,7 @@ fn a_voter_is_replaced() {
     explore(Bounds { name: "replace", at_most, changes, timeouts: vec![nodes([1]), nodes([2, 3])], reached, ..two });
 }
 
-/// From three voters to two, which share one: without a joint membership, each side could decide alone.
+/// Goes from three voters to two, with only one in common. Without joint consensus, each set could decide alone.
 #[test]
 #[ignore = "takes minutes"]
 fn a_majority_of_voters_is_replaced() {
@@ -212,7 +211,7 @@ fn a_node_drops_its_state_for_a_snapshot_that_was_committed_without_it() {
     explore(Bounds { name: "dropped state", at_most, reached, ..with_leader() });
 }
 
-/// The counterexample to a resync without the leader's consent: one node is left with the only copy of a committed entry.
+/// Shows why a node may not resync without the leader's consent: only one copy of a committed entry would remain.
 #[test]
 #[should_panic(expected = "not always: committed entries stay on a majority")]
 fn a_current_node_cannot_drop_its_state_on_its_own() {
@@ -245,7 +244,7 @@ fn a_deposed_leader_is_asked_for_a_read() {
 #[test]
 fn two_changes_follow_each_other() {
     let at_most = Times { changes: 2, proposals: 1, ..Times::default() };
-    // The second change goes from two voters to one that is not among them.
+    // The second change replaces two voters with a single new one.
     let changes = vec![bound(nodes([3]).into_iter()), bound(nodes([2, 3]).into_iter())];
     let reached = vec![Reached::Change, Reached::SecondLeader];
     let two = Bounds { nodes: 3, bootstrap: bound(nodes([1, 2]).into_iter()), ..with_leader() };

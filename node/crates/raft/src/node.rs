@@ -1,9 +1,8 @@
-//! The state that a node has in every role: term and vote, log, commit index (paper, figure 2), and the output it
-//! collects.
+//! The state common to all roles: the term, vote, log and commit index (paper, figure 2), and the pending output.
 //!
-//! This is where the order of disk and network is kept. A message may leave at once only if the present term and vote
-//! are on disk: a node must not come back from a crash in a lower term than it has shown. A message that vouches for
-//! entries or votes waits for the write that holds them.
+//! This module enforces the order of writes and messages. A message is sent immediately only if the current term and
+//! vote are on disk, because a node must never restart in a lower term than its peers have seen. A message that
+//! confirms entries or a vote waits until the write that contains them is durable.
 
 use std::collections::BTreeSet;
 
@@ -12,49 +11,50 @@ use crate::{
     Output, ReadId, Restart, SnapshotMeta, StateHash, Term, Write, WriteSeq, timer::ElectionTimer,
 };
 
-/// The state of a node, except for what only its role has.
+/// The part of a node's state that does not depend on its role.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Node {
     pub(crate) config: Config,
-    /// Ticks since the start.
+    /// Ticks since the node started.
     pub(crate) now: u64,
     /// Term, vote and damage: the persistent state besides the log.
     hard: HardState,
     pub(crate) log: Log,
     /// Everything up to this index is committed.
     pub(crate) commit: Index,
-    /// See `lost_state` and `fitness`.
+    /// Whether the state machine has been lost. See `lost_state`.
     pub(crate) lacks_state: bool,
+    /// The nodes that should not lead. See `fitness`.
     pub(crate) unfit: BTreeSet<NodeId>,
-    /// The log is known to equal that of this term's leader up to this index.
+    /// Our log is known to match the current leader's up to this index.
     pub(crate) agreed: Index,
     pub(crate) election_timer: ElectionTimer,
-    /// When this node last heard the leader of its term; `None` if it has not, or may not rely on it any more.
+    /// When we last heard from the current leader. `None` if we have not, or can no longer assume that it is alive.
     pub(crate) last_leader_contact_at: Option<u64>,
-    /// When there was the last sign of any leader. An unfit node waits from then before it campaigns.
+    /// When we last saw any sign of a leader. An unfit node measures its wait before campaigning from this tick.
     pub(crate) leader_seen_at: u64,
     pub(crate) transfer: Option<Transfer>,
-    /// The other nodes are to campaign first, see [`Raft::let_others_campaign`](crate::Raft::let_others_campaign).
+    /// See [`Raft::let_others_campaign`](crate::Raft::let_others_campaign).
     pub(crate) lets_others_campaign: bool,
-    /// The last token given to a read.
+    /// The id of the most recent read.
     pub(crate) last_read: ReadId,
     /// The newest snapshot that can be sent to followers.
     pub(crate) snapshot: Option<SnapshotMeta>,
-    /// A snapshot was requested and is not taken yet.
+    /// Whether we are waiting for the driver to take a snapshot.
     pub(crate) snapshot_requested: bool,
     pub(crate) receiving: Option<Receiving>,
-    /// Entries up to this index were given out to be applied.
+    /// Entries up to this index have been handed to the driver to apply.
     pub(crate) delivered: Index,
     pub(crate) output: Output,
-    /// What heartbeats and their replies say about the state machine.
+    /// The state machine's hash, to be sent with heartbeats and their replies.
     pub(crate) state: Option<StateHash>,
     pub(crate) origin: Origin,
     /// The newest generation of the group that this node knows of.
     pub(crate) newest_generation: u32,
     pub(crate) is_second_copy: bool,
-    /// Nodes outside the first membership that have shown a log while this one was empty.
+    /// Non-members that turned out to have a log while ours was empty.
     pub(crate) peers_with_log: BTreeSet<NodeId>,
-    /// Term, vote and damage as of the newest write that holds a change of them, and the number of that write.
+    /// The last hard state handed to the driver, and the write in which it last changed.
     written: (HardState, WriteSeq),
     last_write: WriteSeq,
     /// Writes up to this one are on disk.
@@ -62,15 +62,15 @@ pub(crate) struct Node {
     messages_sent: u64,
 }
 
-/// A transfer of leadership in flight. It outlasts the leadership of the node that began it, because its outcome is
-/// only known then.
+/// A leadership transfer in progress. This is not part of the leader's state, because we only learn the outcome after
+/// stepping down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
     pub(crate) target: NodeId,
     pub(crate) since: u64,
-    /// The target was asked to campaign.
+    /// Whether we have asked the target to campaign.
     pub(crate) campaign_requested: bool,
-    /// A caller waits for the outcome; otherwise the leader began the transfer by itself.
+    /// Whether a caller requested the transfer and awaits the outcome. False if the leader started it on its own.
     pub(crate) asked_for: bool,
 }
 
@@ -78,14 +78,14 @@ pub(crate) struct Transfer {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Receiving {
     pub(crate) meta: SnapshotMeta,
-    /// The bytes that are stored; `None` while the driver is storing a chunk.
+    /// The number of bytes stored so far. `None` while the driver is storing a chunk.
     pub(crate) stored: Option<u64>,
-    /// The snapshot is complete and is replacing log and state machine.
+    /// Whether the download is complete and the driver is installing the snapshot.
     pub(crate) installing: bool,
 }
 
 impl Node {
-    /// A node with the state found on its disk.
+    /// Creates a node from the state found on its disk.
     pub(crate) fn new(config: Config, found: Restart) -> Node {
         config.check();
         let Restart { hard, mut start, entries, applied } = found;
@@ -101,6 +101,7 @@ impl Node {
             "the log begins after {}, but {applied} was applied",
             log.start().index
         );
+        // The commit index is not persisted, but anything that was applied or compacted must have been committed.
         let commit = applied.max(log.start().index);
         assert!(hard.term >= last_term, "the log ends in {last_term}, but the stored term is {}", hard.term);
         let mut node = Node {
@@ -164,7 +165,7 @@ impl Node {
         self.log.membership()
     }
 
-    /// Enters a higher term, in which this node has voted for itself or for no one yet.
+    /// Enters a higher term, optionally voting for ourselves.
     pub(crate) fn enter_term(&mut self, term: Term, vote: Option<NodeId>, cause: Cause) {
         assert!(term > self.hard.term, "the term would fall from {} to {term}", self.hard.term);
         (self.hard.term, self.hard.voted_for) = (term, vote);
@@ -173,12 +174,12 @@ impl Node {
         self.observe(Observation::TermRaised { cause });
     }
 
-    /// Votes in the present term.
+    /// Votes in the current term.
     pub(crate) fn vote_for(&mut self, candidate: NodeId) {
         self.hard.voted_for = Some(candidate);
     }
 
-    /// The disk has everything again that this node ever acknowledged.
+    /// Marks the disk as repaired: it again has everything that this node ever acknowledged.
     pub(crate) fn end_damage(&mut self) {
         self.hard.damage = None;
     }
@@ -194,7 +195,7 @@ impl Node {
         self.election_timer.restart(self.now, range);
     }
 
-    /// Whether something that happened at a tick is not longer ago than the longest election timeout.
+    /// Returns whether tick `at` lies within the maximum election timeout of now.
     pub(crate) fn is_recent(&self, at: u64) -> bool {
         self.now - at <= u64::from(self.config.election_ticks_max)
     }
@@ -203,8 +204,8 @@ impl Node {
         self.output.observations.push(Observed { term: self.hard.term, what });
     }
 
-    /// Sends a message that may leave before this node's latest entries are on disk, but not before its term and vote
-    /// are.
+    /// Sends a message without waiting for log entries to be written. If our term and vote are not on disk yet, the
+    /// message is held back like those of `send_durable`.
     pub(crate) fn send_now(&mut self, to: NodeId, body: Body) {
         let (hard, write) = self.written;
         if self.hard == hard && self.persisted >= write {
@@ -215,24 +216,24 @@ impl Node {
         }
     }
 
-    /// Sends an append of a leader, whose term is on disk. The driver adds the entries up to `last`.
+    /// Sends an append that the driver must fill with archived entries up to `last`. A leader's term is always on disk.
     pub(crate) fn send_archived(&mut self, to: NodeId, append: Body, last: Index) {
         let envelope = self.envelope(to, self.hard.term, append);
         self.output.send_archived.push((envelope, last));
     }
 
-    /// Whether the same message is about to leave.
+    /// Returns whether an identical message is already queued for immediate sending.
     pub(crate) fn is_in_output(&self, to: NodeId, body: &Body) -> bool {
         self.output.send_now.iter().any(|sent| (sent.to, sent.term, &sent.body) == (to, self.hard.term, body))
     }
 
-    /// Sends a message that leaves when everything this node has decided so far is on disk.
+    /// Sends a message once all of this node's changes so far are on disk.
     pub(crate) fn send_durable(&mut self, to: NodeId, body: Body) {
         let envelope = self.envelope(to, self.hard.term, body);
         self.output.send_durable.push(envelope);
     }
 
-    /// Sends a question about a term that this node has not entered: it says nothing about this node's disk.
+    /// Sends a message about a term that we have not entered. It makes no promise about our disk, so it need not wait.
     pub(crate) fn ask_about_term(&mut self, to: NodeId, term: Term, body: Body) {
         let envelope = self.envelope(to, term, body);
         self.output.send_now.push(envelope);
@@ -244,7 +245,7 @@ impl Node {
         Envelope { id: self.messages_sent, from, storage, to, origin: self.origin, term, body }
     }
 
-    /// Adds to the output what is not part of any write yet. Returns the number of the new write, if there is one.
+    /// Adds a write with all unwritten changes to the output. Returns its number, or `None` if nothing has changed.
     pub(crate) fn write(&mut self) -> Option<WriteSeq> {
         let hard_changed = self.hard != self.written.0;
         if !hard_changed && !self.log.has_unwritten() {
@@ -261,14 +262,14 @@ impl Node {
         Some(seq)
     }
 
-    /// Write `seq` is on disk, and so is every earlier one.
+    /// Records that write `seq` and all earlier writes are on disk.
     pub(crate) fn persisted(&mut self, seq: WriteSeq) {
         assert!(seq <= self.last_write, "write {} was never requested", seq.0);
         self.persisted = self.persisted.max(seq);
         self.log.persisted(seq);
     }
 
-    /// The output so far, with the entries that were committed since the last one.
+    /// Takes the pending output, adding the entries that have been committed since the last call.
     pub(crate) fn take_output(&mut self) -> Output {
         if self.commit > self.delivered {
             self.output.committed = self.log.range(self.delivered.next(), self.commit).to_vec();
@@ -281,8 +282,7 @@ impl Node {
 
 #[cfg(test)]
 impl Node {
-    /// For the model: the same node as if it had just started, with all times and counters reset. Returns how many
-    /// writes were completed.
+    /// Resets all times and counters, for the model checker. Returns the number of completed writes.
     pub(crate) fn forget_age(&mut self, is_following: bool) -> u64 {
         assert_eq!(self.output, Output::default(), "an output was not taken");
         let completed = self.persisted.0;

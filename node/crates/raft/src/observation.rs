@@ -1,7 +1,7 @@
-//! What happens inside a node, and why: read by the console, the simulator and the scenario tests.
+//! Events that report what happens inside a node, and why. The console, the simulator and scenario tests read them.
 //!
-//! An observation is a value without text; text is made where people read it. It is never an input. A field `message`
-//! holds the id of the message that caused the change (see [`Envelope`](crate::Envelope)).
+//! Observations are plain data, which the consumer turns into text. They never influence the node. A `message` field
+//! holds the id of the [`Envelope`](crate::Envelope) that caused the event.
 
 use crate::{Index, MessageRefusal, NodeId, RoleKind, Sending, Term, VoteRefusal};
 
@@ -20,10 +20,10 @@ pub enum Observation {
     Became { role: RoleKind, cause: Cause },
     /// The node entered a higher term.
     TermRaised { cause: Cause },
-    /// The node has an empty log. A majority would vote for it, but one founder of the group would not.
+    /// The group's first election is blocked: a majority granted the pre-vote, but `founder` did not.
     FounderMissing {
         founder: NodeId,
-        /// The founder has refused, because it has entries or had some; otherwise it has not answered.
+        /// True if the founder refused because it has or had entries. False if it did not respond.
         has_entries: bool,
     },
     /// The node learned which node leads its term.
@@ -45,7 +45,7 @@ pub enum Observation {
     Appended {
         first: Index,
         last: Index,
-        /// The message that brought them; `None` on the leader that created them.
+        /// The message that carried the entries. `None` on the leader that created them.
         message: Option<u64>,
     },
     /// Entries that conflict with the leader's log were removed.
@@ -62,7 +62,7 @@ pub enum Observation {
     StateDiffers { peer: NodeId, index: Index },
     /// The leader changed how it sends to a follower.
     Sending { peer: NodeId, how: Sending, cause: Cause },
-    /// Another membership is in force, because it was appended or because the one after it was truncated.
+    /// The membership changed, because a membership entry was appended or truncated.
     MembershipChanged { index: Index, joint: bool },
     /// The leader began to transfer its leadership.
     TransferStarted {
@@ -72,7 +72,7 @@ pub enum Observation {
     },
     /// A transfer of leadership ended.
     TransferEnded {
-        /// The node that was to lead.
+        /// The intended new leader.
         target: NodeId,
         outcome: TransferOutcome,
     },
@@ -83,7 +83,7 @@ pub enum Observation {
         /// The last entry that the snapshot contains.
         index: Index,
     },
-    /// The disk has lost acknowledged entries: the node has no vote until a leader has sent them again.
+    /// The disk has lost acknowledged entries. The node cannot vote until a leader has sent them again.
     Damaged {
         /// The node has acknowledged entries up to this index.
         until: Index,
@@ -125,21 +125,20 @@ pub enum Cause {
     OtherLeads { leader: NodeId, message: u64 },
     /// A follower acknowledged or rejected an append.
     Answer { message: u64 },
-    /// Messages to a follower are taken for lost: no answer came in time, or the link broke.
+    /// Messages to a follower are presumed lost, because the response timed out or the link broke.
     SilentInFlight,
-    /// A new leader does not know yet what its followers have.
+    /// A new leader does not know the state of its followers' logs yet.
     NewLeader,
-    /// The leader does not know yet what a new member has.
+    /// The leader does not know the state of a new member's log yet.
     NewMember,
     /// The follower needs entries that were compacted.
     LogCompacted,
-    /// The leader heard no majority for an election timeout.
+    /// The leader has not heard from a majority for an election timeout.
     MajoritySilent,
     /// The leader was removed from the group.
     Removed,
     /// The leader asked this node to take over.
     TransferAsked {
-        /// The leader.
         from: NodeId,
         message: u64,
     },

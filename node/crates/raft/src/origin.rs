@@ -1,17 +1,20 @@
-//! The origin of a log: which founding of the group it descends from. It travels with every message.
+//! A log's *origin* identifies the bootstrap or recovery that the log descends from. Every message carries it.
 //!
-//! Raft assumes that all logs of a group share their first entry. Two logs that do not can agree in every index and term, and
-//! still have nothing in common. The host records the origin in the state machine, and tells the core.
+//! Raft assumes that all logs in a group share their first entry. Logs from separate bootstraps can match in every
+//! index and term and yet contain different commands. The driver records the origin in the state machine and passes it
+//! to the core.
 //!
-//! A group that has lost its majority can be continued from one replica, as a new *generation*. Its log begins at a higher
-//! index and term than any earlier one, so the other replicas get it as a snapshot.
+//! A group that has lost its majority can be recovered from a single replica, which starts a new *generation*. The new
+//! log begins at a higher index and term than any earlier log, so the other replicas receive it as a snapshot.
 //!
 //! Invariants:
-//! - replicas of one generation with different origins take nothing from each other. One halts and keeps its data: the
-//!   second founding, or the earlier of two recoveries, which the operator has taken for lost;
-//! - a replica that knows of a later generation neither leads nor campaigns, and follows only a leader of that generation;
-//! - it tells every replica that connects, or that sends a request from an earlier generation, whether or not that is a member. Otherwise
-//!   nodes that were taken for lost could return, elect a leader among themselves, and run every job again.
+//! - Replicas with the same generation but different origins accept nothing from each other. One side halts and keeps
+//!   its data. Of two bootstraps, the later one halts. Of two recoveries, the earlier one halts, since the operator
+//!   evidently gave it up for lost.
+//! - A replica that knows of a later generation neither leads nor campaigns, and only follows that generation's leader.
+//! - A replica announces the newest generation to every peer that connects or sends a request from an earlier one, even
+//!   to non-members. Otherwise nodes that were presumed lost could return, elect their own leader, and run every job
+//!   again.
 
 #[cfg(test)]
 mod tests;
@@ -20,19 +23,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Body, Cause, Envelope, Index, Membership, MessageRefusal, NodeId, Raft, ReadRound, Term, node::Node};
 
-/// The bits of an id that hold the node.
+/// The number of low bits of [`Origin::id`] that hold the node id.
 const NODE_BITS: u32 = 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Origin {
-    /// How often the group was recovered.
+    /// The number of times the group has been recovered.
     pub generation: u32,
-    /// When and where the log began, so that an older log has a smaller id; 0 until that is recorded.
+    /// Encodes when and on which node the log began, so that older logs have smaller ids. 0 until it is recorded.
     pub id: u64,
 }
 
 impl Origin {
-    /// The origin of a log that begins now, on this node.
+    /// Creates the origin of a log that begins at `unix_ms` on `node`.
     #[must_use]
     pub fn new(generation: u32, unix_ms: u64, node: NodeId) -> Origin {
         Origin { generation, id: (unix_ms << NODE_BITS | (node.0 % (1 << NODE_BITS))).max(1) }
@@ -60,18 +63,18 @@ impl Raft {
         self.node.origin
     }
 
-    /// The state machine has this origin.
+    /// Sets the origin, as recorded in the state machine.
     pub fn set_origin(&mut self, origin: Origin) {
         self.node.origin = origin;
         self.node.newest_generation = self.node.newest_generation.max(origin.generation);
     }
 
-    /// Makes this node one of the founders of its group. Does nothing if it knows the first members already.
+    /// Sets the group's initial members. Does nothing if this node already knows them.
     pub fn found(&mut self, founders: Membership) {
         self.node.log.set_first_membership(founders);
     }
 
-    /// The group has reached this generation.
+    /// Records that the group has reached `generation`. If that is news, this node becomes a leaderless follower.
     pub fn learn_generation(&mut self, generation: u32) {
         if generation > self.node.newest_generation {
             self.node.newest_generation = generation;
@@ -79,23 +82,24 @@ impl Raft {
         }
     }
 
-    /// Whether this replica knows of a recovery of its group.
+    /// Returns whether this replica knows that its group has been recovered.
     #[must_use]
     pub fn was_recovered(&self) -> bool {
         self.node.newest_generation > 0
     }
 
-    /// Tells a peer that the group was recovered, if it was. The message is an answer, so a peer that knows this already ignores it.
+    /// Tells a peer about the newest generation, if the group has been recovered. We use a heartbeat reply, which is
+    /// harmless to a peer that already knows.
     pub fn tell_generation(&mut self, peer: NodeId) {
         if !self.was_recovered() || self.is_second_copy() {
             return;
         }
         let node = &mut self.node;
         if node.origin.generation == node.newest_generation {
-            // The peer stores the higher term, and so stays halted after a restart.
+            // Send our term too. The peer persists the higher term, which keeps it halted after a restart.
             node.reply_to_heartbeat(peer, ReadRound(0));
         } else {
-            // This replica has only heard of the generation, so it has no term to pass on.
+            // We have only heard of the new generation, so we have no term of it to pass on.
             let origin = Origin { generation: node.newest_generation, id: 0 };
             let body = Body::HeartbeatReply { read: ReadRound(0), damaged: false, state: None };
             let envelope = node.envelope(peer, Term(0), body);
@@ -103,7 +107,8 @@ impl Raft {
         }
     }
 
-    /// Whether this replica has entries that a later generation of the group replaces. One without its state cannot tell.
+    /// Returns whether a later generation replaces this replica's entries. False if the replica has lost its state,
+    /// since it then cannot tell.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
         self.node.origin.generation < self.node.newest_generation
@@ -111,7 +116,7 @@ impl Raft {
             && !self.lacks_state()
     }
 
-    /// The group goes on with another log. The replica takes part in nothing any more.
+    /// Halts this replica for good, because the group continues with a different log.
     pub fn halt_as_second_copy(&mut self) {
         self.node.is_second_copy = true;
         self.become_follower(None, Cause::Removed);
@@ -122,10 +127,10 @@ impl Raft {
         self.node.is_second_copy
     }
 
-    /// Whether the origin of a message lets it pass.
+    /// Checks a message's origin, and returns whether the message should be processed.
     pub(crate) fn screen(&mut self, envelope: &Envelope) -> bool {
         let (own, said) = (self.node.origin, envelope.origin);
-        // An answer claims nothing. A replica answers with its old origin until it has the snapshot.
+        // Responses are treated leniently, because a replica responds with its old origin until it has the snapshot.
         let is_answer = matches!(
             envelope.body,
             Body::Vote { .. }
@@ -136,6 +141,7 @@ impl Raft {
         );
         if own.conflicts_with(said) {
             self.refuse(envelope.from, envelope.id, MessageRefusal::OtherOrigin);
+            // The earlier of two bootstraps wins, but the later of two recoveries.
             let yields = if own.generation == 0 { said.id < own.id } else { said.id > own.id };
             if yields && !is_answer {
                 self.halt_as_second_copy();

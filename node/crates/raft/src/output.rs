@@ -1,4 +1,4 @@
-//! The output of a node: what the driver is to write, send, apply and answer.
+//! A node's output: what the driver must write, send, apply and answer.
 
 use crate::{
     Chunk, Entry, Envelope, Index, LogStart, NodeId, Observed, ReadId, SnapshotId, SnapshotMeta, Term, TransferOutcome,
@@ -25,54 +25,54 @@ pub struct Damage {
     pub term: Term,
 }
 
-/// A write that must become durable as a whole, after every write with a lower number.
+/// A write that must become durable atomically, and only after all writes with lower numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Write {
-    /// Reported to [`Raft::persisted`](crate::Raft::persisted) when the write is on disk.
+    /// The number to pass to [`Raft::persisted`](crate::Raft::persisted) once the write is on disk.
     pub seq: WriteSeq,
-    /// The present term and vote.
+    /// The current term and vote.
     pub hard: HardState,
-    /// The new start of the log, if it has changed: replaces everything stored up to its index.
+    /// The new start of the log, if it has changed. It replaces everything stored up to its index.
     pub start: Option<LogStart>,
-    /// The stored log stays as it is below this index; everything from here on is replaced by `entries`. When a
-    /// snapshot has replaced the log, this is the first index after `start`.
+    /// The driver keeps the stored entries below this index, and replaces the rest with `entries`. If a snapshot has
+    /// replaced the log, this is the first index after `start`.
     pub from: Index,
-    /// Contiguous from `from`; empty when only term or vote have changed.
+    /// The entries, starting at `from`. Empty if only the term or vote has changed.
     pub entries: Vec<Entry>,
-    /// So many of the entries up to the start must stay readable, see [`Archive`](crate::Archive).
+    /// The number of compacted entries, counting back from the start, to keep in the [`Archive`](crate::Archive).
     pub archived: usize,
 }
 
-/// Everything to do after some inputs.
+/// The work that the driver must carry out in response to the inputs so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[must_use = "an output that is not carried out loses votes and entries"]
 pub struct Output {
     /// To be written to disk.
     pub write: Option<Write>,
-    /// Messages that may leave at once.
+    /// Messages to send immediately.
     pub send_now: Vec<Envelope>,
-    /// Messages that may leave only when the write `after` is durable.
+    /// Messages to send once the write `after` is durable.
     pub send_durable: Vec<Envelope>,
-    /// Appends that may leave when the driver has read their entries, up to this one, from the [`Archive`](crate::Archive).
+    /// Appends that the driver must first fill from the [`Archive`](crate::Archive), up to the given index.
     pub send_archived: Vec<(Envelope, Index)>,
     /// The newest write, in this output or an earlier one.
     pub after: WriteSeq,
     /// Newly committed entries, to be applied in order.
     pub committed: Vec<Entry>,
-    /// Reads that may be answered once the state machine has applied the index, and reads that failed.
+    /// Finished reads. A successful read may be served once the state machine has applied the given index.
     pub reads: Vec<(ReadId, Result<Index, ReadError>)>,
     /// The outcome of a transfer of leadership that the caller requested.
     pub transferred: Option<TransferOutcome>,
     /// Work on snapshots, in order.
     pub snapshots: Vec<SnapshotTask>,
-    /// What happened, in order.
+    /// The events that occurred, in order.
     pub observations: Vec<Observed>,
 }
 
 /// Why a read was not confirmed. Nothing was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReadError {
-    /// This node does not lead, or no longer.
+    /// This node is not the leader.
     NotLeader {
         /// The leader, if this node knows it.
         leader: Option<NodeId>,
@@ -83,7 +83,7 @@ pub enum ReadError {
     TooMany { limit: usize },
 }
 
-/// Work on snapshot files, which the core cannot do itself.
+/// Snapshot I/O that the driver performs for the core.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SnapshotTask {
     /// Take a snapshot at this index or a later one that is applied and durable. Answered by
@@ -108,8 +108,8 @@ pub enum SnapshotTask {
     /// Store a chunk if its checksum is right. Answered by [`Raft::chunk_stored`](crate::Raft::chunk_stored) in either
     /// case.
     Store(Chunk),
-    /// The snapshot is complete: check it and replace the state machine by it. Answered by
+    /// Verify the downloaded snapshot and replace the state machine with it. Answered by
     /// [`Raft::snapshot_installed`](crate::Raft::snapshot_installed), or by
-    /// [`Raft::snapshot_refused`](crate::Raft::snapshot_refused) if the check fails.
+    /// [`Raft::snapshot_refused`](crate::Raft::snapshot_refused) if verification fails.
     Install(SnapshotMeta),
 }

@@ -1,21 +1,21 @@
-//! What a leader knows of one follower, and how it sends to it.
+//! A leader's record of one follower's replication progress, and the flow control for that follower.
 //!
-//! A leader *probes* a follower until it knows where their logs agree: it sends one batch and waits for the answer.
-//! Then it *replicates*: it sends batches without waiting, as long as the window of unanswered ones has room in number
-//! and in bytes. When an answer is overdue or the link breaks, the leader probes again from the last agreement, or
-//! repeats its probe. A follower that needs compacted entries gets a *snapshot*, one chunk for each request.
+//! The leader first *probes* the follower to find where their logs match, sending one batch at a time. It then
+//! *replicates*: it pipelines batches as long as the window of batches in flight is within its count and size limits.
+//! If a response times out or the link breaks, the leader goes back to probing from the match index, or repeats its
+//! current probe. A follower that needs compacted entries gets a *snapshot*, and requests it chunk by chunk.
 //!
-//! A chunk is large and a link may be slow, so the time that a chunk takes is measured, as TCP does it (RFC 6298). A
-//! chunk is overdue after twice the time that the one before it took, and that limit doubles each time it is sent
-//! again. A chunk that was sent more than once gives no measurement, because its answer may belong to either copy
-//! (Karn's algorithm).
+//! Chunks are large and links can be slow, so their timeout adapts to the round-trip time, as in TCP (RFC 6298). A
+//! chunk times out after twice the time that the previous chunk took, and the timeout doubles with each retry. We do
+//! not measure a chunk that was sent more than once, because the response could belong to either copy (Karn's
+//! algorithm).
 //!
 //! Invariants:
-//! - `matched < next`, and `matched` never falls while the leader leads: a late rejection cannot undo what the follower
-//!   once had on disk. Exceptions are a follower that reports a damaged disk and one that speaks from another data
-//!   directory; neither counts towards a majority before it has caught up again;
-//! - while probing, at most one batch is unanswered;
-//! - while replicating, the window never exceeds its limits, except for a single batch that is larger than the limit.
+//! - `matched < next`, and `matched` never decreases during a term, so a late rejection cannot undo an acknowledgement.
+//!   The exceptions are a follower that reports a damaged disk and a follower with a new data directory. Neither counts
+//!   towards a majority until it has caught up again.
+//! - While probing, at most one batch is in flight.
+//! - While replicating, a batch is sent only if the window is below both of its limits.
 
 #[cfg(test)]
 mod tests;
@@ -27,15 +27,15 @@ use crate::{Index, ReadRound, StorageId};
 /// How a leader sends to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Sending {
-    /// One batch at a time, until the leader knows where the logs agree.
+    /// One batch at a time, until the leader knows where the logs match.
     Probing,
-    /// Batch after batch, within the window.
+    /// Pipelined batches, limited by the window.
     Replicating,
     /// A snapshot in chunks.
     Snapshot,
 }
 
-/// A batch of entries that was sent and not answered yet.
+/// A batch of entries in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Batch {
     last: Index,
@@ -46,7 +46,7 @@ struct Batch {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Mode {
     Probing {
-        /// When the unanswered probe was sent.
+        /// When the probe in flight was sent.
         asked_at: Option<u64>,
     },
     Replicating {
@@ -54,27 +54,27 @@ enum Mode {
         bytes: usize,
     },
     Snapshot {
-        /// When the unanswered offer or chunk was sent.
+        /// When the offer or chunk in flight was sent.
         asked_at: Option<u64>,
         offset: u64,
-        /// The unanswered offer or chunk was sent before.
+        /// Whether the offer or chunk in flight is a retry.
         is_repeated: bool,
-        /// Ticks that a chunk may take, if that is more than any other answer may take.
+        /// The adaptive timeout for a chunk. It only applies if it exceeds the normal response timeout.
         timeout_ticks: u64,
     },
 }
 
-/// A chunk may take this many times as long as any other answer. A slower link is treated as broken.
+/// The maximum timeout for a chunk, as a multiple of the normal response timeout. A slower link counts as broken.
 const TIMEOUT_FACTOR_MAX: u64 = 100;
 
-/// Limits of the unanswered batches to one follower.
+/// Limits on the batches in flight to one follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Window {
     pub(crate) batches: usize,
     pub(crate) bytes: usize,
 }
 
-/// A round in which a learner catches up with what was the end of the log when the round began (thesis 4.2.1).
+/// A learner's catch-up round. Its goal is the leader's last index at the time the round began (thesis 4.2.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Round {
     goal: Index,
@@ -88,29 +88,29 @@ pub(crate) struct Progress {
     next: Index,
     /// The last entry that was sent from the archive.
     pub(crate) last_archived: Index,
-    /// When the leader last received a message of the follower; at first, when the leader was elected. `None` after the
-    /// leader's process did not run for a while.
+    /// When we last heard from the follower, initially the time of our election. Reset to `None` if our process was
+    /// suspended.
     last_contact_at: Option<u64>,
-    /// The data directory that the follower speaks from; `None` before its first message.
+    /// The follower's data directory. `None` until its first message.
     storage: Option<StorageId>,
     /// The follower's disk has lost entries that it acknowledged.
     damaged: bool,
-    /// It takes only a snapshot, as of this entry or a later one.
+    /// If set, the follower accepts only a snapshot at this index or later.
     wanted_snapshot: Option<Index>,
     /// The latest round of reads that the follower has confirmed.
     read_round: ReadRound,
     /// The highest commit index that was sent to the follower.
     commit_sent: Index,
-    /// The round that a learner is in.
+    /// The current catch-up round, if the follower is a learner.
     round: Option<Round>,
     caught_up: bool,
-    /// Set on a former member: the leader sends to it until this tick, so that it learns of its removal.
+    /// Set for a removed member. We keep sending to it until this tick, so that it learns of its removal.
     removed_until: Option<u64>,
     mode: Mode,
 }
 
 impl Progress {
-    /// The progress of a follower of which nothing is known yet: the first probe tries the end of the log.
+    /// Creates the progress of a follower that we know nothing about. The first probe tries the end of our log.
     pub(crate) fn new(last: Index, now: u64) -> Progress {
         Progress {
             matched: Index(0),
@@ -129,12 +129,12 @@ impl Progress {
         }
     }
 
-    /// The logs agree up to this index, and the follower has the entries on disk.
+    /// Returns the index up to which the follower's log matches ours and is on its disk.
     pub(crate) fn matched(&self) -> Index {
         self.matched
     }
 
-    /// The follower sent a message from this data directory. Nothing is known of what a new directory holds.
+    /// Records a message from the follower. If its data directory has changed, we forget what we knew about its log.
     pub(crate) fn record_contact(&mut self, storage: StorageId, last: Index, now: u64) {
         if self.storage.is_some_and(|known| known != storage) {
             *self = Progress { removed_until: self.removed_until, ..Progress::new(last, now) };
@@ -143,7 +143,7 @@ impl Progress {
         self.last_contact_at = Some(now);
     }
 
-    /// The last message of the follower is too old to show that it is alive.
+    /// Forgets the follower's last message, which is too old to show that the follower is alive.
     pub(crate) fn forget_contact(&mut self) {
         self.last_contact_at = None;
     }
@@ -182,8 +182,8 @@ impl Progress {
         self.read_round = self.read_round.max(round);
     }
 
-    /// Marks a former member, which is sent to until a tick; or, with `None`, a member. A node that is added again has
-    /// to catch up again.
+    /// Marks the follower as removed, to be dropped at tick `until`. `None` marks it as a member. A node that is added
+    /// back must catch up again.
     pub(crate) fn set_removed(&mut self, until: Option<u64>) {
         if self.removed_until.is_some() && until.is_none() {
             (self.round, self.caught_up) = (None, false);
@@ -198,22 +198,22 @@ impl Progress {
         self.removed_until
     }
 
-    /// The commit index as this follower may learn it: not beyond the last entry that it is known to have.
+    /// Caps the commit index at the last entry that the follower is known to have.
     pub(crate) fn known_commit(&self, commit: Index) -> Index {
         self.matched.min(commit)
     }
 
-    /// Whether the follower may learn a higher commit index than it was sent.
+    /// Returns whether we could tell the follower a higher commit index than we last did.
     pub(crate) fn lacks_commit(&self, commit: Index) -> bool {
         self.commit_sent < self.known_commit(commit)
     }
 
-    /// A message with this commit index is on its way to the follower.
+    /// Records that we have sent this commit index to the follower.
     pub(crate) fn sent_commit(&mut self, commit: Index) {
         self.commit_sent = self.commit_sent.max(commit);
     }
 
-    /// The next entry to send.
+    /// Returns the index of the next entry to send.
     pub(crate) fn next(&self) -> Index {
         self.next
     }
@@ -226,7 +226,7 @@ impl Progress {
         }
     }
 
-    /// How much of a snapshot the follower has stored, if it is receiving one.
+    /// Returns how many bytes of a snapshot the follower has stored, if it is receiving one.
     pub(crate) fn snapshot_offset(&self) -> Option<u64> {
         match self.mode {
             Mode::Snapshot { offset, .. } => Some(offset),
@@ -234,7 +234,7 @@ impl Progress {
         }
     }
 
-    /// The number of unanswered batches.
+    /// Returns the number of batches in flight.
     pub(crate) fn in_flight(&self) -> usize {
         match &self.mode {
             Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => usize::from(asked_at.is_some()),
@@ -242,8 +242,8 @@ impl Progress {
         }
     }
 
-    /// Whether another batch may be sent now. A probe may be empty; otherwise there must be entries to send. The offer
-    /// of a snapshot counts as a batch.
+    /// Returns whether we may send another batch now. A probe may be empty, but replicating requires new entries. A
+    /// snapshot offer counts as a batch.
     pub(crate) fn may_send(&self, last: Index, limit: Window) -> bool {
         match &self.mode {
             Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => asked_at.is_none(),
@@ -253,7 +253,7 @@ impl Progress {
         }
     }
 
-    /// A batch that ends at `last` was sent; an empty probe ends at `next - 1`.
+    /// Records that we sent a batch ending at `last`. An empty probe ends at `next - 1`.
     pub(crate) fn sent(&mut self, last: Index, bytes: usize, now: u64) {
         match &mut self.mode {
             Mode::Probing { asked_at } => *asked_at = Some(now),
@@ -266,7 +266,7 @@ impl Progress {
         }
     }
 
-    /// A snapshot was offered. Returns whether this is the first offer.
+    /// Records that we offered a snapshot. Returns whether this was the first offer.
     pub(crate) fn offered_snapshot(&mut self, now: u64) -> bool {
         match &mut self.mode {
             Mode::Snapshot { asked_at, is_repeated, .. } => {
@@ -281,7 +281,7 @@ impl Progress {
         }
     }
 
-    /// The follower asked for the chunk at an offset, which is being sent.
+    /// Records that we are sending the chunk at offset `at`, and updates the timeout from the previous round trip.
     pub(crate) fn sent_chunk(&mut self, at: u64, now: u64) {
         if let Mode::Snapshot { asked_at, offset, is_repeated, timeout_ticks } = &mut self.mode {
             if let Some(since) = asked_at.filter(|_| at > *offset && !*is_repeated) {
@@ -293,14 +293,14 @@ impl Progress {
         }
     }
 
-    /// The snapshot that the follower is receiving no longer exists: another one is to be offered.
+    /// Allows a new offer, because the snapshot that the follower was receiving no longer exists.
     pub(crate) fn offer_again(&mut self) {
         if let Mode::Snapshot { asked_at, .. } = &mut self.mode {
             *asked_at = None;
         }
     }
 
-    /// The follower has everything up to `index`. Returns whether replicating begins with this answer.
+    /// Records an acknowledgement up to `index`. Returns whether this switched the follower to replicating.
     pub(crate) fn acknowledged(&mut self, index: Index) -> bool {
         self.wanted_snapshot = None;
         self.matched = self.matched.max(index);
@@ -320,15 +320,16 @@ impl Progress {
         }
     }
 
-    /// The follower rejected an append after `prev`; the logs may agree up to `at`. Returns whether to probe there. The
-    /// answer is no if a later answer has overtaken the rejection. It is also no if the follower rejects what it once
-    /// had on disk: it has lost its log, and asking again at once would go round in circles, so the next probe is sent
-    /// when this one is overdue.
+    /// Handles the rejection of the append after `prev`, where `at` is the last index at which the logs may match.
+    /// Returns whether to probe at `at`.
     pub(crate) fn rejected(&mut self, prev: Index, at: Index) -> bool {
         self.wanted_snapshot = None;
+        // A damaged follower may have lost entries that it acknowledged, so its match index can go back.
         if self.damaged && prev <= self.matched {
             self.matched = at.min(prev.prev());
         }
+        // Ignore a rejection that a later response has overtaken. Also ignore a rejection of acknowledged entries: the
+        // follower has lost its log, and an immediate retry would loop, so we let the probe time out.
         let overtaken = matches!(self.mode, Mode::Probing { .. }) && prev != self.next.prev();
         if overtaken || prev <= self.matched {
             return false;
@@ -338,8 +339,8 @@ impl Progress {
         true
     }
 
-    /// Takes everything unanswered for lost and goes back to the last agreement. A probe is only repeated: a new leader knows
-    /// of no agreement, and to begin at the start of a compacted log would cost a snapshot.
+    /// Presumes that everything in flight is lost, and goes back to probing at the match index. If we are already
+    /// probing, we repeat the same probe: a new leader's match index is 0, and starting there could force a snapshot.
     pub(crate) fn probe_again(&mut self) {
         match &mut self.mode {
             Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => *asked_at = None,
@@ -350,8 +351,8 @@ impl Progress {
         }
     }
 
-    /// Whether an answer is overdue, where one may take `limit` ticks. An overdue chunk gets more time when it is sent
-    /// again.
+    /// Returns whether a response has timed out, given the normal timeout `limit`. Doubles the timeout of an overdue
+    /// chunk for its retry.
     pub(crate) fn is_overdue(&mut self, now: u64, limit: u64) -> bool {
         let Some(waited) = self.unanswered_since().map(|at| now - at) else { return false };
         let Mode::Snapshot { timeout_ticks, .. } = &mut self.mode else { return waited >= limit };
@@ -363,7 +364,7 @@ impl Progress {
         is_overdue
     }
 
-    /// When the oldest unanswered batch was sent.
+    /// Returns when the oldest batch in flight was sent.
     pub(crate) fn unanswered_since(&self) -> Option<u64> {
         match &self.mode {
             Mode::Probing { asked_at } | Mode::Snapshot { asked_at, .. } => *asked_at,
@@ -371,8 +372,8 @@ impl Progress {
         }
     }
 
-    /// Measures how well a learner keeps up. It has caught up if its last round took less than `timeout` ticks and it
-    /// has everything that is committed.
+    /// Updates whether a learner has caught up. It has if its last round took less than `timeout` ticks and it has all
+    /// committed entries.
     pub(crate) fn measure(&mut self, last: Index, commit: Index, now: u64, timeout: u64) {
         let round = *self.round.get_or_insert(Round { goal: last, since: now });
         if self.matched >= round.goal {
@@ -383,7 +384,7 @@ impl Progress {
         }
     }
 
-    /// Whether a learner may become a voter.
+    /// Returns whether a learner has caught up enough to become a voter.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.caught_up
     }
@@ -391,7 +392,7 @@ impl Progress {
 
 #[cfg(test)]
 impl Progress {
-    /// For the model: sets all times to now.
+    /// Resets all timestamps, for the model checker.
     pub(crate) fn forget_age(&mut self, removed_until: u64) {
         self.last_contact_at = self.last_contact_at.map(|_| 0);
         self.removed_until = self.removed_until.map(|_| removed_until);

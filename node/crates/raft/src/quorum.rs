@@ -1,18 +1,16 @@
-//! Majorities: any two of them share a node, which is all that Raft's safety rests on.
+//! Majority arithmetic. Raft's safety rests on the fact that any two majorities share a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::NodeId;
 
-/// How many of `voters` nodes are a majority.
+/// Returns the size of a majority of `voters` nodes.
 #[must_use]
 pub fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// The highest value that a majority of the voters has reached, given the value of each voter.
-///
-/// With the values sorted from high to low, the one at position `majority` is reached by exactly that many.
+/// Returns the highest value that a majority of the voters has reached, given each voter's value.
 pub(crate) fn reached_by_majority<T: Ord + Copy>(reached: impl Iterator<Item = T>) -> T {
     let mut sorted: Vec<T> = reached.collect();
     assert!(!sorted.is_empty(), "a group without voters has no majority");
@@ -25,7 +23,7 @@ pub(crate) fn reached_by_majority<T: Ord + Copy>(reached: impl Iterator<Item = T
 pub(crate) enum Tally {
     /// A majority granted its votes.
     Won,
-    /// So many voters refused that no majority can be reached any more.
+    /// Too many voters have refused for the candidate to win.
     Lost,
     /// More votes are needed.
     Open,
@@ -51,7 +49,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Against the definition: the highest value that more than half of the voters have.
+        /// Compares with the definition: the highest value that more than half of the voters have reached.
         #[test]
         fn the_value_reached_by_a_majority_is_the_highest_that_more_than_half_have(reached in prop::collection::vec(0u64..20, 1..9)) {
             let by_count = (0..20)
@@ -61,7 +59,8 @@ mod tests {
             prop_assert_eq!(reached_by_majority(reached.into_iter()), by_count);
         }
 
-        /// Against the definition: won if the granted votes are a majority, lost if they and the missing ones are not.
+        /// Compares with the definition: won if a majority has granted, lost if even the missing votes would not
+        /// suffice.
         #[test]
         fn an_election_is_decided_only_when_no_missing_vote_can_change_it(
             voters in 1u64..8,

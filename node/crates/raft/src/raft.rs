@@ -1,8 +1,8 @@
-//! One node of a Raft group: its inputs, its output, and how it changes between roles.
+//! One node of a Raft group: its main entry points, and its transitions between terms and roles.
 //!
-//! Every message passes [`Raft::receive`]. First its term is compared with this node's term, by one rule for all
-//! messages (paper 5.1); then it goes to the file that handles its kind. A [`Leader`] has methods of its own, because
-//! only a leader has followers and waiting reads; what a node has in every role is in [`Node`].
+//! Every message goes through [`Raft::receive`], which first compares the message's term with our own (paper 5.1) and
+//! then dispatches to the module that handles that kind of message. Logic that needs followers or pending reads is
+//! implemented on [`Leader`]. State common to all roles lives in [`Node`].
 
 use bytes::Bytes;
 
@@ -25,22 +25,21 @@ pub struct Raft {
 /// Why a proposal was refused. Nothing was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProposeError {
-    /// This node does not lead.
+    /// This node is not the leader.
     NotLeader {
         /// The leader, if this node knows it.
         leader: Option<NodeId>,
     },
-    /// Too many bytes wait to be committed.
+    /// The uncommitted entries exceed their size limit.
     TooManyUncommitted { limit_bytes: usize },
-    /// This leader is handing over to another node.
+    /// The leader is transferring leadership to another node.
     Transferring {
-        /// The node that is to lead.
         target: NodeId,
     },
 }
 
 impl Raft {
-    /// A node that has just started: a follower that knows no leader.
+    /// Creates a node from the state found on its disk. The node starts as a follower without a leader.
     ///
     /// # Panics
     /// If the configuration is invalid, or the state found on disk breaks an invariant of the log.
@@ -49,7 +48,7 @@ impl Raft {
         Raft { node: Node::new(config, found), role: Role::Follower { leader: None } }
     }
 
-    /// One tick has passed.
+    /// Advances time by one tick.
     pub fn tick(&mut self) {
         self.node.now += 1;
         self.node.expire_transfer();
@@ -69,8 +68,8 @@ impl Raft {
         }
     }
 
-    /// How many ticks from now the next tick is needed on time; at least 1. The driver may deliver the ticks before it late, but
-    /// must deliver them before any other input. Any input can change the answer.
+    /// Returns the number of ticks until the next tick that must be delivered on time (at least 1). The driver may
+    /// deliver earlier ticks late, as long as it delivers them before any other input. Any input can change the result.
     #[must_use]
     pub fn ticks_until_due(&self) -> u64 {
         if self.node.transfer.is_some() {
@@ -78,8 +77,8 @@ impl Raft {
         }
         match (&self.role, self.node.last_leader_contact_at) {
             (Role::Leader(leader), _) => leader.ticks_until_due(&self.node),
-            // The next heartbeat normally wakes a follower. Once a heartbeat is overdue, the follower takes its ticks one by one.
-            // Otherwise a process that got no CPU time would count that whole time as silence of its leader.
+            // A follower is normally woken by the next heartbeat. Once that is overdue, it needs every tick on time.
+            // Otherwise a process that was starved of CPU would mistake the whole gap for silence from its leader.
             (Role::Follower { leader: Some(_) }, Some(heard_at)) => {
                 let overdue_at = heard_at + 2 * u64::from(self.node.config.heartbeat_ticks);
                 let until_last_tick = self.node.election_timer.remaining(self.node.now).saturating_sub(1);
@@ -89,10 +88,10 @@ impl Raft {
         }
     }
 
-    /// A message arrived.
+    /// Processes a message from a peer.
     pub fn receive(&mut self, envelope: Envelope) {
         assert_eq!(envelope.to, self.node.id(), "a message for another node was delivered here");
-        // If the sender is this node, another process uses its id.
+        // Drop messages from another process that uses our id, and from logs with a different origin.
         if envelope.from == envelope.to || !self.screen(&envelope) {
             return;
         }
@@ -101,13 +100,14 @@ impl Raft {
         if let Some(why) = refusal {
             return self.refuse(from, message, why);
         }
-        // The sender need not be a member as far as this node knows: it may have joined in entries that are not here
-        // yet. Membership is checked where votes and acknowledgements are counted.
+        // A higher term makes us a follower. We do not require the sender to be a member, since it may have joined in
+        // entries that we lack. Membership is checked when votes and acknowledgements are counted.
         if term > self.node.term() && self.raises_term(from, &body) {
             self.node.enter_term(term, None, Cause::HigherTerm { from, message });
             self.become_follower(None, Cause::HigherTerm { from, message });
         }
         let is_outdated = term < self.node.term();
+        // We handle a follower's response only if we lead its term and it comes from the expected data directory.
         let leader = match &mut self.role {
             Role::Leader(leader) if term == self.node.term() => {
                 leader.record_contact(&self.node, from, storage, &body);
@@ -121,8 +121,8 @@ impl Raft {
             }
             (Body::Vote { pre, asked, refused }, _) => self.handle_vote((from, storage), message, pre, asked, refused),
 
-            // A deposed leader learns from the answer that there is a higher term. So does a leader whose follower has
-            // reached a higher term alone: it enters that term and is elected again.
+            // Reply to an outdated leader so that it learns of our higher term. Either it has been deposed, or we
+            // reached that term alone, in which case it steps down and can be elected again.
             (Body::Append(_) | Body::Heartbeat { .. } | Body::SnapshotOffer(_) | Body::SnapshotChunk(_), _)
                 if is_outdated =>
             {
@@ -151,7 +151,7 @@ impl Raft {
             (Body::SnapshotWanted { id, offset }, Some(leader)) => {
                 leader.handle_snapshot_wanted(&mut self.node, from, id, offset);
             }
-            // An answer to a leader of an earlier term, or from a data directory that the member is not bound to.
+            // Ignore responses meant for an earlier term's leader, or sent from the wrong data directory.
             (
                 Body::Appended { .. } | Body::Rejected(_) | Body::HeartbeatReply { .. } | Body::SnapshotWanted { .. },
                 None,
@@ -159,18 +159,18 @@ impl Raft {
         }
     }
 
-    /// The bytes of the entries that this node has appended as leader, and that are not committed yet.
+    /// Returns the size of the uncommitted entries on a leader, and 0 on other nodes.
     #[must_use]
     pub fn uncommitted_bytes(&self) -> usize {
         if let Role::Leader(leader) = &self.role { leader.uncommitted_bytes } else { 0 }
     }
 
-    /// Appends commands if this node leads, and returns the term and the index of the first one. They are committed
-    /// when they appear in [`Output::committed`] with this term; if an entry of another term appears there instead,
-    /// they are lost.
+    /// Appends commands to the leader's log, and returns the term and the index of the first one. A command has been
+    /// committed when its index appears in [`Output::committed`] with this term. If the index appears with another
+    /// term, the command was lost.
     ///
     /// # Errors
-    /// If nothing was appended.
+    /// If this node does not lead, is transferring leadership, or has too many uncommitted bytes. Nothing is appended.
     pub fn propose(&mut self, commands: Vec<Bytes>) -> Result<(Term, Index), ProposeError> {
         let known = self.leader();
         let Role::Leader(leader) = &mut self.role else { return Err(ProposeError::NotLeader { leader: known }) };
@@ -186,7 +186,7 @@ impl Raft {
         Ok((self.node.term(), first))
     }
 
-    /// Write `seq` is on disk, and so is every earlier one.
+    /// Tells the node that write `seq` and all earlier writes are on disk.
     pub fn persisted(&mut self, seq: WriteSeq) {
         self.node.persisted(seq);
         match &mut self.role {
@@ -199,8 +199,8 @@ impl Raft {
         }
     }
 
-    /// The state machine has everything up to `index` on disk: removes these entries from the log. Does nothing if they
-    /// are removed already, or are not on disk or not applied yet.
+    /// Removes the entries up to `index` from the log. Call this once the state machine has persisted them. Does
+    /// nothing if they are already compacted, not yet on disk, or not yet applied.
     pub fn compact(&mut self, index: Index) {
         let Node { log, delivered, .. } = &mut self.node;
         if index > log.start().index && index <= log.durable() && index <= *delivered {
@@ -209,21 +209,22 @@ impl Raft {
         }
     }
 
-    /// From now on, the compacted entries after this one stay in the [`Archive`](crate::Archive). Earlier ones leave it.
+    /// Keeps compacted entries after `index` in the [`Archive`](crate::Archive), and evicts earlier ones.
     pub fn archive_after(&mut self, index: Index) {
         self.node.log.archive_after(index);
     }
 
-    /// The link to a peer broke: messages on their way are lost.
+    /// Tells the node that its link to `peer` broke, so any messages in flight are lost.
     pub fn link_lost(&mut self, peer: NodeId) {
         if let Role::Leader(leader) = &mut self.role {
             leader.resend(&mut self.node, peer);
         }
     }
 
-    /// A peer's host reset the connection, which means that the peer's process is gone. If the peer led, this node need
-    /// not wait for its election timeout: it asks for pre-votes soon, unless it hears the leader after all, and grants
-    /// them to others. This is only a hint. If it is wrong, the nodes that still hear the leader refuse.
+    /// Tells the node that a peer's host reset the connection, which means that the peer's process has exited.
+    ///
+    /// If the peer was our leader, we shorten our election timeout and start granting pre-votes to others. This is only
+    /// a hint: if the leader is alive after all, the nodes that still hear from it will refuse our pre-vote.
     pub fn peer_gone(&mut self, peer: NodeId) {
         self.link_lost(peer);
         let led = matches!(&self.role, Role::Follower { leader: Some(leader) } if *leader == peer);
@@ -235,8 +236,8 @@ impl Raft {
         }
     }
 
-    /// This process did not run, and did not tick, for longer than an election timeout. What it heard before does
-    /// not show that any other node is alive.
+    /// Tells the node that its process was suspended for longer than an election timeout. Messages received before then
+    /// no longer show that a peer is alive.
     pub fn slept(&mut self) {
         self.node.last_leader_contact_at = None;
         if let Role::Leader(leader) = &mut self.role {
@@ -245,8 +246,8 @@ impl Raft {
         }
     }
 
-    /// No follower is waiting to apply this committed entry. A leader then sends no message just to report its commit, and the
-    /// followers learn of it with the next append or heartbeat.
+    /// Marks a committed entry as one that no follower is waiting to apply. The leader then skips the extra message
+    /// that would announce the commit, and followers learn of it from the next append or heartbeat.
     pub fn commit_can_wait(&mut self, index: Index) {
         let Role::Leader(Leader { unhurried, .. }) = &mut self.role else { return };
         if unhurried.last.next() != index {
@@ -255,7 +256,7 @@ impl Raft {
         unhurried.last = index;
     }
 
-    /// From now on, heartbeats and their replies say this about the state machine.
+    /// Sets the state machine hash to include in heartbeats and their replies.
     pub fn say_state(&mut self, state: Option<StateHash>) {
         self.node.state = state;
     }
@@ -265,20 +266,21 @@ impl Raft {
         self.node.observe(Observation::StateDiffers { peer, index });
     }
 
-    /// Everything to do since the last call.
+    /// Takes the work that has accumulated since the last call. The driver must carry out all of it.
     pub fn take_output(&mut self) -> Output {
         if let Role::Leader(leader) = &mut self.role {
             leader.send_pending(&mut self.node);
         }
         let write = self.node.write();
+        // A new candidate's vote for itself is in this write, and counts once the write is durable.
         if let Role::Candidate { own_vote: own_vote @ None, .. } = &mut self.role {
             *own_vote = write;
         }
         self.node.take_output()
     }
 
-    /// Whether a message with a higher term moves this node into that term. A request for a pre-vote does not: its
-    /// sender has not entered that term either. Nor does a candidate while this node hears a leader (thesis 4.2.3).
+    /// Returns whether a message with a higher term moves us into that term. A pre-vote request does not, since its
+    /// sender has not entered the term either. Nor does a vote request while we have a live leader (thesis 4.2.3).
     fn raises_term(&self, from: NodeId, body: &Body) -> bool {
         match body {
             Body::RequestVote { pre: true, .. } => false,
@@ -298,7 +300,8 @@ impl Raft {
         }
     }
 
-    /// Follows the sender of a message that only the leader of this term can send. Returns the state that handles it.
+    /// Follows `leader`, after a message that only this term's leader can send. Returns the node, to handle the
+    /// message.
     fn hear_leader(&mut self, leader: NodeId, message: u64) -> &mut Node {
         if self.leader() != Some(leader) {
             assert_eq!(self.leader(), None, "two leaders in {}: {leader} is the second", self.term());
@@ -312,7 +315,7 @@ impl Raft {
         &mut self.node
     }
 
-    /// Follows in the present term. The vote in this term stays as it is, because a node votes only once a term.
+    /// Becomes a follower in the current term. We keep our vote, because a node may vote only once per term.
     pub(crate) fn become_follower(&mut self, leader: Option<NodeId>, cause: Cause) {
         match std::mem::replace(&mut self.role, Role::Follower { leader }) {
             Role::Follower { .. } => return,
@@ -326,8 +329,7 @@ impl Raft {
 
 #[cfg(test)]
 impl Raft {
-    /// For the model: the same node as if it had just started, with all times and counters reset. Nodes that are then
-    /// equal behave alike.
+    /// Resets all times and counters, so that the model checker can merge nodes that differ only in age.
     pub(crate) fn forget_age(&mut self) {
         let is_following = matches!(self.role, Role::Follower { leader: Some(_) });
         let completed = self.node.forget_age(is_following);

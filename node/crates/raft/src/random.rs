@@ -1,4 +1,4 @@
-//! Random numbers whose generator is part of the state: the same seed and the same inputs give the same elections.
+//! A deterministic random number generator, so that the same seed and inputs always produce the same elections.
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Random(u64);
@@ -8,7 +8,7 @@ impl Random {
         Random(seed)
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number in `low..=high`.
     pub(crate) fn between(&mut self, low: u32, high: u32) -> u32 {
         assert!(low <= high, "expected a range with at least one number, got {low}..={high}");
         let z = raftdeck_types::random::next(&mut self.0);

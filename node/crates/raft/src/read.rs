@@ -1,14 +1,14 @@
 //! Linearizable reads without a log entry: ReadIndex (thesis 6.4).
 //!
-//! For each read the leader notes its commit index and makes sure by a round of heartbeats that it still leads. The
-//! read may be answered as soon as the state machine has applied that index. One round confirms every read that came
-//! before it. Clocks play no part.
+//! For each read, the leader records its commit index and then confirms that it still leads with a round of heartbeats.
+//! The read can be served once the state machine has applied that index. One round confirms all reads that arrived
+//! before it began. Correctness does not depend on clocks.
 //!
 //! Invariants:
-//! - the leader creates tokens and rounds, and they only grow within its term: an answer to an earlier round confirms nothing (etcd had
-//!   a stale read in 2025 because a token was used twice);
-//! - a read waits until the leader has committed an entry of its own term: before that, its commit index may be behind;
-//! - a read that is not confirmed within the longest election timeout, or whose leader steps down, fails with an error.
+//! - The leader assigns read ids and round numbers, and both only increase within its term. A response to an earlier
+//!   round confirms nothing (etcd served a stale read in 2025 because an id was reused).
+//! - A read waits until the leader has committed an entry in its own term. Until then, its commit index may be stale.
+//! - A read fails if the leader steps down, or does not confirm it within the maximum election timeout.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ use crate::{
 };
 
 impl Raft {
-    /// Asks for a read. Its token returns in [`Output::reads`](crate::Output::reads).
+    /// Starts a linearizable read. The result appears in [`Output::reads`](crate::Output::reads) under the returned id.
     ///
     /// # Errors
     /// If this node does not lead, or too many reads are waiting.
@@ -39,8 +39,8 @@ impl Raft {
         Ok(read.token)
     }
 
-    /// Begins a round of heartbeats, if this node leads. A follower whose [`read_round`](crate::PeerView::read_round) reaches the
-    /// returned one in this term was alive after this call.
+    /// Starts a round of heartbeats if this node leads, and returns the round. A follower whose
+    /// [`read_round`](crate::PeerView::read_round) reaches it in this term is known to have been alive after this call.
     pub fn begin_roll_call(&mut self) -> Option<ReadRound> {
         let Raft { node, role: Role::Leader(leader) } = self else { return None };
         leader.reads.round = ReadRound(leader.reads.round.0 + 1);
@@ -50,7 +50,7 @@ impl Raft {
 }
 
 impl Leader {
-    /// Begins a round for the reads that belong to none yet. Returns whether to send heartbeats for it.
+    /// Starts a round for the reads that have none yet. Returns whether the caller must send heartbeats for it.
     pub(crate) fn begin_read_round(&mut self, node: &mut Node) -> bool {
         let Reads { waiting, round } = &mut self.reads;
         let has_new = waiting.back().is_some_and(|read| read.round.is_none());
@@ -61,14 +61,14 @@ impl Leader {
         for read in waiting.iter_mut().filter(|read| read.round.is_none()) {
             read.round = Some((*round, node.commit));
         }
-        // A follower may have asked for one of these reads, and then waits until it has applied this index.
+        // A follower may be behind one of these reads and waiting to apply this index, so announce the commit promptly.
         self.unhurried.after = node.commit;
         // A leader that is the only voter confirms the round by itself.
         self.confirm_reads(node);
         true
     }
 
-    /// Releases the reads whose round a majority has confirmed.
+    /// Completes the reads whose round a majority has confirmed.
     pub(crate) fn confirm_reads(&mut self, node: &mut Node) {
         let Some(WaitingRead { round: Some((oldest, _)), .. }) = self.reads.waiting.front() else { return };
         let confirmed = self.reached_by_majority(node, Progress::read_round, self.reads.round);
@@ -82,7 +82,7 @@ impl Leader {
         }
     }
 
-    /// Fails the reads that have waited too long.
+    /// Fails the reads that have timed out.
     pub(crate) fn expire_reads(&mut self, node: &mut Node) {
         let (now, limit) = (node.now, u64::from(node.config.election_ticks_max));
         while let Some(read) = self.reads.waiting.pop_front_if(|read| now - read.asked_at > limit) {

@@ -1,13 +1,13 @@
-//! Changes of the membership, on request and by the leader itself.
+//! Membership changes, both those that a caller requests and those that the leader makes on its own.
 //!
 //! Invariants:
-//! - there is one change at a time: none begins while the one before is not committed or is joint (thesis 4.1);
-//! - no change begins before an entry of the leader's own term is committed. Otherwise two leaders that start from the
-//!   same membership could create two majorities that share no node (Ongaro's correction of 2015);
-//! - the leader ends a joint membership as soon as it is committed;
-//! - a leader that is no longer a voter steps down when that is committed, and asks the best follower to campaign;
-//! - a learner is promoted when it has every committed entry and needed less than an election timeout to get there. A
-//!   voter that is far behind would only enlarge the majority that is needed.
+//! - Only one change runs at a time. None starts while the current membership is uncommitted or joint (thesis 4.1).
+//! - No change starts until the leader has committed an entry in its own term. Otherwise two leaders that start from
+//!   the same membership could create disjoint majorities (Ongaro's correction of 2015).
+//! - The leader leaves a joint membership as soon as it is committed.
+//! - A leader that is removed as a voter steps down once the removal commits, and asks the best follower to campaign.
+//! - A learner is promoted once it has all committed entries and its last catch-up round took less than an election
+//!   timeout. A voter that is far behind would raise the size of the majority without helping to reach it.
 
 use std::collections::BTreeMap;
 
@@ -18,34 +18,34 @@ use crate::{
     role::{Leader, Role},
 };
 
-/// Why a change of the membership was not begun.
+/// Why a membership change was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ChangeError {
-    /// This node does not lead.
+    /// This node is not the leader.
     NotLeader {
         /// The leader, if this node knows it.
         leader: Option<NodeId>,
     },
     /// This leader has not committed an entry of its own term yet.
     TooEarly,
-    /// Another change is not finished.
+    /// Another change is in progress.
     UnderWay {
-        /// The entry that holds it.
+        /// The index of that change's entry.
         index: Index,
     },
     /// The new membership has no voter.
     NoVoters,
     /// A node is both voter and learner in the new membership.
     Twice { node: NodeId },
-    /// The new membership equals the present one.
+    /// The new membership is the same as the current one.
     NothingToDo,
 }
 
 impl Raft {
-    /// Begins the change to another membership. Data directories and addresses that are not given stay as they are.
+    /// Starts a change to the membership `next`. Data directories and addresses that `next` omits are kept.
     ///
     /// # Errors
-    /// If nothing was appended.
+    /// If the change is refused, in which case nothing is appended.
     pub fn change_membership(&mut self, next: Membership) -> Result<(Term, Index), ChangeError> {
         let towards = self.plan_membership(next)?;
         let Raft { node, role: Role::Leader(leader) } = self else { unreachable!("only a leader plans a change") };
@@ -56,7 +56,7 @@ impl Raft {
     /// Returns the membership that [`Raft::change_membership`] would append now.
     ///
     /// # Errors
-    /// If it would append nothing.
+    /// If the change would be refused.
     pub fn plan_membership(&self, next: Membership) -> Result<Membership, ChangeError> {
         let Raft { node, role: Role::Leader(_) } = self else {
             return Err(ChangeError::NotLeader { leader: self.leader() });
@@ -75,8 +75,7 @@ impl Raft {
         Ok(towards)
     }
 
-    /// Steps down if this leader is no longer a voter and that is committed, and asks the follower with the longest log
-    /// to campaign.
+    /// Steps down if our removal as a voter has been committed, and asks the most up-to-date follower to campaign.
     pub(crate) fn step_down_if_removed(&mut self) {
         let Raft { node, role: Role::Leader(leader) } = self else { return };
         let membership = node.membership();
@@ -94,7 +93,7 @@ impl Raft {
 }
 
 impl Node {
-    /// Whether a change of the membership may begin.
+    /// Checks that a membership change may start now.
     fn check_change(&self) -> Result<(), ChangeError> {
         if !self.own_term_committed() {
             return Err(ChangeError::TooEarly);
@@ -108,8 +107,8 @@ impl Node {
 }
 
 impl Leader {
-    /// Appends a membership, which is in force at once: the leader now sends to exactly its members. Former members
-    /// still get messages for a while, so that they learn of their removal.
+    /// Appends a membership, which takes effect immediately, and updates our set of followers. We keep sending to
+    /// removed members for a while, so that they learn of their removal.
     fn append_membership(&mut self, node: &mut Node, membership: Membership) {
         self.append(node, [EntryKind::Membership(Box::new(membership))]);
         let removed_until = node.now + 2 * u64::from(node.config.election_ticks_max);
@@ -124,7 +123,7 @@ impl Leader {
         }
     }
 
-    /// Ends a joint membership when it is committed.
+    /// Leaves the joint membership if it has been committed.
     pub(crate) fn leave_joint_membership(&mut self, node: &mut Node) {
         let membership = node.membership();
         if membership.is_joint() && node.log.membership_index() <= node.commit && node.own_term_committed() {
@@ -133,7 +132,7 @@ impl Leader {
         }
     }
 
-    /// Makes the changes that a leader makes by itself, one at a time.
+    /// Makes at most one automatic change: binding data directories, replacing a lost disk, or promoting learners.
     pub(crate) fn maintain_members(&mut self, node: &mut Node) {
         self.followers.retain(|_, progress| progress.removed_until().is_none_or(|until| node.now < until));
         self.measure_learners(node);
@@ -151,7 +150,7 @@ impl Leader {
         }
     }
 
-    /// Whether [`Leader::maintain_members`] is waiting for a chance to change the membership.
+    /// Returns whether [`Leader::maintain_members`] may have a change to make.
     pub(crate) fn may_change_members(&self, node: &Node) -> bool {
         let membership = node.membership();
         !self.new_directories.is_empty()
@@ -159,8 +158,8 @@ impl Leader {
             || membership.learners.values().any(|learner| learner.promote || learner.storage.is_none())
     }
 
-    /// The membership in which members are bound to the data directories that they speak from; `None` if there is
-    /// nothing to add.
+    /// Returns a membership that binds unbound members to the data directories we have seen them use, or `None` if
+    /// there is nothing to bind yet.
     fn with_directories(&self, node: &Node) -> Option<Membership> {
         let membership = node.membership();
         let storage_of = |member: NodeId| {
@@ -171,7 +170,7 @@ impl Leader {
         let unbound: Vec<NodeId> = voters.chain(learners).copied().collect();
         let found: BTreeMap<NodeId, StorageId> =
             unbound.iter().filter_map(|member| Some((*member, storage_of(*member)?))).collect();
-        // Wait a while for all of them, so that one entry binds all instead of one entry each.
+        // Just after the election, wait to hear from all members, so that a single entry can bind them all.
         let may_wait = node.now - self.elected_at < u64::from(node.config.election_ticks_max);
         if found.is_empty() || (may_wait && found.len() < unbound.len()) {
             return None;
@@ -188,8 +187,7 @@ impl Leader {
         Some(next)
     }
 
-    /// The membership in which every learner that has caught up is a voter, if it is to be promoted; `None` if there is
-    /// none.
+    /// Returns a membership that promotes the learners that are marked for promotion and have caught up, if any.
     fn with_promotions(&self, node: &Node) -> Option<Membership> {
         let membership = node.membership();
         let is_ready = |peer: &NodeId, learner: &Learner| {
@@ -207,7 +205,8 @@ impl Leader {
             next.voters.insert(peer);
             next.storages.extend(learner.storage.map(|storage| (peer, storage)));
         }
-        // In an idle group, a learner that has died still seems caught up. The entry that asks for its promotion shows who is alive.
+        // In an idle group, a dead learner still looks caught up. So require that a majority of the new voters has
+        // acknowledged the latest membership entry, which shows that they are alive.
         let is_current = |progress: &Progress| progress.matched() >= node.log.membership_index();
         let can_commit =
             next.majority_of(|voter| voter == node.id() || self.followers.get(&voter).is_some_and(is_current));

@@ -1,39 +1,40 @@
-//! Messages that no correct node of this group sends.
+//! Detects messages that no correct node of this group would send.
 //!
-//! They come from another group with the same ids, from a disk that was replaced by an old copy, from a faulty program
-//! or from an attacker. The node treats them as lost, and reports them. Any message may be lost, so this is always safe.
+//! Such a message can come from another group with the same ids, a disk restored from an old copy, a bug or an
+//! attacker. We report the message and drop it. Dropping is always safe, because Raft tolerates the loss of any
+//! message.
 
 #[cfg(test)]
 mod tests;
 
 use crate::{Body, Envelope, Index, NodeId, Observation, Raft, Term};
 
-/// A message may raise the term by at most this much. A node that was away for years needs less, and it takes 2^32 such
-/// messages, each followed by a write to disk, to use up all terms.
+/// The maximum amount by which one message may raise the term. Even a node that was offline for years needs less.
+/// Exhausting the terms would take 2^32 such messages, each followed by a write to disk.
 const TERM_STEP_MAX: u64 = 1 << 32;
 
 /// Why a message was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MessageRefusal {
-    /// Elections cannot have taken the group to this term.
+    /// The term is higher than elections could have reached.
     TermTooHigh(Term),
-    /// The sender acts as the leader of a term that another node leads.
+    /// The sender claims to lead a term that already has another leader.
     SecondLeader { leader: NodeId },
-    /// The sender has another entry at this index than the committed one, or one that cannot be in the same log.
+    /// The sender's entry at this index is incompatible with our committed entries.
     Contradiction(Index),
-    /// This program cannot read the entry at this index.
+    /// This version cannot decode the entry at this index.
     Unreadable(Index),
-    /// The sender's log descends from another founding of the group.
+    /// The sender's log descends from a different bootstrap of the group.
     OtherOrigin,
 }
 
 impl Raft {
-    /// Reports a message that is not delivered. The state machine calls this for entries that it cannot read.
+    /// Reports that a message was dropped. The driver calls this for entries that the state machine cannot decode.
     pub fn refuse(&mut self, from: NodeId, message: u64, why: MessageRefusal) {
         self.node.observe(Observation::MessageRefused { from, why, message });
     }
 
-    /// Why no correct node of this group can have sent a message; `None` if one can.
+    /// Returns the reason to refuse a message, or `None` if a correct node could have sent it.
     pub(crate) fn message_refusal(&self, envelope: &Envelope) -> Option<MessageRefusal> {
         let Envelope { from, term, body, .. } = envelope;
         if term.0 > self.term().0.saturating_add(TERM_STEP_MAX) {
@@ -60,8 +61,8 @@ impl Raft {
         contradiction.map(|(index, _)| MessageRefusal::Contradiction(index))
     }
 
-    /// Whether an entry with this index and term cannot be in a log that has all entries committed here. Terms never
-    /// fall from one entry to the next, so that entries before and after the known ones can be judged, too.
+    /// Returns whether an entry with this index and term is incompatible with our committed entries. Terms never
+    /// decrease along a log, so we can also judge entries before our log's start and after our commit index.
     fn contradicts(&self, (index, term): (Index, Term)) -> bool {
         let (log, commit) = (&self.node.log, self.node.commit);
         if index > commit {

@@ -1,15 +1,16 @@
 //! Replication and commitment: paper 5.3 and 5.4.2.
 //!
-//! The leader sends each follower the entries after the place where their logs agree. The follower stores them if it
-//! has the entry before them, and otherwise answers where the logs may still agree, going back a whole term at a time.
-//! An entry of the leader's own term that a majority has on disk is committed, and so is everything before it.
+//! The leader sends each follower the entries after the point where their logs match. The follower stores them if it
+//! has the preceding entry. Otherwise it rejects them with a hint of where the logs may match, which skips back a whole
+//! term at a time. Once a majority has an entry from the leader's own term on disk, that entry and all earlier ones are
+//! committed.
 //!
 //! Invariants:
-//! - a follower truncates its log only at a real conflict (same index, other term), so that an append that arrives late
-//!   or twice removes nothing;
-//! - a follower's commit index never passes the entries that an append or an entry of this term has shown to equal
-//!   the leader's log;
-//! - an acknowledgement leaves when the entries are on the follower's disk.
+//! - A follower truncates its log only on a real conflict (same index, different term), so a late or duplicate append
+//!   removes nothing.
+//! - A follower commits only entries that it knows to match the leader's log, either from an append or because it has
+//!   an entry from the leader's term.
+//! - A follower acknowledges entries only once they are on its disk.
 
 use crate::{
     Append, Body, Cause, Entry, EntryKind, Index, NodeId, Observation, ReadRound, Rejection, Sending,
@@ -20,7 +21,7 @@ use crate::{
 
 /// The leader's side.
 impl Leader {
-    /// Appends entries of this leader's term. The next output sends them.
+    /// Appends entries in the current term. They are sent with the next output.
     pub(crate) fn append(&mut self, node: &mut Node, kinds: impl IntoIterator<Item = EntryKind>) {
         let (first, term, bytes_before) = (node.log.last().0.next(), node.term(), node.log.bytes());
         let entries = (first.0..).zip(kinds).map(|(index, kind)| Entry { index: Index(index), term, kind });
@@ -28,7 +29,7 @@ impl Leader {
         self.uncommitted_bytes += node.log.bytes() - bytes_before;
     }
 
-    /// Sends new entries to every follower that is not a spare.
+    /// Sends new entries to all followers except the spares (see `thrift`).
     pub(crate) fn send_entries(&mut self, node: &mut Node) {
         let spares = self.spares(node);
         for (peer, progress) in self.followers.iter_mut().filter(|(peer, _)| !spares.contains(peer)) {
@@ -43,9 +44,9 @@ impl Leader {
         }
     }
 
-    /// Sends the commit index to the followers that have not learned it with an append. This happens once a tick and
-    /// not at each commit, because the next append of a busy leader comes sooner, and a message of its own would cost
-    /// as much as one with entries.
+    /// Sends the commit index to followers that have not received it with an append. We do this once per tick rather
+    /// than on every commit: a busy leader will soon send another append anyway, and a separate message costs as much
+    /// as one with entries.
     pub(crate) fn send_commit_index(&mut self, node: &mut Node) {
         let awaited = self.awaited_commit(node);
         for (peer, progress) in &mut self.followers {
@@ -55,22 +56,22 @@ impl Leader {
         }
     }
 
-    /// Whether the next tick sends the commit index to a follower.
+    /// Returns whether the next tick will send the commit index to a follower.
     pub(crate) fn owes_commit_index(&self, node: &Node) -> bool {
         let awaited = self.awaited_commit(node);
         self.followers.values().any(|progress| progress.lacks_commit(awaited))
     }
 
-    /// The last committed entry that a follower may be waiting for.
+    /// Returns the last committed entry that a follower may be waiting for.
     fn awaited_commit(&self, node: &Node) -> Index {
         let Unhurried { after, last } = self.unhurried;
         if last == node.commit { after } else { node.commit }
     }
 
-    /// A follower has the log up to `index` on its disk.
+    /// Handles a follower's acknowledgement that it has our log on disk up to `index`.
     pub(crate) fn handle_appended(&mut self, node: &mut Node, peer: NodeId, message: u64, index: Index, damaged: bool) {
         if index > node.log.last().0 {
-            return; // No node acknowledges what was never sent. A faulty peer must not make this node panic.
+            return; // We never sent this index, so the peer is faulty. That must not make us panic.
         }
         let progress = self.progress_of(peer);
         progress.set_damaged(damaged);
@@ -80,7 +81,7 @@ impl Leader {
         self.advance_commit(node);
     }
 
-    /// A follower does not have the entry before an append.
+    /// Handles a rejected append by probing further back, or by noting that the follower wants a snapshot.
     pub(crate) fn handle_rejected(&mut self, node: &mut Node, peer: NodeId, message: u64, rejection: Rejection) {
         let (hint, hint_term) = rejection.hint;
         let (at, _) = node.log.agreement_possible_at(hint, hint_term);
@@ -95,24 +96,24 @@ impl Leader {
         }
     }
 
-    /// A follower has heard this leader.
+    /// Handles a heartbeat reply, which may confirm reads or reveal that an append was lost.
     pub(crate) fn handle_heartbeat_reply(&mut self, node: &mut Node, peer: NodeId, read: ReadRound, damaged: bool) {
         let progress = self.progress_of(peer);
         let has_lost_entries = damaged && !progress.is_damaged();
         progress.set_damaged(damaged);
         progress.confirm_read_round(read);
-        // A transfer has one election timeout, so its target must get a lost append sooner than that.
+        // A transfer times out after one election timeout, so retry sooner for its target.
         let timeout = u64::from(node.config.election_ticks_min);
         let is_target = node.transfer.is_some_and(|transfer| transfer.target == peer);
         let limit = if is_target { timeout.div_ceil(2) } else { timeout };
-        // The follower is alive: if it owes the answer to an append, that append or its answer was lost.
+        // The follower is alive, so an overdue append or its response must have been lost.
         if has_lost_entries || progress.is_overdue(node.now, limit) {
             self.resend(node, peer);
         }
         self.confirm_reads(node);
     }
 
-    /// Takes everything unanswered for lost, and probes the follower again.
+    /// Presumes that everything in flight to the follower is lost, and probes it again.
     pub(crate) fn resend(&mut self, node: &mut Node, peer: NodeId) {
         let Some(progress) = self.followers.get_mut(&peer) else { return };
         let before = progress.sending();
@@ -122,10 +123,10 @@ impl Leader {
         }
     }
 
-    /// Commits what a majority has on disk, this leader's own disk included.
+    /// Commits the entries that a majority has on disk. Our own disk counts like any other.
     pub(crate) fn advance_commit(&mut self, node: &mut Node) {
         let reached = self.reached_by_majority(node, Progress::matched, node.log.durable());
-        // An entry of an earlier term is committed only together with a later one of this term (paper, figure 8).
+        // Entries from earlier terms may only be committed indirectly, through an entry of our term (paper, figure 8).
         if reached > node.commit && node.log.term_at(reached) == Some(node.term()) {
             let committed = node.log.range(node.commit.next(), reached);
             self.uncommitted_bytes -= committed.iter().map(Entry::weight_bytes).sum::<usize>();
@@ -140,7 +141,7 @@ impl Leader {
 }
 
 impl Node {
-    /// Sends a follower all entries that its window has room for, or offers it a snapshot if it needs compacted ones.
+    /// Sends a follower as many entries as its window allows, or offers a snapshot if the entries are gone.
     fn send_entries(&mut self, peer: NodeId, progress: &mut Progress) {
         while progress.may_send(self.log.last().0, self.config.window()) {
             if self.needs_snapshot(progress) {
@@ -151,12 +152,13 @@ impl Node {
                 self.send_from_archive(peer, progress);
                 continue;
             };
-            // These would overtake the entries that the driver is still reading.
+            // Wait for archived entries that the driver may still be reading, or newer entries would overtake them.
             if progress.in_flight() > 0 && progress.matched() < progress.last_archived {
                 return;
             }
-            // The first membership entry binds the founders to their directories. A new disk that had only the entries before it
-            // would take itself for a founder.
+            // Extend the very first append to the first membership entry, which binds the initial members to their
+            // directories. A node with a new disk that had only the earlier entries would think it is an initial
+            // member.
             let binding = self.log.first_membership_index().filter(|_| prev == Index(0));
             let entries_max = self.config.batch_entries_max.max(binding.map_or(0, |index| index.0 as usize));
             let entries = self.log.batch(progress.next(), entries_max, self.config.batch_bytes_max);
@@ -182,21 +184,20 @@ impl Node {
         self.send_archived(peer, Body::Append(append), batch.last);
     }
 
-    /// Sends a heartbeat to a follower.
     pub(crate) fn send_heartbeat(&mut self, peer: NodeId, progress: &mut Progress, read: ReadRound) {
         let commit = progress.known_commit(self.commit);
         progress.sent_commit(commit);
         // The follower may have dropped its state to make room for a snapshot, and must not rebuild it from its log.
         let commit = if self.needs_snapshot(progress) { Index(0) } else { commit };
         let heartbeat = Body::Heartbeat { commit, read, state: self.state };
-        // An idle group gets many ticks at once.
+        // An idle group gets its ticks in bursts, so avoid queueing the same heartbeat several times.
         if !self.is_in_output(peer, &heartbeat) {
             self.send_now(peer, heartbeat);
         }
     }
 
-    /// Whether an entry of this node's term is committed. Only then does a new leader know how far the log is
-    /// committed.
+    /// Returns whether an entry from the current term is committed. Until then, a new leader's commit index may be
+    /// stale.
     pub(crate) fn own_term_committed(&self) -> bool {
         self.log.term_at(self.commit) == Some(self.term())
     }
@@ -204,10 +205,10 @@ impl Node {
 
 /// The follower's side.
 impl Node {
-    /// The leader sends entries.
+    /// Handles an append from the leader, and acknowledges or rejects it.
     pub(crate) fn handle_append(&mut self, leader: NodeId, message: u64, append: Append) {
         if self.is_installing() {
-            return; // The snapshot may replace the whole log. The leader sends the entries again.
+            return; // The snapshot may replace the whole log. The leader will resend the entries.
         }
         let Append { prev: (prev, prev_term), entries, commit } = append;
         if self.lacks_state {
@@ -215,16 +216,18 @@ impl Node {
         }
         let damaged = self.damage().is_some();
         if prev < self.log.start().index {
-            // A leader that does not know what this node has. It has every committed entry, so the logs agree up to
-            // there.
+            // We have already compacted `prev`. The leader has every committed entry, so our logs match up to our
+            // commit index. Tell it to continue from there.
             self.send_durable(leader, Body::Appended { index: self.commit, damaged });
             return;
         }
+        // If we lack the preceding entry, tell the leader where to probe next.
         if self.log.term_at(prev) != Some(prev_term) {
             let hint = self.log.agreement_possible_at(prev, prev_term);
             self.send_now(leader, Body::Rejected(Rejection { prev, hint, damaged, wants_snapshot: None }));
             return;
         }
+        // The logs match up to `last`. Any later entries of ours are unverified, so do not commit them.
         let last = Index(prev.0 + entries.len() as u64);
         self.store_entries(entries, message);
         self.agreed = self.agreed.max(last);
@@ -234,11 +237,11 @@ impl Node {
         self.send_durable(leader, Body::Appended { index: last, damaged });
     }
 
-    /// Adds the entries that the log lacks, after removing those that conflict.
+    /// Appends the entries that our log lacks, after truncating any conflicting entries.
     fn store_entries(&mut self, mut entries: Vec<Entry>, message: u64) {
         let is_new = |entry: &Entry| self.log.term_at(entry.index) != Some(entry.term);
         let Some(position) = entries.iter().position(is_new) else {
-            return; // The append arrived twice, or late.
+            return; // A late or duplicate append: we already have all of its entries.
         };
         let first = entries[position].index;
         if first <= self.log.last().0 {
@@ -251,13 +254,12 @@ impl Node {
         self.append(entries.drain(position..), Some(message));
     }
 
-    /// The leader shows that it is alive. The commit index that it sends may be above what this node has: an
-    /// acknowledgement may stem from a disk that this node has lost since. So only entries that are known to equal
-    /// the leader's are committed.
+    /// Handles a heartbeat from the leader. Its commit index may be beyond our log, because we may have lost a disk
+    /// since we acknowledged those entries. We therefore commit only entries that we know to match the leader's.
     pub(crate) fn handle_heartbeat(&mut self, leader: NodeId, commit: Index, read: ReadRound) {
         if !self.is_installing() {
-            // Only this leader has made entries of its term, so the logs agree up to one (log matching). A node that has
-            // restarted in an idle group may get no append that shows it.
+            // Only this leader creates entries in this term, so if we have one, the logs match up to it (log matching).
+            // After a restart in an idle group, no append may arrive to tell us that.
             if !self.lacks_state && self.log.term_at(commit) == Some(self.term()) {
                 self.agreed = self.agreed.max(commit);
             }
@@ -276,9 +278,9 @@ impl Node {
     }
 }
 
-/// Both sides.
+/// Shared by leaders and followers.
 impl Node {
-    /// Adds entries to the log; `message` brought them. A membership among them is in force at once.
+    /// Appends entries to the log. `message` is the append that carried them. Memberships take effect immediately.
     fn append(&mut self, entries: impl Iterator<Item = Entry>, message: Option<u64>) {
         let (end, membership_before) = (self.log.last().0, self.log.membership_index());
         self.log.append(entries);
@@ -315,7 +317,7 @@ mod tests {
 
     use crate::{Body, role::Role, test_leader::TestLeader};
 
-    /// Commits an entry for each element, which says whether its commit can wait.
+    /// Returns a leader that has committed one entry per element, and called `commit_can_wait` for those that are true.
     fn leader_with(can_wait: &[bool]) -> TestLeader {
         let mut leader = TestLeader::new();
         (0..5).for_each(|_| leader.tick());

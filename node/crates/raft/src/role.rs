@@ -1,4 +1,4 @@
-//! The roles of a node, and the state that only one role has (paper 5.1 and figure 2).
+//! A node's roles, and the state specific to each role (paper 5.1 and figure 2).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +18,7 @@ pub enum RoleKind {
 }
 
 impl RoleKind {
-    /// The name of the role in lower case.
+    /// Returns the role's name in lower case.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -30,7 +30,7 @@ impl RoleKind {
     }
 }
 
-/// The role of a node, with the state that exists only in this role. In `votes`, `true` is granted and `false` refused.
+/// A node's role, with the state specific to it. In `votes`, `true` means granted and `false` means refused.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Role {
     Follower {
@@ -41,7 +41,7 @@ pub(crate) enum Role {
     },
     Candidate {
         votes: BTreeMap<NodeId, bool>,
-        /// The write that makes the candidate's vote for itself durable. The vote counts when the write is done.
+        /// The write that persists the candidate's vote for itself. The vote counts once this write is durable.
         own_vote: Option<WriteSeq>,
     },
     Leader(Leader),
@@ -61,36 +61,35 @@ impl Role {
 /// The state of a leader, created at each election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Leader {
-    /// Every member except the leader itself, and for a while those that were removed.
+    /// The progress of every other member, and of recently removed members.
     pub(crate) followers: BTreeMap<NodeId, Progress>,
     /// The weight of the entries after the commit index.
     pub(crate) uncommitted_bytes: usize,
     pub(crate) elected_at: u64,
     /// When the last heartbeats were sent to all followers.
     pub(crate) heartbeat_at: u64,
-    /// Until this tick the leader need not hear a majority: after its process did not run for a while, the others must be heard
-    /// first.
+    /// The leader does not step down before this tick. After a suspension, it needs time to hear from its peers again.
     pub(crate) grace_until: u64,
     pub(crate) own_disk: OwnDisk,
     pub(crate) thrift: Thrift,
     pub(crate) unhurried: Unhurried,
     pub(crate) reads: Reads,
-    /// Members that speak from another data directory than the one they are bound to.
+    /// Members that have sent messages from a data directory other than the one they are bound to.
     pub(crate) new_directories: BTreeMap<NodeId, NewDirectory>,
 }
 
-/// How far the leader's log is on its own disk, and since when that has not changed although more is committed.
+/// Tracks whether the leader's own disk has stalled: its durable index, and since when it has been stuck there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct OwnDisk {
     pub(crate) durable: Index,
     pub(crate) since: u64,
 }
 
-/// The reads that wait for a leader's confirmation, in the order in which they came.
+/// The reads that await confirmation, in order of arrival.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Reads {
     pub(crate) waiting: VecDeque<WaitingRead>,
-    /// The latest round of heartbeats that has begun.
+    /// The most recently started round of heartbeats.
     pub(crate) round: ReadRound,
 }
 
@@ -98,32 +97,33 @@ pub(crate) struct Reads {
 pub(crate) struct WaitingRead {
     pub(crate) token: ReadId,
     pub(crate) asked_at: u64,
-    /// The round that confirms the read, and the index that the state machine must have applied to answer it; `None`
-    /// until a round begins.
+    /// The round that will confirm the read, and the index that must be applied before serving it. `None` until a round
+    /// starts.
     pub(crate) round: Option<(ReadRound, Index)>,
 }
 
-/// A data directory that speaks in the name of a member that is bound to another one.
+/// A data directory that a member has started to use in place of the one it is bound to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct NewDirectory {
     pub(crate) storage: StorageId,
-    /// The round of heartbeats that it must answer to show that it exists; `None` before it was asked.
+    /// The heartbeat round that the directory must answer to prove that it is live. `None` until we send one.
     pub(crate) asked: Option<ReadRound>,
     pub(crate) has_answered: bool,
 }
 
-/// What a leader noted at its last tick, for `thrift`.
+/// The state of thrifty replication as of the last tick. See `thrift`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Thrift {
-    /// The end of the log. All followers get the entries up to here without delay.
+    /// The last index at that tick. Entries up to here are sent to all followers without delay.
     pub(crate) due: Index,
     pub(crate) is_busy: bool,
 }
 
-/// The latest consecutive entries whose commit no follower is waiting for. See [`Raft::commit_can_wait`](crate::Raft::commit_can_wait).
+/// The latest run of entries whose commit need not be announced. See
+/// [`Raft::commit_can_wait`](crate::Raft::commit_can_wait).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Unhurried {
-    /// The entry before the first of them.
+    /// The index just before the run.
     pub(crate) after: Index,
     pub(crate) last: Index,
 }

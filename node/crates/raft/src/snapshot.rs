@@ -1,7 +1,7 @@
-//! Snapshots: how a follower gets what was compacted from the log (paper 7, thesis 5).
+//! Sends a snapshot to a follower that needs entries that have been compacted (paper 7, thesis 5).
 //!
-//! A snapshot is a file with the state of the state machine. The driver creates and reads it; the core knows its size,
-//! its checksum and where the log begins after it. It is sent in chunks, and the follower asks for each:
+//! A snapshot is a file that contains the state machine. The driver creates and reads the file. The core only knows its
+//! size, its checksum and its position in the log. The follower downloads it one chunk at a time:
 //!
 //! ```text
 //! leader                         follower
@@ -12,14 +12,14 @@
 //!   <──  Appended(index)                   and replication continues after it
 //! ```
 //!
-//! The leader keeps no state for this except that an answer is expected. So a broken link costs one chunk, and a
-//! restart of the follower costs none that was stored. The driver sends chunks over a connection of their own, so that
-//! they do not delay heartbeats.
+//! The follower drives the download, and the leader only tracks that it expects a response. A broken link therefore
+//! loses at most one chunk, and a restarted follower keeps the chunks that it has stored. The driver sends chunks over
+//! a separate connection, so that they do not delay heartbeats.
 //!
 //! Invariants:
-//! - a snapshot below the commit index is never installed: it would undo committed entries;
-//! - no entry is appended while a snapshot is being installed;
-//! - the stored chunks belong to one snapshot, in order and without gaps.
+//! - A snapshot below the commit index is never installed, since it would undo committed entries.
+//! - No entry is appended while a snapshot is being installed.
+//! - The stored chunks all belong to one snapshot, and are in order and without gaps.
 
 #[cfg(test)]
 mod tests;
@@ -33,19 +33,19 @@ use crate::{
 
 /// The leader's side.
 impl Raft {
-    /// The driver has taken a snapshot. It can be sent to followers.
+    /// Tells the node that the driver has taken a snapshot, which can now be sent to followers.
     pub fn snapshot_taken(&mut self, meta: SnapshotMeta) {
         assert!(meta.start.index <= self.node.commit, "a snapshot contains uncommitted entries");
         self.node.snapshot_requested = false;
         self.node.snapshot = Some(meta);
     }
 
-    /// The driver could not take a snapshot. It will be asked again.
+    /// Tells the node that the driver failed to take a snapshot. The node will ask again.
     pub fn snapshot_failed(&mut self) {
         self.node.snapshot_requested = false;
     }
 
-    /// The driver can no longer read a snapshot. Another one is taken for the followers that still need one.
+    /// Tells the node that a snapshot is no longer readable. It will request a new one if followers still need it.
     pub fn snapshot_lost(&mut self, id: SnapshotId) {
         let lost = self.node.snapshot.take_if(|meta| meta.id() == id);
         if let (Some(_), Role::Leader(leader)) = (lost, &mut self.role) {
@@ -53,7 +53,7 @@ impl Raft {
         }
     }
 
-    /// The driver has read a chunk for a follower.
+    /// Sends a chunk that the driver has read, if the follower is still receiving a snapshot.
     pub fn chunk_read(&mut self, to: NodeId, chunk: Chunk) {
         let Role::Leader(leader) = &self.role else { return };
         if leader.followers.get(&to).is_some_and(|progress| progress.sending() == Sending::Snapshot) {
@@ -63,7 +63,7 @@ impl Raft {
 }
 
 impl Leader {
-    /// A follower asks for a chunk.
+    /// Handles a follower's request for a chunk by asking the driver to read it.
     pub(crate) fn handle_snapshot_wanted(&mut self, node: &mut Node, peer: NodeId, id: SnapshotId, offset: u64) {
         let progress = self.followers.get_mut(&peer).filter(|progress| progress.sending() == Sending::Snapshot);
         let Some(progress) = progress else { return };
@@ -72,15 +72,14 @@ impl Leader {
                 progress.sent_chunk(offset, node.now);
                 node.output.snapshots.push(SnapshotTask::Read { to: peer, id, offset });
             }
-            // There is a newer snapshot or none. The next output offers what there is.
+            // We no longer have that snapshot. The next output offers the current one, or requests a new one.
             Some(_) | None => progress.offer_again(),
         }
     }
 }
 
 impl Node {
-    /// Offers the newest snapshot to a follower that needs compacted entries, or requests one if there is none that is
-    /// new enough.
+    /// Offers our newest snapshot to a follower. If it is missing or too old, asks the driver to take one instead.
     pub(crate) fn offer_snapshot(&mut self, peer: NodeId, progress: &mut Progress) {
         let at_least = self.log.archive().after().max(progress.wanted_snapshot().unwrap_or_default());
         match &self.snapshot {
@@ -100,9 +99,9 @@ impl Node {
     }
 }
 
-/// The follower's side: messages of the leader.
+/// The follower's side: messages from the leader.
 impl Node {
-    /// The leader offers a snapshot.
+    /// Handles a snapshot offer by starting or resuming the download, unless we do not need the snapshot.
     pub(crate) fn handle_snapshot_offer(&mut self, leader: NodeId, meta: SnapshotMeta) {
         if !self.can_use_snapshot(meta.start.index) {
             if self.lacks_state {
@@ -122,7 +121,7 @@ impl Node {
         }
     }
 
-    /// The leader sends a chunk.
+    /// Passes a chunk to the driver to store, if it is the one that we expect next.
     pub(crate) fn handle_snapshot_chunk(&mut self, chunk: Chunk) {
         let Some(receiving) = self.receiving.as_mut().filter(|r| r.meta.id() == chunk.id) else { return };
         let end = chunk.offset.checked_add(chunk.bytes.len() as u64);
@@ -142,15 +141,16 @@ impl Node {
         }
     }
 
-    /// Whether a snapshot is replacing log and state machine.
+    /// Returns whether the driver is installing a snapshot.
     pub(crate) fn is_installing(&self) -> bool {
         self.receiving.as_ref().is_some_and(|receiving| receiving.installing)
     }
 }
 
-/// The follower's side: reports of the driver.
+/// The follower's side: callbacks from the driver.
 impl Raft {
-    /// The first `bytes` of a snapshot are stored.
+    /// Tells the node that the first `bytes` of a snapshot are stored. It asks for the next chunk, or installs the
+    /// file.
     pub fn chunk_stored(&mut self, id: SnapshotId, bytes: u64) {
         let is_useful = self.node.can_use_snapshot(id.index);
         let receiving = self.node.receiving.as_mut().filter(|r| r.meta.id() == id && !r.installing);
@@ -167,11 +167,11 @@ impl Raft {
             let meta = receiving.meta.clone();
             self.node.output.snapshots.push(SnapshotTask::Install(meta));
         } else {
-            self.node.receiving = None; // The entries arrived first.
+            self.node.receiving = None; // We have caught up through the log in the meantime.
         }
     }
 
-    /// The snapshot has replaced the state machine, in memory and on disk.
+    /// Tells the node that the snapshot has replaced the state machine, both in memory and on disk.
     pub fn snapshot_installed(&mut self, meta: SnapshotMeta) {
         let node = &mut self.node;
         let installed = node.receiving.take().filter(|receiving| receiving.installing && receiving.meta == meta);
@@ -195,7 +195,7 @@ impl Raft {
         }
     }
 
-    /// The received snapshot failed its check. It is requested again from its beginning.
+    /// Tells the node that the snapshot failed verification. The download starts over with the next offer.
     pub fn snapshot_refused(&mut self, id: SnapshotId) {
         self.node.receiving.take_if(|receiving| receiving.meta.id() == id);
     }

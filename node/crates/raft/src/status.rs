@@ -1,4 +1,4 @@
-//! What can be read from a node: for its driver, for status reports and for the console.
+//! Read-only accessors for the driver, status reports and the console.
 
 use crate::{
     Index, Log, Membership, NodeId, Raft, ReadRound, RoleKind, Sending, SnapshotMeta, StorageId, Term,
@@ -14,58 +14,57 @@ pub struct PeerView {
     pub next: Index,
     /// How the leader sends to the follower.
     pub sending: Sending,
-    /// The number of unanswered batches.
+    /// The number of batches in flight.
     pub in_flight: usize,
-    /// Ticks since the last message of the follower; `None` if the leader's process was stopped since.
+    /// Ticks since we last heard from the follower. `None` if the leader's process has been suspended since.
     pub last_contact_ticks_ago: Option<u64>,
     /// The latest round of heartbeats that the follower has answered.
     pub read_round: ReadRound,
     /// The follower's disk has lost entries, and the leader is sending them again.
     pub damaged: bool,
-    /// Entries cannot bring the follower further.
+    /// Whether the follower can only catch up through a snapshot.
     pub needs_snapshot: bool,
     /// The bytes of a snapshot that the follower has stored; `None` if it is not receiving one.
     pub snapshot_offset: Option<u64>,
 }
 
 impl Raft {
-    /// This node.
+    /// Returns this node's id.
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.node.id()
     }
 
-    /// This node's data directory.
+    /// Returns the id of this node's data directory.
     #[must_use]
     pub fn storage(&self) -> StorageId {
         self.node.config.storage
     }
 
-    /// The membership in force in this node's log.
+    /// Returns the latest membership in this node's log.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         self.node.membership()
     }
 
-    /// The latest term that this node knows.
+    /// Returns the current term.
     #[must_use]
     pub fn term(&self) -> Term {
         self.node.term()
     }
 
-    /// The candidate that this node has voted for in its term.
+    /// Returns the candidate that this node voted for in the current term.
     #[must_use]
     pub fn voted_for(&self) -> Option<NodeId> {
         self.node.voted_for()
     }
 
-    /// The role of this node.
     #[must_use]
     pub fn role(&self) -> RoleKind {
         self.role.kind()
     }
 
-    /// The leader of this term, as far as this node knows.
+    /// Returns the leader of the current term, if known.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         match self.role {
@@ -75,38 +74,37 @@ impl Raft {
         }
     }
 
-    /// Whether this leader transfers leadership to another node.
+    /// Returns whether this node is a leader that is transferring leadership.
     #[must_use]
     pub fn hands_over(&self) -> bool {
         self.role() == RoleKind::Leader && self.node.transfer.is_some()
     }
 
-    /// The log.
     #[must_use]
     pub fn log(&self) -> &Log {
         &self.node.log
     }
 
-    /// The commit index, as far as this node knows.
+    /// Returns the highest index that this node knows to be committed.
     #[must_use]
     pub fn commit(&self) -> Index {
         self.node.commit
     }
 
-    /// Whether this node's disk has lost entries that it acknowledged, and a leader has not sent them again yet.
+    /// Returns whether this node has lost acknowledged entries that a leader has not resent yet.
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.node.damage().is_some()
     }
 
-    /// The newest snapshot that can be sent.
+    /// Returns the newest snapshot that can be sent to followers.
     #[must_use]
     pub fn snapshot(&self) -> Option<&SnapshotMeta> {
         self.node.snapshot.as_ref()
     }
 
-    /// Whether a follower has heard its leader, or a leader a majority, within the longest election timeout. Otherwise
-    /// the rest of the group may have gone on without this node, and it should not answer from what it knows.
+    /// Returns whether we have heard from our leader (or, as leader, from a majority) within the maximum election
+    /// timeout. If not, the group may have moved on without us, and we should not answer from our local state.
     #[must_use]
     pub fn in_touch(&self) -> bool {
         match &self.role {
@@ -118,26 +116,26 @@ impl Raft {
         }
     }
 
-    /// Ticks until this node asks for pre-votes, and the election timeout that it drew; `None` on a leader.
+    /// Returns the ticks left on the election timer, and its full timeout. `None` on a leader.
     #[must_use]
     pub fn election_clock(&self) -> Option<(u64, u32)> {
         let timer = &self.node.election_timer;
         (self.role() != RoleKind::Leader).then(|| (timer.remaining(self.node.now), timer.timeout()))
     }
 
-    /// Ticks since this follower heard the leader of its term.
+    /// Returns the ticks since this follower last heard from the current leader.
     #[must_use]
     pub fn last_leader_contact_ticks_ago(&self) -> Option<u64> {
         self.node.last_leader_contact_at.map(|at| self.node.now - at)
     }
 
-    /// Ticks since the last sign of a leader: a message of it, the news that its process is gone, or that this node led.
+    /// Returns the ticks since we last led, heard from a leader, or learned that the leader's process had exited.
     #[must_use]
     pub fn leaderless_ticks(&self) -> u64 {
         self.node.now - self.node.leader_seen_at
     }
 
-    /// What this leader knows of its followers; empty on other nodes.
+    /// Returns the leader's view of each follower. Empty on other nodes.
     pub fn followers(&self) -> impl Iterator<Item = (NodeId, PeerView)> {
         let followers = match &self.role {
             Role::Leader(leader) => Some(&leader.followers),

@@ -1,10 +1,10 @@
-//! A leader for unit tests, which play its followers.
+//! A leader fixture for unit tests. The tests play its followers.
 
 use crate::{Body, Config, Envelope, Membership, NodeId, Raft, ReadRound, Restart, RoleKind, StorageId, Term};
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
-/// The leader n1 of three members, each bound to the data directory with the number of the node.
+/// Node n1, the leader of three members. Each member's data directory has the same number as its node.
 pub(crate) struct TestLeader {
     pub(crate) raft: Raft,
 }
@@ -57,7 +57,7 @@ impl TestLeader {
         assert_eq!(self.raft.commit(), index);
     }
 
-    /// A node answers a heartbeat from a data directory.
+    /// Delivers a heartbeat reply from this node and data directory.
     pub(crate) fn answer(&mut self, from: u64, storage: u128, read: u64) {
         let term = self.raft.term();
         self.receive(from, storage, term, Body::HeartbeatReply { read: ReadRound(read), damaged: false, state: None });

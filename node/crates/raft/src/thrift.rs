@@ -1,8 +1,9 @@
-//! Thrifty replication: a busy leader sends new entries at once only to the voters that it needs for a majority.
+//! Thrifty replication: a busy leader sends new entries immediately only to the voters that it needs for a majority.
 //!
-//! The other voters, the *spares*, get them with the next tick: in one message, for one flush of their disk. A spare that then
-//! answers before a needed voter takes its place. So a voter that stalls delays a commit by at most one tick. To the rest of
-//! Raft, this is a network that delays some messages. A linearizable read on a spare waits for that tick, too.
+//! The other voters, the *spares*, get the entries at the next tick, batched into one message and one disk flush. If a
+//! spare then overtakes one of the needed voters, they swap places, so a stalled voter delays a commit by at most one
+//! tick. To the rest of Raft, this looks like a network that delays some messages. A linearizable read on a spare also
+//! waits for that tick.
 
 #[cfg(test)]
 mod tests;
@@ -15,11 +16,11 @@ use crate::{
     role::{Leader, Thrift},
 };
 
-/// A leader is busy if it has appended and committed at least this many entries within one tick. With slow links or disks it never is.
+/// A leader is busy if it appends and commits this many entries within a tick. Slow links or disks rule that out.
 const BUSY_ENTRIES: u64 = 2;
 
 impl Leader {
-    /// Makes all entries due for the spares, and decides whether the next ones wait.
+    /// Releases all entries so far to the spares, and decides whether to hold back new entries until the next tick.
     pub(crate) fn release_to_spares(&mut self, node: &Node) {
         let is_busy = node.commit.0 >= self.thrift.due.0 + BUSY_ENTRIES;
         self.thrift = Thrift { due: node.log.last().0, is_busy };
@@ -36,6 +37,7 @@ impl Leader {
         let stored = |voter| -> Option<Index> {
             if voter == node.id() { Some(node.log.durable()) } else { Some(replicating(voter)?.matched()) }
         };
+        // The voters that have stored the most form the majority. The rest are spares, unless entries are due to them.
         let mut voters = Vec::from_iter(membership.voters.iter().copied());
         voters.sort_by_key(|voter| (Reverse(stored(*voter)), *voter != node.id()));
         let was_sent_all_due =

@@ -1,8 +1,8 @@
-//! The election timer: a node campaigns when it has heard no leader for a random time (paper 5.2).
+//! The election timer. A node campaigns when it has not heard from a leader for a randomised timeout (paper 5.2).
 
 use crate::random::Random;
 
-/// Runs from the last sign of a leader, the last vote given or the start of a campaign.
+/// Restarted whenever the node hears from a leader, grants a vote or starts a campaign.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ElectionTimer {
     started_at: u64,
@@ -11,19 +11,19 @@ pub(crate) struct ElectionTimer {
 }
 
 impl ElectionTimer {
-    /// A timer that is to be restarted before it is used.
+    /// Creates a timer. The caller must call `restart` before using it.
     pub(crate) fn new(seed: u64) -> ElectionTimer {
         ElectionTimer { started_at: 0, timeout: 0, random: Random::new(seed) }
     }
 
-    /// Starts again with a timeout drawn from a range, both ends included.
+    /// Restarts the timer with a random timeout in `min..=max`.
     pub(crate) fn restart(&mut self, now: u64, (min, max): (u32, u32)) {
         self.started_at = now;
         self.timeout = self.random.between(min, max);
     }
 
-    /// Starts again with a shorter timeout, unless the timer would then expire later than now: repeated calls must not
-    /// put off an election for ever.
+    /// Like `restart`, but only if that makes the timer expire sooner. Repeated calls must not postpone an election
+    /// indefinitely.
     pub(crate) fn shorten(&mut self, now: u64, (min, max): (u32, u32)) {
         let timeout = self.random.between(min, max);
         if now + u64::from(timeout) < self.started_at + u64::from(self.timeout) {
@@ -35,30 +35,30 @@ impl ElectionTimer {
         self.elapsed(now) >= u64::from(self.timeout)
     }
 
-    /// Ticks since the timer was started.
+    /// Returns the ticks since the timer was started.
     pub(crate) fn elapsed(&self, now: u64) -> u64 {
         now - self.started_at
     }
 
-    /// Ticks until the timer expires.
+    /// Returns the ticks until the timer expires.
     pub(crate) fn remaining(&self, now: u64) -> u64 {
         u64::from(self.timeout).saturating_sub(self.elapsed(now))
     }
 
-    /// The timeout that was drawn, in ticks.
+    /// Returns the current timeout, in ticks.
     pub(crate) fn timeout(&self) -> u32 {
         self.timeout
     }
 }
 
-/// The part of a range of timeouts that belongs to the voter at a position. The order of the voters turns with each term.
+/// Returns the part of the timeout range assigned to the voter at `position`. The order of voters rotates each term.
 pub(crate) fn own_part((min, max): (u32, u32), position: u64, voters: u64, term: u64) -> (u32, u32) {
-    /// The head start of the first voter, in percent of the range. In slow motion, that is enough for its pre-vote and its request.
+    /// The first voter's head start, in percent of the range. In slow motion, it covers a pre-vote and a vote request.
     const HEAD_START: u64 = 47;
     /// Each part is one percent wide, so the last one begins here.
     const LAST_PART: u64 = 99;
 
-    // The order begins near the end, so that a first election does not suggest that the lowest id wins.
+    // Start the rotation near the end, so that the first election does not suggest that the lowest id always wins.
     let first = (term % voters + voters.saturating_sub(2)) % voters;
     let percent = match (position + voters - first) % voters {
         0 => 0,
@@ -70,7 +70,7 @@ pub(crate) fn own_part((min, max): (u32, u32), position: u64, voters: u64, term:
 
 #[cfg(test)]
 impl ElectionTimer {
-    /// For the model: started just now, with the random numbers of a new node.
+    /// Resets the start time and the random number generator, for the model checker.
     pub(crate) fn forget_age(&mut self, seed: u64) {
         self.started_at = 0;
         self.random = Random::new(seed);

@@ -1,14 +1,14 @@
-//! Transfer of leadership (thesis 3.10).
+//! Leadership transfer (thesis 3.10).
 //!
-//! The leader refuses new proposals, waits until the target has its whole log, and then asks the target to campaign at
-//! once. If the target does not lead within the shortest election timeout, the transfer has failed and the leader
-//! accepts proposals again. A leader behind a slow link skips the wait, see [`Raft::hurry_transfer`].
+//! The leader refuses new proposals, waits until the target has its whole log, and then asks the target to campaign
+//! immediately. If the target has not become leader within the minimum election timeout, the transfer fails and the
+//! leader accepts proposals again. A leader behind a slow link can skip the wait: see [`Raft::hurry_transfer`].
 //!
 //! Invariants:
-//! - there is one transfer at a time, and every transfer ends with an outcome;
-//! - a node campaigns on request only in the term and by the leader of the request: a request that arrives in a later
-//!   term is ignored. A request that arrives late in its own term, after the transfer has failed, is obeyed, because
-//!   the target cannot know. Leadership then moves late, by an election like any other.
+//! - Only one transfer runs at a time, and every transfer ends with an outcome.
+//! - A node obeys a request to campaign only if it comes from its current leader in its current term. The target cannot
+//!   tell whether the transfer has already timed out, so it also obeys a late request within that term. Leadership then
+//!   moves late, through an ordinary election.
 
 use crate::{
     Body, Cause, Index, NodeId, Observation, Raft, RoleKind, TransferOutcome,
@@ -16,31 +16,31 @@ use crate::{
     role::{Leader, Role},
 };
 
-/// Why a transfer was not begun.
+/// Why a transfer was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransferError {
-    /// This node does not lead.
+    /// This node is not the leader.
     NotLeader {
         /// The leader, if this node knows it.
         leader: Option<NodeId>,
     },
-    /// The target leads already.
+    /// The target is already the leader.
     AlreadyLeads,
-    /// The target has no vote.
+    /// The target is not a voter.
     NoVoter,
     /// The target's disk is damaged.
     Damaged,
     /// See [`Raft::may_lead`].
     Unfit,
-    /// Another transfer is in flight.
+    /// Another transfer is in progress.
     UnderWay { target: NodeId },
 }
 
 impl Raft {
-    /// Begins to transfer leadership. The outcome appears in [`Output::transferred`](crate::Output::transferred).
+    /// Starts a leadership transfer. The outcome appears in [`Output::transferred`](crate::Output::transferred).
     ///
     /// # Errors
-    /// If the transfer was not begun.
+    /// If the transfer is refused.
     pub fn transfer(&mut self, target: NodeId) -> Result<(), TransferError> {
         let known = self.leader();
         let Raft { node, role: Role::Leader(leader) } = self else {
@@ -62,11 +62,11 @@ impl Raft {
         Ok(())
     }
 
-    /// Asks the target of the transfer in flight to campaign now. Over a slow link, the transfer would time out before the target
-    /// has acknowledged the whole log.
+    /// Asks the target of the current transfer to campaign without waiting for it to catch up. Over a slow link, the
+    /// transfer would otherwise time out before the target has acknowledged the whole log.
     ///
-    /// Entries that are not committed may be overwritten, as in any election. If the target's log is too short to win, its new term
-    /// still deposes this leader.
+    /// As in any election, uncommitted entries may be overwritten. If the target's log is too short to win, its new
+    /// term still deposes this leader.
     pub fn hurry_transfer(&mut self) {
         let Raft { node, role: Role::Leader(_) } = self else { return };
         let Some(transfer) = node.transfer.as_mut().filter(|transfer| !transfer.campaign_requested) else { return };
@@ -75,9 +75,10 @@ impl Raft {
         node.send_now(target, Body::TimeoutNow);
     }
 
-    /// The leader asks this node to take over.
+    /// Handles the leader's request that we take over.
     pub(crate) fn handle_timeout_now(&mut self, from: NodeId, message: u64) {
-        // With an empty log, the request was meant for a lost disk. Other empty nodes would elect this one, and found a second log.
+        // If our log is empty, the request was meant for a disk that we have lost. Other empty nodes could elect us,
+        // which would start a second log.
         let has_log = self.node.log.last().0 > Index(0);
         if self.role() == RoleKind::Follower && self.leader() == Some(from) && has_log && self.may_lead(self.id()) {
             self.start_campaign(Cause::TransferAsked { from, message }, true);
@@ -98,7 +99,7 @@ impl Leader {
 }
 
 impl Node {
-    /// Begins a transfer to a voter whose disk is whole, unless one is in flight.
+    /// Starts a transfer, unless one is in progress. The target must be an undamaged voter.
     pub(crate) fn begin_transfer(&mut self, target: NodeId, asked_for: bool) {
         if self.transfer.is_none() {
             self.transfer = Some(Transfer { target, since: self.now, campaign_requested: false, asked_for });
@@ -106,7 +107,7 @@ impl Node {
         }
     }
 
-    /// Ends a transfer that has lasted for the shortest election timeout.
+    /// Fails the transfer if it has run for the minimum election timeout.
     pub(crate) fn expire_transfer(&mut self) {
         let limit = u64::from(self.config.election_ticks_min);
         if self.transfer.is_some_and(|transfer| self.now - transfer.since >= limit) {
@@ -114,7 +115,7 @@ impl Node {
         }
     }
 
-    /// A node leads a new term, which ends any transfer.
+    /// Ends the transfer in progress, if any, now that `leader` has been elected.
     pub(crate) fn end_transfer_to(&mut self, leader: NodeId) {
         let Some(Transfer { target, .. }) = self.transfer else { return };
         self.end_transfer(if target == leader {

@@ -49,7 +49,7 @@ fn repeated_resets_do_not_delay_the_election() {
     }
 }
 
-/// The leader was silent for a while before the reset.
+/// The leader has already been silent for a while when the connection is reset.
 #[test]
 fn a_reset_never_extends_the_election_timeout() {
     for seed in 0..20 {
@@ -64,7 +64,7 @@ fn a_reset_never_extends_the_election_timeout() {
     }
 }
 
-/// For demonstrations: an election that begins at once cannot be watched.
+/// This option exists for demonstrations, where an immediate election would be too quick to watch.
 #[test]
 fn a_node_that_always_waits_ignores_a_reset() {
     let mut raft = follower(1);

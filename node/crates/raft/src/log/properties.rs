@@ -14,7 +14,7 @@ enum Step {
     },
     Truncate(usize),
     Compact(usize),
-    /// Begin after a snapshot so many entries after the start, in the term at that index or a higher one.
+    /// Install a snapshot this many entries after the start, with the term at that index raised by the second value.
     BeginAfter(u64, u64),
     Take,
     Persist(usize),
@@ -72,7 +72,7 @@ proptest! {
         for (id, step) in (1u64..).zip(steps) {
             let (last, term) = list.last();
             let place = |n: usize| list.entries.get(n).map(|e| e.index);
-            // All entries differ, so that none can be taken for another.
+            // Make every entry unique, so that a mix-up is detected.
             let named = Membership::of([NodeId(id)]);
             match step {
                 Step::Append { term_up, membership } => {

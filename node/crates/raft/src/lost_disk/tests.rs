@@ -2,8 +2,8 @@ use bytes::Bytes;
 
 use crate::{Config, Membership, NodeId, StorageId, test_leader::TestLeader};
 
-/// Two processes use the id n3, each with its own data directory. The leader's process was stopped, so it has heard
-/// nothing of the right n3. That does not mean that n3 lost its disk.
+/// Two processes use the id n3, each with its own data directory. The leader has heard nothing from the real n3 only
+/// because the leader itself was suspended, so it must not conclude that n3 lost its disk.
 #[test]
 fn a_leader_that_was_suspended_waits_for_its_members_before_it_replaces_them() {
     const NEW_DIRECTORY: u128 = 33;

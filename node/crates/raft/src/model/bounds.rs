@@ -2,7 +2,7 @@
 
 use crate::{Config, Membership, NodeId, StorageId};
 
-/// How often each event may happen; in a [`World`](super::world::World), how often it has happened.
+/// A count for each kind of event: the limit in [`Bounds`], or the count so far in a [`World`](super::world::World).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Times {
     /// Expired election timers, limited by [`Bounds::timeouts`].
@@ -13,12 +13,12 @@ pub(super) struct Times {
     pub(super) wipes: u8,
     pub(super) compactions: u8,
     pub(super) state_losses: u8,
-    /// A node drops its state when the core allows it, or at any time.
+    /// How often a node drops its state with the core's permission. `free_drops` needs no permission.
     pub(super) allowed_drops: u8,
     pub(super) free_drops: u8,
     /// Losses of the first message on a link.
     pub(super) losses: u8,
-    /// Deliveries of any message on a link that leave all messages there, so that it arrives twice or before others.
+    /// Deliveries that leave the message on its link, so that it can arrive twice or out of order.
     pub(super) copies: u8,
     pub(super) broken_links: u8,
     pub(super) proposals: u8,
@@ -27,15 +27,15 @@ pub(super) struct Times {
     pub(super) reads: u8,
 }
 
-/// One exploration.
+/// The setup and limits of one exploration.
 #[derive(Clone, Debug)]
 pub(super) struct Bounds {
     pub(super) name: &'static str,
-    /// Members, and nodes that are to join.
+    /// The number of nodes, including those that have yet to join.
     pub(super) nodes: u64,
     pub(super) bootstrap: Membership,
     pub(super) prelude: Prelude,
-    /// Writes complete later, as actions of their own.
+    /// Whether completing a write is a separate action, rather than immediate.
     pub(super) slow_disk: bool,
     /// The nodes whose election timer may expire first, second, and so on.
     pub(super) timeouts: Vec<Vec<NodeId>>,
@@ -43,7 +43,7 @@ pub(super) struct Bounds {
     /// The memberships to change to, in order.
     pub(super) changes: Vec<Membership>,
     pub(super) at_most: Times,
-    /// Entries in one append.
+    /// Maximum number of entries in one append.
     pub(super) batch_entries_max: usize,
     /// What the exploration must reach.
     pub(super) reached: Vec<Reached>,
@@ -56,12 +56,12 @@ pub(super) enum Prelude {
     Nothing,
     /// Node 1 leads, and its first entry is committed everywhere.
     WithLeader,
-    /// Then node 1 has appended a command, and node 2 was elected and has appended its first entry. No other node has either
-    /// entry.
+    /// Like `WithLeader`, but node 1 has since appended a command, and node 2 has been elected and appended its first
+    /// entry. Neither entry has been replicated.
     Divided,
 }
 
-/// Something that an exploration must reach in some state; otherwise it proves nothing.
+/// A situation that an exploration must reach at least once to be meaningful.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reached {
     Leader,

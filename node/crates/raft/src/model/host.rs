@@ -1,4 +1,4 @@
-//! The driver of one core in the model, with a disk that may be slow and messages that wait for it.
+//! The model's driver for one node. It simulates a disk that may be slow, and holds back messages that wait for it.
 
 use std::collections::VecDeque;
 
@@ -16,14 +16,14 @@ pub(super) struct Disk {
     pub(super) state: State,
 }
 
-/// The state machine as of the start of the log.
+/// Whether the state machine still has the entries up to the start of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum State {
     #[default]
     Whole,
-    /// By a fault of the disk.
+    /// Lost through a disk failure.
     Lost,
-    /// By a decision of the node.
+    /// Discarded by the node on purpose.
     Dropped,
 }
 
@@ -87,7 +87,7 @@ impl Disk {
     }
 }
 
-/// What a core has put out, besides its writes.
+/// A node's output, apart from its writes.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
     pub(super) sent: Vec<Envelope>,
@@ -121,7 +121,7 @@ impl Host {
         Host { raft: Raft::new(config, found), disk, writes: VecDeque::new(), held: VecDeque::new() }
     }
 
-    /// The oldest write in flight completes.
+    /// Completes the oldest write in flight.
     pub(super) fn complete_write(&mut self) {
         let write = self.writes.pop_front().expect("a write is under way");
         let seq = write.seq;
@@ -179,7 +179,8 @@ impl Host {
         effects
     }
 
-    /// A snapshot has no bytes, and waits for [`Host::receive_snapshot`]. Returns whether the core has more to do.
+    /// Performs a snapshot task, and returns whether the core has more to do. Snapshots have no content here, and
+    /// arrive through [`Host::receive_snapshot`].
     fn perform(&mut self, task: SnapshotTask) -> bool {
         match task {
             SnapshotTask::Take { at_least } if at_least > self.raft.commit() => {
@@ -196,13 +197,13 @@ impl Host {
         true
     }
 
-    /// Returns false if none is offered.
+    /// Completes the download of the offered snapshot. Returns false if there is no offer.
     pub(super) fn receive_snapshot(&mut self) -> bool {
         let offered = self.raft.node.receiving.as_ref().map(|receiving| receiving.meta.id());
         offered.map(|id| self.raft.chunk_stored(id, 0)).is_some()
     }
 
-    /// The disk after a compaction up to the commit index, and the end of its state.
+    /// Returns the disk as it would be after compacting up to the commit index and then losing the state machine.
     pub(super) fn disk_without_state(&self, state: State) -> Disk {
         let start = self.raft.log().start_at(self.raft.commit()).expect("the log has it");
         let entries = self.disk.entries.iter().filter(|entry| entry.index > start.index).cloned().collect();

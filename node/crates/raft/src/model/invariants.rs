@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{Body, Entry, EntryKind, Envelope, Index, Log, Membership, NodeId, RoleKind, StorageId, Term};
 
-/// An invariant, named by what breaks it.
+/// The invariants. Each variant's comment describes a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Invariant {
     /// Two leaders in one term (paper 5.2).
@@ -43,7 +43,7 @@ pub(super) struct History {
     /// Committed entries, each with the term of the leader that committed it.
     pub(super) committed: Vec<(Term, Entry)>,
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
-    /// Unanswered reads, each with the lowest index that its answer may show.
+    /// Pending reads, each with the lowest read index that would be correct.
     reads: BTreeMap<(NodeId, u64), Index>,
     pub(super) read: bool,
     pub(super) transferred: bool,
@@ -55,17 +55,17 @@ impl History {
         History { bootstrap, ..History::default() }
     }
 
-    /// A client asks a node for a read.
+    /// Records that a client has asked `node` for a read.
     pub(super) fn asked(&mut self, node: NodeId, token: u64) {
         self.reads.insert((node, token), Index(self.committed.len() as u64));
     }
 
-    /// A node lost everything that was only in its memory.
+    /// Forgets the pending reads of a crashed node.
     pub(super) fn crashed(&mut self, node: NodeId) {
         self.reads.retain(|(at, _), _| *at != node);
     }
 
-    /// Adds what a node has just done, and returns an invariant that it breaks.
+    /// Records what a node has just done. Returns the invariant that this violates, if any.
     pub(super) fn observe(&mut self, host: &Host, effects: &Effects) -> Option<Invariant> {
         let id = host.raft.id();
         self.transferred |= effects.transferred;
@@ -163,7 +163,7 @@ impl History {
         self.committed.iter().any(|(_, e)| matches!(&e.kind, EntryKind::Membership(m) if !m.is_joint()))
     }
 
-    /// Whether a node votes that was not a voter at first.
+    /// Returns whether the group has gained a voter since the bootstrap.
     pub(super) fn has_promoted(&self) -> bool {
         !self.voters().is_subset(&self.bootstrap.voters)
     }
@@ -200,8 +200,8 @@ fn shared_majorities(log: &Log) -> bool {
     true
 }
 
-/// Whether every majority of one membership shares a node with every majority of the other. By definition: when some
-/// nodes are a majority of the one, the remaining nodes are none of the other.
+/// Returns whether every majority of `one` overlaps every majority of `other`. Checks by brute force that no split of
+/// the nodes gives both memberships a majority.
 pub(crate) fn always_meet(one: &Membership, other: &Membership) -> bool {
     let all: Vec<NodeId> = one.members().union(&other.members()).copied().collect();
     (0u32..1 << all.len()).all(|subset| {

@@ -1,4 +1,4 @@
-//! A whole group as one value, and every event that can happen next.
+//! The state of a whole group in the model, and the events that can change it.
 
 use std::{
     fmt,
@@ -81,11 +81,11 @@ pub(super) enum Action {
     Heartbeat(NodeId),
     /// The node loses its memory and restarts.
     Crash(NodeId),
-    /// The same, and the disk has lost the entries after an index.
+    /// The node restarts, and its disk has lost the entries after this index.
     Damage(NodeId, Index),
-    /// The same, with an empty disk.
+    /// The node restarts with an empty disk.
     Wipe(NodeId),
-    /// The same, with a compacted log and no state.
+    /// The node restarts with a compacted log and no state machine.
     LoseState(NodeId),
     DropState(NodeId),
     Compact(NodeId),
@@ -101,7 +101,7 @@ pub(super) enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct World {
     hosts: Vec<Shared<Host>>,
-    /// Messages on their way, link by link and on each link in the order in which they were sent.
+    /// The messages in flight, sorted by link and then by the order of sending.
     network: Vec<Shared<Envelope>>,
     times: Times,
     history: Shared<History>,
@@ -121,7 +121,7 @@ impl World {
         self.hosts.iter().filter(|h| h.raft.role() == RoleKind::Leader).map(|h| h.raft.id())
     }
 
-    /// The same world without a message.
+    /// Returns a copy of the world with this message removed.
     fn without(&self, envelope: &Shared<Envelope>) -> World {
         let mut world = self.clone();
         let at = world.network.iter().position(|e| e == envelope);
@@ -135,7 +135,7 @@ impl World {
         links.map(|link| &link[0])
     }
 
-    /// Adds messages. Two equal ones in a row count as one, because the second has no effect.
+    /// Adds messages to the network. An immediate duplicate is dropped, because it would have no effect.
     fn post(&mut self, sent: Vec<Envelope>) {
         for envelope in sent {
             let envelope = Shared::new(envelope);
@@ -214,7 +214,7 @@ impl Bounds {
         settled
     }
 
-    /// Delivers the messages that come through, until nothing more happens by itself.
+    /// Delivers the messages that pass the filter, and completes writes, until the group is idle.
     fn settle(&self, mut world: World, comes_through: impl Fn(&Envelope) -> bool) -> World {
         loop {
             world.network.retain(|e| comes_through(e));

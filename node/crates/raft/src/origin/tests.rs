@@ -8,7 +8,7 @@ fn leader(generation: u32, bootstrapped_ms: u64) -> Raft {
     raft
 }
 
-/// Node 2 leads a later term. Returns whether it is followed.
+/// Delivers a heartbeat from node 2 in a later term. Returns whether `raft` now follows node 2.
 fn hear_leader(raft: &mut Raft, origin: Origin) -> bool {
     receive(raft, origin, Body::Heartbeat { commit: Index(0), read: ReadRound(0), state: None });
     raft.leader() == Some(NodeId(2))
@@ -26,7 +26,7 @@ fn receive(raft: &mut Raft, origin: Origin, body: Body) {
     });
 }
 
-/// Passes all that one replica sends to another. Both have the id 1, so the sender appears as node 2.
+/// Delivers all of `from`'s messages to `to`. Both have the id 1, so the sender is relabelled as node 2.
 fn deliver(from: &mut Raft, to: &mut Raft) {
     let output = from.take_output();
     for sent in output.send_now.into_iter().chain(output.send_durable) {

@@ -70,8 +70,8 @@ fn a_learner_is_measured_in_rounds() {
     assert!(p.is_caught_up());
 }
 
-/// A link needs 400 ticks for a chunk, where an answer may take 30: chunks are sent again until the leader has measured how slow
-/// the link is, and then once each.
+/// A chunk takes 400 ticks on this link, but the normal timeout is 30. Chunks are retried until the leader has measured
+/// the link, and are then sent only once.
 #[test]
 fn a_chunk_on_a_slow_link_is_sent_once_after_the_link_was_measured() {
     let mut p = Progress::new(Index(9), 0);
@@ -99,7 +99,7 @@ fn a_chunk_on_a_slow_link_is_sent_once_after_the_link_was_measured() {
     assert!(p.is_overdue(now + 2 + 30, 30));
 }
 
-/// The answer may belong to either copy.
+/// The response could belong to either copy.
 #[test]
 fn a_chunk_that_was_sent_twice_gives_no_measurement() {
     let mut p = Progress::new(Index(9), 0);

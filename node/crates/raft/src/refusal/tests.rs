@@ -3,7 +3,7 @@ use crate::{
     Append, Config, Entry, EntryKind, LogStart, Membership, Output, ReadRound, Restart, SnapshotMeta, StorageId,
 };
 
-/// A follower of n1 in T2, with the entries 1 to 3 of T1 and T2, of which two are committed.
+/// Returns a follower of n1 in term 2. It has entries 1 and 2 from term 1 (committed) and entry 3 from term 2.
 fn follower() -> Raft {
     let members = Membership::of([1, 2, 3].map(NodeId));
     let mut raft = Raft::new(Config::new(NodeId(2), StorageId(2), members, 7), Restart::default());

@@ -1,4 +1,4 @@
-//! A leader; the test sends the messages of its followers.
+//! Tests of the leader's side of snapshots. The tests play the followers.
 
 use bytes::Bytes;
 

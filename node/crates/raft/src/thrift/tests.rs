@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use crate::{Body, NodeId, test_leader::TestLeader};
 
-/// Takes the output of the leader, and returns how many entries it sends to n2 and n3. The nodes in `storing` store theirs.
+/// Takes the leader's output, and returns how many entries it sends to n2 and n3. Only nodes in `storing` persist them.
 fn exchange(leader: &mut TestLeader, storing: &[u64]) -> [usize; 2] {
     let (output, mut sent) = (leader.raft.take_output(), [0; 2]);
     if storing.contains(&1) {
