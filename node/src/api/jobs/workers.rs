@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_cross_group::unexpected;
 use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
@@ -14,7 +13,7 @@ use super::{
     group::Group,
     operations::{Details, Serve},
 };
-use crate::api::call::refusal::stopping;
+use crate::api::call::{peer_error::unexpected, refusal::stopping};
 
 /// Together, these keep the list within one message.
 const LISTED_MAX: usize = 1000;
@@ -25,7 +24,11 @@ impl Serve for wire::RegisterRequest {
         Ok(Op::Register(Register {
             worker: self.worker.into(),
             handlers: self.handlers.into_iter().map(Into::into).collect(),
-            labels: self.labels.into_iter().map(|label| (label.name.into(), label.capacity)).collect(),
+            labels: self
+                .labels
+                .into_iter()
+                .map(|label| (label.name.into(), label.capacity))
+                .collect::<BTreeMap<_, _>>(),
             stopping: self.stopping,
         }))
     }

@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use futures_util::future::join_all;
-use raftdeck_cross_group::{AsOf, Host as _, is_not_done, search::SLICE};
+use raftdeck_cross_group::{AsOf, Host as _, LEADER_MAX, search::SLICE};
 use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{GroupSet, group_of_job, job_id_offset},
@@ -15,13 +15,15 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{
-    fan_out::FanOut,
-    forward::{LEADER_MAX, not_done_in},
+    forward::{Forwarder, not_done_in},
     older_peers::older_leader,
 };
 use crate::{
     access::Caller,
-    api::jobs::search::{self, page, position::Position},
+    api::{
+        call::peer_error::{is_not_done, to_status},
+        jobs::search::{self, page, position::Position},
+    },
 };
 
 /// How long a caller that can do without a group waits for one that did not answer the last time.
@@ -37,10 +39,10 @@ struct Part {
     end: Option<Position>,
 }
 
-impl FanOut {
+impl Forwarder {
     pub(crate) async fn list(&self, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let query = search::query_of(request, &caller.principal)?;
-        let groups = GroupSet::of_queues(&query.queues(), self.forwarder.router.count());
+        let groups = GroupSet::of_queues(&query.queues(), self.router.count());
         if request.summary {
             self.count(groups, request, caller).await
         } else {
@@ -88,7 +90,7 @@ impl FanOut {
             }
         }
         if let Some(last) = page.jobs.last() {
-            self.forwarder.peers.page_ends.remember(position(last));
+            self.peers.page_ends.remember(position(last));
         }
         Ok(ListReply {
             more: next.is_some(),
@@ -113,7 +115,7 @@ impl FanOut {
         if submitted_at_ms > 0 || has_one_group {
             return Ok(Some(Position { submitted_at_ms, id }));
         }
-        if let Some(known) = self.forwarder.peers.page_ends.find(id) {
+        if let Some(known) = self.peers.page_ends.find(id) {
             return Ok(Some(known));
         }
         Ok(self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job.as_ref().map(position))
@@ -156,7 +158,7 @@ impl FanOut {
         let until = Instant::now() + SLICE;
         let next_group = |before_id| groups.iter().filter(|group| job_id_offset(*group) < before_id).last();
         let mut before_id = if request.before_id == 0 { u64::MAX } else { request.before_id };
-        let mut as_of = AsOf::parse(&request.as_of)?;
+        let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;
         let mut summary = wire::JobSummary::default();
         let mut reply = ListReply::default();
         while let Some(group) = next_group(before_id) {
@@ -171,7 +173,7 @@ impl FanOut {
                 Some(part) => {
                     let counted = part.summary.unwrap_or_default();
                     if !counted.as_of.is_empty() {
-                        as_of = AsOf::parse(&counted.as_of)?;
+                        as_of = AsOf::parse(&counted.as_of).map_err(to_status)?;
                     }
                     summary.append(counted);
                     reply.scanned += part.scanned;
@@ -194,14 +196,13 @@ impl FanOut {
 
     /// Asks the leader of one group for one slice.
     async fn list_in(&self, group: GroupId, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
-        let forwarder = &self.forwarder;
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
-        let is_silent = request.skip_unavailable && forwarder.volatile_state().silent_since(group).is_some();
-        let timeout = forwarder.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
-        let client = forwarder.client_of(group, Some(caller), false);
-        let reply = client.forward::<ListReply>(Method::List, &request, timeout, forwarder.limit(LEADER_MAX)).await;
+        let is_silent = request.skip_unavailable && self.volatile_state().silent_since(group).is_some();
+        let timeout = self.limit(if is_silent { SILENT_TIMEOUT } else { LEADER_MAX });
+        let client = self.client_of(group, Some(caller), false);
+        let reply = client.forward::<ListReply>(Method::List, &request, timeout, self.limit(LEADER_MAX)).await;
         let reply = reply.map_err(|error| not_done_in(group, error));
-        forwarder.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), forwarder.now());
+        self.volatile_state().set_silent(group, reply.as_ref().is_err_and(is_not_done), self.now());
         match reply? {
             reply if reply.next_before_ms.is_none() && !request.query.is_empty() => Err(older_leader(group)),
             reply => Ok(reply),

@@ -3,14 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use raftdeck_cross_group::{LocalGroup as _, PeerError, ask};
+use raftdeck_cross_group::{Cause, LocalGroup as _, PeerError, ask, requests::Receive};
 use raftdeck_jobs::{OutboxBatch, OutboxSender, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Status;
 use tracing::debug;
 
-use super::{forward::Forwarder, older_peers, requests::Receive};
+use super::{forward::Forwarder, older_peers};
 use crate::api::{call::CHANGE_MAX, jobs::group::Group};
 
 /// Pause between a change of the group and the next look into its outbox.
@@ -66,8 +65,8 @@ impl Outbox {
                 None => Ok(()),
             }
         };
-        if let Err(status) = delivery.await {
-            debug!("commands for group {} stay in the outbox: {}", to.0, status.message());
+        if let Err(error) = delivery.await {
+            debug!("commands for group {} stay in the outbox: {}", to.0, error.message);
             sleep(PAUSE).await;
         }
         to.0
@@ -80,9 +79,11 @@ pub(crate) async fn send_batch(
     to: GroupId,
     batch: &OutboxBatch,
     timeout: Duration,
-) -> Result<(), Status> {
+) -> Result<(), PeerError> {
     match ask(forwarder, to, None, &Receive(batch.clone()), timeout).await {
-        Err(PeerError::OlderPeer(refusal)) => older_peers::deliver(forwarder, to, batch, refusal, timeout).await,
-        received => Ok(received?),
+        Err(refusal) if refusal.cause == Cause::OlderPeer => {
+            older_peers::deliver(forwarder, to, batch, refusal, timeout).await
+        }
+        received => received,
     }
 }
