@@ -1,4 +1,4 @@
-//! Entries of the audit log: their ids, their file, and how a search selects a page of them.
+//! Audit log entries: their ids, the local file that stores them, and paginated search.
 
 use std::{
     collections::BTreeMap,
@@ -17,26 +17,26 @@ use crate::{
     },
 };
 
-/// The file in a data directory with the entries that are not replicated.
+/// The file in a node's data directory that holds the entries that are not replicated.
 pub const FILE: &str = "audit.jsonl";
 
 pub const DONE: &str = "done";
 pub const REFUSED: &str = "refused";
-/// It continues in steps.
+/// The request was accepted and continues in further steps.
 pub const BEGUN: &str = "begun";
 pub const UNKNOWN: &str = "unknown";
 pub const OUTCOMES: [&str; 4] = [DONE, REFUSED, BEGUN, UNKNOWN];
 
-/// Makes the id of an entry. Ids sort by time, and those of one source then by their number.
+/// Builds an entry's id. Ids sort by time, then by source, then by number.
 #[must_use]
 pub fn id(at_ms: u64, source: &str, number: u64) -> String {
     format!("{at_ms:013}-{source}-{number:010x}")
 }
 
-/// Checks the form of an id.
+/// Checks that a text has the form of an entry id.
 ///
 /// # Errors
-/// Says what was expected.
+/// The text is malformed. The error gives an example.
 pub fn parse_id(text: &str) -> Result<String, &'static str> {
     let has_time = text.split_once('-').is_some_and(|(time, _)| time.len() == 13 && time.parse::<u64>().is_ok());
     if has_time {
@@ -51,14 +51,14 @@ pub fn request(entry: &Observation) -> Option<&OperatorRequest> {
     if let Some(What::Operator(request)) = &entry.what { Some(request) } else { None }
 }
 
-/// Removes the names of keys, which are the further arguments of etcd's calls.
+/// Removes key names from an entry. For etcd calls, they are stored in `arguments`.
 pub fn hide_keys(asked: &mut OperatorRequest) {
     if matches!(asked.request, Some(Request::Etcd(_))) {
         asked.arguments.clear();
     }
 }
 
-/// Appends lines to a file that is open for reading and appending, and syncs it.
+/// Appends lines to a file and syncs it. The file must be open for reading and appending.
 ///
 /// # Errors
 /// The disk failed, or is full.
@@ -67,19 +67,19 @@ pub fn append(mut file: &File, lines: &str) -> io::Result<()> {
     if let Some(place) = file.metadata()?.len().checked_sub(1) {
         file.read_exact_at(&mut last, place)?;
     }
-    // A crash or a full disk may have torn the last line, which must not take the next one with it.
+    // A crash or a full disk may have torn the last line. Start a new line so that our entry stays readable.
     let start = if last == [b'\n'] { "" } else { "\n" };
     file.write_all(format!("{start}{lines}").as_bytes())?;
     file.sync_data()
 }
 
-/// Collects the newest entries that match a search. They may come in any order, and more than once.
+/// Collects the newest entries that match a search. Entries may be added in any order, and duplicates are ignored.
 #[derive(Debug)]
 pub struct Page {
     search: SearchAuditRequest,
     entries: BTreeMap<String, Observation>,
     bytes: usize,
-    /// The id from which on no match was left out; empty if none was.
+    /// The page has every match from this id onwards. Empty if no match has been dropped.
     complete_from: String,
 }
 
@@ -90,7 +90,7 @@ impl Page {
         Page { search, entries: BTreeMap::new(), bytes: 0, complete_from: String::new() }
     }
 
-    /// Whether an entry of this time, or an earlier one, could still change the page.
+    /// Returns true if an entry at or before this time could still change the page.
     #[must_use]
     pub fn reaches(&self, at_ms: u64) -> bool {
         at_ms >= self.search.since_ms && id(at_ms + 1, "", 0) > self.complete_from
@@ -99,7 +99,7 @@ impl Page {
     pub fn add(&mut self, mut entry: Observation, names: Names<'_>) {
         let Some(What::Operator(asked)) = &mut entry.what else { return };
         if asked.id.is_empty() {
-            // Earlier releases gave no ids.
+            // Entries from earlier releases have no id, so derive one.
             asked.id = id(entry.at_ms, &format!("n{}", entry.node), crc32fast::hash(&asked.encode_to_vec()).into());
         }
         let id = asked.id.clone();
@@ -108,6 +108,7 @@ impl Page {
         }
         self.bytes += entry.encoded_len();
         self.entries.insert(id, entry);
+        // Evict the oldest entries until the page fits, but always keep at least one.
         while (self.entries.len() > self.search.limit as usize || self.bytes > PAGE_BYTES)
             && let Some(second) = self.entries.keys().nth(1)
         {
@@ -115,9 +116,9 @@ impl Page {
         }
     }
 
-    /// Adds the page of one node.
+    /// Merges in the page from one node.
     pub fn merge(&mut self, page: AuditReply, names: Names<'_>) {
-        // Older entries of other nodes would hide the gap before this page.
+        // If that node has more entries, drop everything older than its page, or the result would have a hidden gap.
         if let Some(oldest) = page.requests.first().and_then(request).filter(|_| page.more) {
             self.begin_at(oldest.id.clone());
         }

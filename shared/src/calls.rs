@@ -1,8 +1,8 @@
-//! The limits of `Jobs.Calls`, and the encoding of a failed call, for both ends of the stream.
+//! The limits of the `Jobs.Calls` stream and the encoding of failed calls, shared by client and server.
 //!
-//! A separate gRPC request for each operation would cost more than the operation itself: headers, flow control, a task.
-//! On this stream, a call is a few bytes in a frame, and calls that are ready at the same time share a frame, in both
-//! directions. Limits, deadlines and errors are the same as for a separate request.
+//! A separate gRPC request per operation would cost more in headers, flow control and tasks than the operation itself.
+//! On this stream a call is only a few bytes, and calls or answers that are ready together share a frame. Limits,
+//! deadlines and errors are the same as for a separate request.
 
 use std::borrow::Cow;
 
@@ -17,34 +17,36 @@ use crate::{
     wire,
 };
 
-/// The header in which a node that is not the leader names the api address of the leader.
+/// The header in which a non-leader returns the leader's api address.
 pub const LEADER_HEADER: &str = "raftdeck-leader";
 
-/// The header in which such a node names the api addresses of all members, separated by commas.
+/// The header in which a non-leader returns all members' api addresses, separated by commas.
 pub const MEMBERS_HEADER: &str = "raftdeck-members";
 
-/// The header in which a client names the cluster that it expects, and a node of another cluster names its own as it refuses.
+/// The header in which a client sends the cluster id that it expects. A node of another cluster refuses the call and
+/// returns its own id in this header.
 pub const CLUSTER_HEADER: &str = "raftdeck-cluster";
 
-/// The header in which a node says why a session does not allow a call.
+/// The header in which a node says why a call is not valid for its session.
 pub const SESSION_HEADER: &str = "raftdeck-session";
 
-/// The header in which a node names the value for which it refuses a request, such as `queue name`.
+/// The header in which a node names the invalid value in a refused request, such as `queue name`.
 pub const INVALID_HEADER: &str = "raftdeck-invalid";
 
-/// Most calls without an answer on one stream, and most calls in one frame.
+/// Maximum number of calls in flight on a stream, and in a single frame.
 pub const CALLS_MAX: usize = 1024;
 
-/// Most answers in one frame: they may carry payloads.
+/// Maximum number of answers in a frame. This is lower than for calls, because answers may carry payloads.
 pub const FRAME_ANSWERS_MAX: usize = 256;
 
-/// Most frames of answers that wait for the connection.
+/// Maximum number of answer frames queued for the connection.
 pub const FRAMES_WAITING_MAX: usize = 4;
 
-/// Maximum length of the text of an error. gRPC sends it in a header, where a byte may take three, and some clients accept only 8 KiB of headers.
+/// Maximum length of an error message. gRPC sends it in a header, where escaping can triple its size, and some clients
+/// accept only 8 KiB of headers.
 pub const ERROR_TEXT_BYTES_MAX: usize = 2000;
 
-/// Cuts the middle out of a longer error. Its start names the thing, and its end the limit.
+/// Shortens an overlong error by cutting out the middle. The start says what is wrong, and the end gives the limit.
 #[must_use]
 pub fn cut_error(text: &str) -> Cow<'_, str> {
     const GAP: &str = " [...] ";
@@ -57,7 +59,7 @@ pub fn cut_error(text: &str) -> Cow<'_, str> {
     format!("{start}{GAP}{end}").into()
 }
 
-/// The refusal of a request because of the value with this name.
+/// Builds the refusal of a request with an invalid value. `what` names the value.
 #[must_use]
 pub fn invalid_value(what: &'static str, message: String) -> Status {
     let mut status = Status::invalid_argument(message);
@@ -65,7 +67,7 @@ pub fn invalid_value(what: &'static str, message: String) -> Status {
     status
 }
 
-/// The refusal of a call for the cluster `expected` by a node of the cluster `own`.
+/// Builds the refusal that a node of cluster `own` returns for a call meant for cluster `expected`.
 #[doc(hidden)]
 #[must_use]
 pub fn other_cluster(own: &str, expected: &str) -> Status {
@@ -75,7 +77,7 @@ pub fn other_cluster(own: &str, expected: &str) -> Status {
     status
 }
 
-/// Writes a status into an answer.
+/// Encodes a status as an answer on the stream.
 #[must_use]
 pub fn failure(status: &Status) -> wire::CallFailure {
     let header = |name| status.metadata().get(name).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
@@ -92,7 +94,7 @@ pub fn failure(status: &Status) -> wire::CallFailure {
     }
 }
 
-/// Reads the status that a request of its own would have got.
+/// Decodes a failed call into the status that a separate request would have returned.
 #[must_use]
 pub fn status(failure: wire::CallFailure) -> Status {
     let wire::CallFailure { code, message, leader, members, session, group, groups, epoch, invalid } = failure;

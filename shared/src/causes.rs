@@ -1,15 +1,15 @@
-//! The names of the causes of problems, and their remedies. The log of a node, `status` and `doctor` use the same.
+//! The names and remedies of problem causes, shared by the node's log, `status` and `doctor`.
 
 use crate::wire::ProblemCause;
 
 impl ProblemCause {
-    /// The name in `--json`.
+    /// Returns the name used in `--json` output.
     #[must_use]
     pub fn name(self) -> String {
         self.as_str_name().trim_start_matches("PROBLEM_CAUSE_").to_lowercase()
     }
 
-    /// What an operator can do.
+    /// Returns advice for the operator.
     #[must_use]
     pub fn remedy(self) -> &'static str {
         match self {

@@ -1,13 +1,13 @@
-//! Certificates on disk, with their private keys and the authorities that their owners trust.
+//! Loads certificates, their private keys and the trusted authorities from disk.
 //!
-//! All are in one folder, in PEM:
+//! All files are in PEM format and live in one directory:
 //!
 //! ```text
-//! ca.crt                  the authorities that are trusted: one, or two while one replaces the other
-//! ca.key                  the key that signs certificates; needed only to make them
-//! node.n1.crt  .key       of a node
-//! client.alice.crt  .key  of a client
-//! tls.crt  .key           of the node that runs here, if it has none under its name
+//! ca.crt                  the trusted authorities: one, or two during a rotation
+//! ca.key                  the signing key, needed only to issue certificates
+//! node.n1.crt  .key       a node's certificate and key
+//! client.alice.crt  .key  a client's certificate and key
+//! tls.crt  .key           a fallback for the local node, if there are no files with its name
 //! ```
 
 use std::{
@@ -34,10 +34,10 @@ use crate::{
 pub const AUTHORITIES: &str = "ca.crt";
 pub const AUTHORITY_KEY: &str = "ca.key";
 
-/// The keys that TLS can use.
+/// The supported kinds of key, for error messages.
 pub const KEY_KINDS: &str = "RSA with 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519";
 
-/// The files of a certificate.
+/// The paths of a certificate, its key and the trusted authorities.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
     pub certificate: PathBuf,
@@ -46,7 +46,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// The files beside a certificate.
+    /// Derives the other paths from a certificate's path, assuming that they are in the same directory.
     #[must_use]
     pub fn beside(certificate: &Path) -> Files {
         Files {
@@ -61,7 +61,7 @@ impl Files {
         Files::beside(&directory.join(format!("node.{name}.crt")))
     }
 
-    /// Also finds the files under the names that Kubernetes and cert-manager give them.
+    /// Like [`Files::of_node`], but falls back to the file names that Kubernetes and cert-manager use.
     #[must_use]
     pub fn of_running_node(directory: &Path, name: &str) -> Files {
         let (own, common) = (Files::of_node(directory, name), Files::beside(&directory.join("tls.crt")));
@@ -74,7 +74,7 @@ impl Files {
     }
 }
 
-/// A certificate that can be used now, and what belongs to it.
+/// A currently valid certificate, with its private key and the trusted authorities.
 #[derive(Clone, Debug)]
 pub struct Certificate {
     pub identity: Identity,
@@ -83,8 +83,8 @@ pub struct Certificate {
     pub(crate) authorities: Arc<RootCertStore>,
 }
 
-/// The cryptography of all connections. ring is said to be deprecated because it has no key exchange that a quantum computer
-/// could not break. The alternative takes minutes to compile, and needs more tools than a C compiler.
+/// Returns the crypto provider for all connections. The ring provider is marked as deprecated because it has no
+/// post-quantum key exchange, but the alternative takes minutes to compile and needs more than a C compiler.
 #[must_use]
 #[expect(deprecated)]
 pub fn provider() -> Arc<CryptoProvider> {
@@ -95,7 +95,7 @@ impl Certificate {
     /// Reads and checks a certificate.
     ///
     /// # Errors
-    /// Names the file, and what is wrong with it.
+    /// A file is missing or invalid. The error names the file and the problem.
     pub fn load(files: &Files) -> Result<Certificate, String> {
         let at = |path: &Path, why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
         let own = |why: &dyn std::fmt::Display| at(&files.certificate, why);
@@ -117,10 +117,10 @@ impl Certificate {
         Ok(Certificate { identity, expires, key: Arc::new(key), authorities })
     }
 
-    /// Reads and checks the certificate of a node.
+    /// Reads a certificate and checks that it belongs to this node of this cluster.
     ///
     /// # Errors
-    /// Names the file, and what is wrong with it.
+    /// A file is missing or invalid. The error names the file and the problem.
     pub fn load_node(files: &Files, cluster: &str, node: NodeId) -> Result<Certificate, String> {
         let certificate = Certificate::load(files)?;
         let wanted = Identity { cluster: cluster.to_owned(), owner: Owner::Node(node) };
@@ -130,7 +130,7 @@ impl Certificate {
         Err(format!("{}: the certificate is for {}, not {wanted}", files.certificate.display(), certificate.identity))
     }
 
-    /// The certificate and its key, for one end of a connection.
+    /// Returns the certificate and its key, in the form that rustls needs.
     #[must_use]
     pub fn key(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.key)
@@ -142,10 +142,11 @@ impl Certificate {
     }
 }
 
-/// Checks that the authorities in `file` have signed a certificate, and that it has the usages which its owner needs.
+/// Checks that one of `authorities` signed a certificate, and that it has the key usages that its owner needs. `file`
+/// is only used in error messages.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// The certificate is not valid. The error says why.
 pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &Path) -> Result<(), String> {
     let (own, between) = chain.split_first().ok_or("there is no certificate")?;
     let is_node = matches!(Identity::of(own)?.owner, Owner::Node(_));
@@ -172,10 +173,10 @@ pub fn verify(chain: &[CertificateDer<'_>], authorities: &RootCertStore, file: &
     })
 }
 
-/// Reads the certificates of a file, at least one.
+/// Reads the certificates in a file. There must be at least one.
 ///
 /// # Errors
-/// Names the file, and what is wrong with it.
+/// The file is missing or invalid. The error names the file and the problem.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let text = read_pem(path).map_err(|why| failed(&why))?;
@@ -184,10 +185,10 @@ pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, St
     if certificates.is_empty() { Err(failed(&"there is no certificate in PEM")) } else { Ok(certificates) }
 }
 
-/// Reads the authorities that are trusted.
+/// Reads the trusted authorities.
 ///
 /// # Errors
-/// Names the file, and what is wrong with it.
+/// The file is missing or invalid. The error names the file and the problem.
 pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
     let mut authorities = RootCertStore::empty();
     for ca in read_certificates(path)? {
@@ -199,24 +200,24 @@ pub fn read_authorities(path: &Path) -> Result<Arc<RootCertStore>, String> {
 /// Reads a private key.
 ///
 /// # Errors
-/// Names the file, and what is wrong with it.
+/// The file is missing or invalid. The error names the file and the problem.
 pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let text = read_pem(path).map_err(|why| format!("{}: {why}", path.display()))?;
     let key = PrivateKeyDer::from_pem_slice(&text);
     key.map_err(|_| format!("{}: expected a private key in PEM, without a password", path.display()))
 }
 
-/// The text around the blocks may have any encoding.
+/// Reads a PEM file. Falls back to raw bytes, because the text around the blocks may have any encoding.
 fn read_pem(path: &Path) -> std::io::Result<Vec<u8>> {
     crate::text_file::read(path)
         .map(String::into_bytes)
         .or_else(|_| crate::text_file::read_bytes(path, crate::text_file::TEXT_FILE_BYTES_MAX))
 }
 
-/// The time when a certificate expires.
+/// Returns when a certificate expires.
 ///
 /// # Errors
-/// It cannot be read.
+/// The certificate cannot be parsed.
 pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
     let certificate = EndEntityCert::try_from(certificate).map_err(|why| why.to_string())?;
     // webpki reveals the expiry time only in the error `CertExpired`, so verify at a time far in the future.
@@ -228,18 +229,18 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
     }
 }
 
-/// The time when a certificate or one of the intermediate authorities after it expires. An authority that has expired already
-/// cannot be among those that make it valid.
+/// Returns the earliest expiry of a certificate and its intermediate authorities. Intermediates that have already
+/// expired are ignored, since the certificate's validity cannot depend on them.
 ///
 /// # Errors
-/// It cannot be read.
+/// The certificate cannot be parsed.
 pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String> {
     let (own, between) = chain.split_first().ok_or("there is no certificate")?;
     let ends = between.iter().filter_map(|ca| expires(ca).ok());
     Ok(ends.filter(|end| *end > SystemTime::now()).fold(expires(own)?, SystemTime::min))
 }
 
-/// Refuses a private key that others can read. Root may let a group read its key, as container platforms do.
+/// Refuses a private key that others can read. A key owned by root may be group-readable, as on container platforms.
 fn check_private(path: &Path) -> Result<(), String> {
     let file = fs::metadata(path).map_err(|why| format!("{}: {why}", path.display()))?;
     let (others, path) = (if file.uid() == 0 { 0o037 } else { 0o077 }, path.display());

@@ -1,4 +1,4 @@
-//! The arithmetic of the clock of a cluster in slow motion, which nodes and consoles share.
+//! Clock arithmetic for a cluster in slow motion, shared by nodes and consoles.
 
 use crate::wire::ClusterClock;
 
@@ -6,10 +6,10 @@ impl ClusterClock {
     /// The speed of the wall clock, in percent.
     pub const NORMAL_SPEED: u32 = 100;
 
-    /// A setting ends after this time unless it is renewed, so that time runs again when its console is gone.
+    /// A speed setting expires after this time unless renewed, so that the clock resumes if its console goes away.
     const LEASE_MS: u64 = 5_000;
 
-    /// The cluster's time at a wall time.
+    /// Converts a wall time to the cluster's time.
     #[must_use]
     pub fn time_at(&self, wall_ms: u64) -> u64 {
         let held_ms = wall_ms.min(self.until_ms).saturating_sub(self.since_ms);
@@ -17,13 +17,13 @@ impl ClusterClock {
         self.time_ms.saturating_add(scaled_ms).saturating_add(wall_ms.saturating_sub(self.until_ms))
     }
 
-    /// The speed at a wall time, in percent.
+    /// Returns the speed at a wall time, in percent.
     #[must_use]
     pub fn speed_at(&self, wall_ms: u64) -> u32 {
         if wall_ms < self.until_ms { self.speed_percent } else { Self::NORMAL_SPEED }
     }
 
-    /// The setting that continues this one at a speed. If the speed stays, that is a renewal.
+    /// Returns a setting that continues from this one at the given speed. With an unchanged speed, this is a renewal.
     #[must_use]
     pub fn continued(&self, wall_ms: u64, speed_percent: u32) -> ClusterClock {
         let until_ms = wall_ms.saturating_add(Self::LEASE_MS);
@@ -34,7 +34,7 @@ impl ClusterClock {
         ClusterClock { since_ms, time_ms: self.time_at(since_ms), speed_percent, until_ms }
     }
 
-    /// Whether this is a later setting than the other, or a renewal of it.
+    /// Returns true if this setting is newer than `other`, or renews it.
     #[must_use]
     pub fn supersedes(&self, other: &ClusterClock) -> bool {
         (self.since_ms, self.until_ms) > (other.since_ms, other.until_ms)

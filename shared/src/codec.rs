@@ -1,7 +1,7 @@
-//! The codec of all gRPC streams: that of prost, with buffers that start small.
+//! The codec for all gRPC streams: prost's codec, but with small initial buffers.
 //!
-//! By default, tonic allocates 8 KiB for each request and each reply. Most messages are far smaller, and large blocks take the
-//! slow path of the allocator.
+//! By default, tonic allocates 8 KiB for each request and reply. Most messages are far smaller, and large blocks take
+//! the allocator's slow path.
 
 use std::marker::PhantomData;
 
@@ -17,7 +17,7 @@ use crate::decoding;
 
 const INITIAL_BYTES: usize = 512;
 
-/// A stream collects ready messages up to this size. It is tonic's default.
+/// A stream batches ready messages up to this size. This is tonic's default.
 const COLLECTED_BYTES: usize = 32 << 10;
 
 pub(crate) fn buffer_settings() -> BufferSettings {

@@ -1,4 +1,4 @@
-//! The text of an observation. The console, `raftdeck watch`, the demo and the simulator's transcripts all use it.
+//! Formats observations as text, for the console, `raftdeck watch`, the demo and the simulator's transcripts.
 //!
 //! `tests/describe.rs` lists one example of each observation with its text.
 
@@ -16,12 +16,13 @@ use crate::{
     },
 };
 
-/// Gives the name of a node.
+/// A function that returns a node's name.
 pub type Names<'a> = &'a dyn Fn(NodeId) -> String;
 
-/// Describes an observation in one sentence that names its node. Returns nothing for a kind that this release does not know.
+/// Describes an observation in one sentence that names its node. Returns `None` for a kind unknown to this release.
 ///
-/// Texts of others, such as the name of a worker, are in it unchanged: clean them before they reach a terminal.
+/// Untrusted text, such as a worker's name, is included unchanged. Sanitise the result before printing it to a
+/// terminal.
 #[must_use]
 pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
     let name = |node: u64| names(NodeId(node));
@@ -144,7 +145,7 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
     })
 }
 
-/// The names that [`kind`] gives.
+/// The names that [`kind`] can return.
 pub const KINDS: [&str; 25] = [
     "role",
     "term",
@@ -173,7 +174,7 @@ pub const KINDS: [&str; 25] = [
     "note",
 ];
 
-/// The name of a kind of observation, for filters, and its topic.
+/// Returns an observation's kind, as used in filters, and its topic.
 #[must_use]
 pub fn kind(what: &What) -> (&'static str, Topic) {
     match what {
@@ -234,7 +235,7 @@ impl std::fmt::Display for StoredRecord {
     }
 }
 
-/// Describes why a vote was refused; nothing if it was granted. `node` is the one it was refused for.
+/// Describes why a vote was refused, or returns `None` if it was granted. `node` is the rival candidate or leader.
 #[must_use]
 pub fn refusal(refusal: VoteRefusal, node: u64, names: Names<'_>) -> Option<String> {
     let node = || names(NodeId(node));
@@ -248,7 +249,7 @@ pub fn refusal(refusal: VoteRefusal, node: u64, names: Names<'_>) -> Option<Stri
     })
 }
 
-/// Describes a request with its arguments, and with its outcome unless it was simply done.
+/// Describes a request and its arguments. Mentions the outcome only if the request did not simply succeed.
 #[must_use]
 pub fn operator_request(asked: &crate::wire::OperatorRequest, names: Names<'_>) -> Option<String> {
     let mut text = match (&asked.bulk, &asked.request) {
@@ -273,8 +274,7 @@ pub fn operator_request(asked: &crate::wire::OperatorRequest, names: Names<'_>) 
     Some(text)
 }
 
-/// Describes the request of an operator: `pause queue mail`.
-/// What an operator asked for, as the words after "to".
+/// Describes an operator's request as a phrase that can follow "asked to", such as `pause queue mail`.
 pub fn request(request: &Request, names: Names<'_>) -> String {
     let name = |node: u64| names(NodeId(node));
     match request {
@@ -393,7 +393,7 @@ fn fault_on(node: &str, fault: &Fault, names: Names<'_>, ended: &str) -> String 
     }
 }
 
-/// The name of a role.
+/// Returns the name of a role.
 #[must_use]
 pub fn role(role: Role) -> &'static str {
     match role {
@@ -405,7 +405,7 @@ pub fn role(role: Role) -> &'static str {
     }
 }
 
-/// How a fault ended.
+/// Describes how a fault ended.
 #[must_use]
 pub fn fault_end(end: FaultEnd) -> &'static str {
     match end {

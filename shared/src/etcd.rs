@@ -1,6 +1,6 @@
 //! The messages and services of `proto/etcd/`, in the packages that clients of etcd expect.
 //!
-//! The contract is the `.proto` files: read those. `cargo proto` generates this code from them.
+//! `cargo proto` generates this code. The `.proto` files are the contract, so read those instead.
 #![allow(missing_docs, unreachable_pub, rust_2018_idioms, clippy::all, clippy::pedantic)]
 
 pub mod etcdserverpb {

@@ -1,7 +1,7 @@
-//! Faults: their limits, and the texts for them and their measured effects.
+//! Limits for injected faults, and descriptions of the faults and their measured effects.
 //!
-//! A fault is a value of the closed set in `proto/admin.proto`. The node checks the limits; the command line checks them
-//! first, so that a fault on several nodes is set on all or on none.
+//! The possible faults are defined in `proto/faults.proto`. The node enforces the limits. The command line checks them
+//! first as well, so that a fault for several nodes is injected on all of them or on none.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -9,28 +9,28 @@ use raftdeck_types::duration::millis;
 
 use crate::wire::{FaultEffect, LinkFault, fault_spec::Fault};
 
-/// Longest duration of a fault.
+/// Maximum duration of a fault.
 pub const TTL_MAX: Duration = Duration::from_secs(600);
 
-/// Longest delay of a message, and longest jitter.
+/// Maximum message delay, and maximum jitter.
 pub const DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// Longest stall of one write of the log.
+/// Maximum stall of a single log write.
 pub const STALL_MAX: Duration = TTL_MAX;
 
-/// Largest offset of a clock.
+/// Maximum clock offset.
 pub const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(600);
 
-/// Fractions are given in parts per million.
+/// 100 % in parts per million, the unit used for fractions.
 pub const WHOLE_PPM: u32 = 1_000_000;
 
-/// Longest label, in bytes.
+/// Maximum length of a label, in bytes.
 pub const LABEL_MAX: usize = 200;
 
-/// Checks the numbers of a fault against their limits.
+/// Checks a fault's parameters against the limits.
 ///
 /// # Errors
-/// Names the number, the limit and the value.
+/// A parameter is out of range, or the fault would have no effect.
 pub fn check(fault: &Fault) -> Result<(), String> {
     let within = |what: &str, value: u64, max: u64, unit: &str| {
         if value > max { Err(format!("{what} is {value} {unit}, the limit is {max}")) } else { Ok(()) }
@@ -64,7 +64,7 @@ pub fn check(fault: &Fault) -> Result<(), String> {
     }
 }
 
-/// The node at the other end of a link fault.
+/// Returns the node at the other end of a link fault.
 #[must_use]
 pub fn peer(fault: &Fault) -> Option<u64> {
     match fault {
@@ -82,7 +82,7 @@ pub fn peer(fault: &Fault) -> Option<u64> {
     }
 }
 
-/// The name of the kind of fault.
+/// Returns the name of the fault's kind.
 #[must_use]
 pub fn kind(fault: &Fault) -> &'static str {
     match fault {
@@ -100,7 +100,7 @@ pub fn kind(fault: &Fault) -> &'static str {
     }
 }
 
-/// Describes a fault with its numbers.
+/// Describes a fault and its parameters.
 #[must_use]
 pub fn words(fault: &Fault) -> String {
     match fault {
@@ -127,7 +127,7 @@ pub fn words(fault: &Fault) -> String {
     }
 }
 
-/// A duration in the largest unit in which it is whole: `50 ms`, `90 s`, `2 h`.
+/// Formats a duration in the largest unit that divides it: `50 ms`, `90 s`, `2 h`.
 pub(crate) fn duration(ms: u64) -> String {
     let units = [(3_600_000, "h"), (60_000, "min"), (1_000, "s")];
     let whole = units.into_iter().find(|(unit_ms, _)| ms > 0 && ms.is_multiple_of(*unit_ms));
@@ -147,7 +147,7 @@ pub fn effect(fault: &Fault, done: &FaultEffect) -> String {
             let mut said = count(done.messages, "message");
             let counts = [(done.dropped, "dropped"), (done.duplicated, "doubled"), (done.reordered, "held back")];
             for (number, what) in counts.into_iter().filter(|(number, _)| *number > 0) {
-                let _ = write!(said, ", {number} {what}"); // A String takes everything.
+                let _ = write!(said, ", {number} {what}"); // Writing to a String cannot fail.
             }
             if let Some(mean_us) = done.delayed_us.checked_div(done.delayed) {
                 let _ = write!(
@@ -184,7 +184,7 @@ fn count(number: u64, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
-/// Parts per million as a percentage: `10 %`, `0.25 %`.
+/// Formats parts per million as a percentage: `10 %`, `0.25 %`.
 fn percent(ppm: u32) -> String {
     let (whole, rest) = (ppm / 10_000, ppm % 10_000);
     let rest = format!("{rest:04}");

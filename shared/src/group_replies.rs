@@ -1,4 +1,4 @@
-//! Adds up the replies of several groups. The sum has no log index, because each group has its own log.
+//! Combines the replies of several groups. The result has no log index, because each group has its own log.
 
 use crate::wire::{LimitsReply, SchedulesReply, WorkersReply};
 
@@ -7,7 +7,7 @@ impl LimitsReply {
     pub fn append(&mut self, next: LimitsReply) {
         self.queues.extend(next.queues);
         self.queues.sort_by(|a, b| a.queue.cmp(&b.queue));
-        self.queues.dedup_by(|a, b| a.queue == b.queue); // Each partition has the limits of its queue.
+        self.queues.dedup_by(|a, b| a.queue == b.queue); // Every partition reports the limits of its queue.
         self.waits.extend(next.waits);
         self.applied = 0;
     }

@@ -1,7 +1,8 @@
 //! The identity in a certificate: a node or a client.
 //!
-//! A certificate names its owner in a URI, as SPIFFE has it: `spiffe://CLUSTER/node/1` for a node, and
-//! `spiffe://CLUSTER/client/alice/role/operator` for a client. So it is of no use in another cluster or in another name.
+//! A certificate names its owner in a SPIFFE URI: `spiffe://CLUSTER/node/1` for a node, or
+//! `spiffe://CLUSTER/client/alice/role/operator` for a client. It therefore cannot be used in another cluster or under
+//! another name.
 
 use std::{fmt, str::FromStr};
 
@@ -29,10 +30,10 @@ pub enum Owner {
 }
 
 impl Identity {
-    /// The owner that a certificate names.
+    /// Extracts the identity from a certificate.
     ///
     /// # Errors
-    /// It names none, or several.
+    /// The certificate does not contain exactly one valid identity.
     pub fn of(certificate: &CertificateDer<'_>) -> Result<Identity, String> {
         let certificate = EndEntityCert::try_from(certificate).map_err(|error| match error {
             webpki::Error::UnsupportedCertVersion => {

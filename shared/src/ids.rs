@@ -1,5 +1,5 @@
-//! The ids on the wire, as types.
+//! Typed wrappers for the ids on the wire.
 //!
-//! A bare `u64` exists only inside generated messages: the receiver first gives it its type.
+//! Bare `u64` ids should only appear in generated messages. The receiver wraps them before use.
 
 pub use raftdeck_types::{GroupId, Index, JobId, LeaseToken, NodeId, Term};

@@ -12,9 +12,9 @@ use crate::certificate::verify;
 /// Maximum number of certificates in one call of `Access.RecordCertificates`.
 pub const RECORDED_AT_ONCE_MAX: usize = 100;
 
-/// Returns the id of a CA within a cluster. The id only labels records, and never decides about access.
+/// Returns the id of a CA within a cluster. The id only labels records, and is never used for access control.
 ///
-/// It covers the cluster's id, because a backup may be restored into another cluster with the same CA.
+/// The hash includes the cluster id, because a backup may be restored into another cluster with the same CA.
 #[must_use]
 pub fn id(cluster_id: &str, ca: &TrustAnchor<'_>) -> u32 {
     let mut hasher = crc32fast::Hasher::new();

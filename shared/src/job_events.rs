@@ -1,4 +1,4 @@
-//! What log entries did to jobs and queues, as text.
+//! Describes the effects of log entries on jobs and queues.
 
 use raftdeck_types::JobState;
 
@@ -36,7 +36,7 @@ pub fn describe(event: &JobsChanged) -> Option<String> {
     })
 }
 
-/// Names the jobs of an event.
+/// Formats an event's jobs, such as `job 7` or `3 jobs (7..9)`.
 #[must_use]
 pub fn jobs(ids: &JobIds) -> String {
     if ids.count == 1 {

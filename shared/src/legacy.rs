@@ -1,7 +1,7 @@
-//! The fields that an observation has in release 0.1.0.
+//! The observation fields from release 0.1.0.
 //!
-//! On the wire they are fields of `Observation`. Here they are behind one pointer, because consoles keep thousands of
-//! observations and ask for none of these fields.
+//! On the wire they are fields of `Observation`. In memory they are boxed, because consoles keep thousands of
+//! observations and never request these fields.
 
 use bytes::{Buf, BufMut};
 use prost::{
@@ -38,7 +38,7 @@ pub struct Fields {
     pub effect: Option<FaultEffect>,
 }
 
-/// Encodes its fields as those of the message that holds it. For that, it has the methods that prost calls on a `oneof`.
+/// Encodes the legacy fields inline in the enclosing message, by providing the methods that prost calls on a `oneof`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Legacy(pub Box<Fields>);
 

@@ -1,12 +1,16 @@
-//! The Rust library of Raftdeck: clients, a worker, and what they and the nodes must agree on.
+//! Raftdeck's Rust library: the clients, a worker, and the definitions that they share with the nodes.
 //!
-//! - [`client`]: [`client::Client`] for jobs and members, [`client::Keys`] and [`client::Lock`] for coordination;
-//! - [`query`]: selects jobs for lists, counts and bulk actions;
-//! - [`worker`]: claims jobs and runs them, in a node or in a program of your own;
-//! - [`wire`], [`etcd`]: the generated messages of `proto/`, the only contract between processes; [`ids`], [`states`]: their numbers as types;
-//! - [`mod@operations`]: each operation on jobs with its roles and groups; [`groups`]: which Raft group has a queue or a job;
-//! - [`cluster`]: the cluster file; [`identity`], [`certificate`]: who a caller is, and the files that prove it;
-//! - [`describe`], [`job_events`], [`faults`], [`summary`]: messages as text; [`plain`] makes text safe to print.
+//! - [`client`]: [`client::Client`] manages jobs and members. [`client::Keys`] and [`client::Lock`] use the key-value
+//!   store.
+//! - [`query`] selects jobs for lists, counts and bulk actions.
+//! - [`worker`] claims jobs and runs them, in a node or in your own program.
+//! - [`wire`] and [`etcd`] hold the messages generated from `proto/`, the only contract between processes. [`ids`] and
+//!   [`states`] give types to the numbers in those messages.
+//! - [`mod@operations`] lists the job operations with their roles and groups. [`groups`] maps queues and jobs to Raft
+//!   groups.
+//! - [`cluster`] reads the cluster file. [`identity`] and [`certificate`] identify and authenticate callers.
+//! - [`describe`], [`job_events`], [`faults`] and [`summary`] format messages as text. [`plain`] makes text safe to
+//!   print.
 
 #[doc(hidden)]
 pub mod audit;
@@ -50,7 +54,7 @@ pub mod worker;
 
 pub use raftdeck_types::query;
 
-/// Compiles the programs of the guide.
+/// Compiles the examples in the Rust guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guides/rust.md")]
 struct Guide;

@@ -1,11 +1,11 @@
-//! Moments as people write them, and in unix milliseconds.
+//! Converts between human-readable timestamps and unix milliseconds.
 
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 /// Parses RFC 3339 (`2026-01-31T12:00:00Z`, `..T12:00:00.5+02:00`), `2026-01-31 12:00:00 UTC`, or unix milliseconds.
 ///
 /// # Errors
-/// Says what was expected.
+/// The text is not a timestamp. The error gives examples.
 pub fn parse(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
@@ -22,7 +22,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     })
 }
 
-/// Writes the offsets `+02` and `+0200` of ISO 8601 as `+02:00`.
+/// Rewrites the ISO 8601 offsets `+02` and `+0200` as `+02:00`.
 fn with_full_offset(text: &str) -> String {
     let (time, digits) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_digit()).len());
     let is_offset = time.contains(':') && time.ends_with(['+', '-']);
@@ -44,7 +44,7 @@ fn plausible(ms: u64) -> Result<u64, String> {
     }
 }
 
-/// `2026-01-31T12:00:00Z`, without the milliseconds. A moment after the year 9999 stays a number.
+/// Formats a time as `2026-01-31T12:00:00Z`, dropping the milliseconds. A time after the year 9999 stays a number.
 #[must_use]
 pub fn rfc3339(at_ms: u64) -> String {
     let moment = i64::try_from(at_ms / 1000).ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());

@@ -1,6 +1,6 @@
 //! Rewords the errors of the TOML and JSON parsers for the person who wrote the text.
 
-/// Describes a mistake in a TOML text in one line.
+/// Describes a TOML error in one line.
 #[must_use]
 pub fn of_toml(text: &str, error: &toml::de::Error) -> String {
     let line = error.span().and_then(|span| {
@@ -11,7 +11,7 @@ pub fn of_toml(text: &str, error: &toml::de::Error) -> String {
         .unwrap_or_else(|| without_rust_types(&error.message().trim().replace('\n', ", "), "a table"))
 }
 
-/// Explains a JSON body that begins with a comment or a code fence, as one that was copied from a web page may.
+/// Explains the error if a JSON body starts with a comment or code fence, as happens when copying from a web page.
 #[must_use]
 pub fn text_before_json(body: &[u8]) -> Option<String> {
     let start = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_start();
@@ -21,7 +21,7 @@ pub fn text_before_json(body: &[u8]) -> Option<String> {
     Some(format!("the body begins with {name} ({marker}), which JSON does not allow; expected a JSON object"))
 }
 
-/// Names a character outside of quotes and comments that looks like a space, or like nothing. Text from web pages has them.
+/// Reports an invisible or space-like character outside quotes and comments. Text copied from web pages often has them.
 #[must_use]
 pub fn invisible_character(line: &str) -> Option<String> {
     let mut quote = None;
@@ -55,7 +55,7 @@ fn name_if_invisible(character: char) -> Option<&'static str> {
     }
 }
 
-/// Replaces the Rust type that a message of serde expects. `map` is the format's word for named values, with its article.
+/// Replaces the Rust type in a serde error with plain words. `map` is the format's term for a map, such as "a table".
 #[must_use]
 pub fn without_rust_types(message: &str, map: &str) -> String {
     let Some((found, rest)) = message.rsplit_once(", expected ") else { return message.to_owned() };

@@ -1,8 +1,8 @@
 //! Makes text from jobs, workers and other nodes safe to print.
 //!
-//! An escape sequence in an error, a label or a name could control the operator's terminal, and a character that changes
-//! the writing direction could change the meaning of the rest of the line. Accents, joiners and whatever else a script needs
-//! stay.
+//! An escape sequence in an error, label or name could take control of the operator's terminal, and a bidirectional
+//! control character could change the meaning of the rest of the line. Accents, joiners and other characters that
+//! writing systems need are kept.
 
 /// Returns the text as one line, without characters that control a terminal.
 #[must_use]
@@ -28,15 +28,15 @@ pub fn without_colours(mut bytes: &[u8]) -> Vec<u8> {
     kept
 }
 
-/// Returns what follows the colour sequence at the start, if there is one.
+/// Skips a leading colour sequence, or returns `None` if there is none.
 fn after_colour(bytes: &[u8]) -> Option<&[u8]> {
     let parameters = bytes.strip_prefix(b"\x1b[")?;
     let length = parameters.iter().take_while(|byte| matches!(byte, b'0'..=b'9' | b';' | b':')).count();
     parameters[length..].strip_prefix(b"m")
 }
 
-/// Returns bytes as one line, with escapes for characters that control a terminal and for bytes that are not text. A
-/// backslash is not escaped: the result is for reading, not for parsing.
+/// Formats bytes as one line, escaping control characters and invalid UTF-8. Backslashes are not escaped, since the
+/// result is meant for reading and not for parsing.
 #[must_use]
 pub fn escaped(bytes: &[u8]) -> String {
     let mut line = String::new();
@@ -53,14 +53,14 @@ pub fn escaped(bytes: &[u8]) -> String {
     line
 }
 
-/// Whether a character controls a terminal or changes the writing direction.
+/// Returns true if a character controls the terminal or changes the writing direction.
 fn hostile(c: char) -> bool {
     let turns_text =
         matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     turns_text || c.is_control()
 }
 
-/// Returns a name that was not checked, for an error message: its beginning, with control characters escaped.
+/// Truncates and escapes an unvalidated name for use in an error message.
 #[must_use]
 pub fn shown(name: &str) -> String {
     escaped(&name.as_bytes()[..name.floor_char_boundary(raftdeck_types::limits::NAME_BYTES_MAX)])

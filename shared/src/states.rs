@@ -1,17 +1,17 @@
-//! Job states on the wire. They follow from the table of states in `raftdeck_types`.
+//! Job states on the wire, derived from the table of states in `raftdeck_types`.
 
 use raftdeck_types::JobState;
 
 use crate::wire::{HandlerFigures, QueueStatus};
 
-/// The state with this number; `None` if this release does not know it.
+/// Returns the state with this number, or `None` if it is unknown to this release.
 #[must_use]
 pub fn from_number(number: i32) -> Option<JobState> {
     JobState::from_number(u8::try_from(number).ok()?)
 }
 
 impl QueueStatus {
-    /// A queue with its number of jobs in each state.
+    /// Creates a queue's status. `count` gives the number of jobs in each state.
     #[must_use]
     pub fn new(name: String, paused: bool, count: impl Fn(JobState) -> u64) -> QueueStatus {
         QueueStatus {
@@ -29,7 +29,7 @@ impl QueueStatus {
         }
     }
 
-    /// The number of jobs in a state. Nodes of release 0.1 send no list but a field for each of the states that they know.
+    /// Returns the number of jobs in a state. Release 0.1 nodes send a separate field per state instead of the list.
     #[must_use]
     pub fn count(&self, state: JobState) -> u64 {
         let fields = [
@@ -45,13 +45,13 @@ impl QueueStatus {
         counts.get(state as usize).copied().unwrap_or_default()
     }
 
-    /// The number of jobs that wait for their first or their next attempt.
+    /// Returns the number of jobs waiting for their first or next attempt.
     #[must_use]
     pub fn waiting(&self) -> u64 {
         self.sum(|state| !state.is_final() && state != JobState::Running)
     }
 
-    /// The number of jobs in a final state.
+    /// Returns the number of jobs in a final state.
     #[must_use]
     pub fn ended(&self) -> u64 {
         self.sum(JobState::is_final)
@@ -63,7 +63,7 @@ impl QueueStatus {
 }
 
 impl HandlerFigures {
-    /// How many jobs were completed each second, with one digit after the point.
+    /// Returns the number of jobs completed per second, rounded to one decimal place.
     #[must_use]
     pub fn completed_per_s(&self, now_ms: u64) -> f64 {
         let span_ms = now_ms.saturating_sub(self.since_ms).max(1);

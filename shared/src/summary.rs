@@ -1,4 +1,4 @@
-//! Jobs counted by state, handler and the pattern of their error. Nodes count them in parts, which are added up here.
+//! Counts of jobs by state, handler and error pattern. Nodes return partial counts, which this module adds up.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -9,16 +9,16 @@ use crate::{
     wire::{JobGroup, JobSummary, JobTiming},
 };
 
-/// A summary keeps so many of its largest groups. The jobs of further ones are in the sum only.
+/// Maximum number of groups in a summary. Jobs in smaller groups only count towards the total.
 const GROUPS_MAX: usize = 1000;
 
 impl JobSummary {
-    /// Adds jobs. The example of a group is that of the jobs that were added first.
+    /// Adds a group of jobs. If a matching group exists, it keeps its example.
     pub fn add(&mut self, group: JobGroup) {
         self.append(JobSummary { jobs: group.jobs, groups: vec![group], ..JobSummary::default() });
     }
 
-    /// Adds the next part.
+    /// Adds the next partial summary.
     pub fn append(&mut self, next: JobSummary) {
         let incomplete = self.incomplete || next.incomplete;
         let as_of = if next.as_of.is_empty() { self.as_of.clone() } else { next.as_of.clone() };
@@ -28,12 +28,12 @@ impl JobSummary {
         *self = JobSummary { incomplete, as_of, ..tally.into_summary() };
     }
 
-    /// The largest group first.
+    /// Sorts the groups by size, largest first.
     pub fn sort(&mut self) {
         self.groups.sort_by_key(|group| Reverse(group.jobs));
     }
 
-    /// The number of jobs that are in none of its first `groups` groups.
+    /// Returns the number of jobs outside the first `groups` groups.
     #[must_use]
     pub fn jobs_beyond(&self, groups: usize) -> u64 {
         self.jobs.saturating_sub(self.groups.iter().take(groups).map(|group| group.jobs).sum())
@@ -45,7 +45,7 @@ impl JobTiming {
     #[must_use]
     pub fn of_job(state: JobState, run_at_ms: u64, expires_at_ms: Option<u64>, now_ms: u64) -> JobTiming {
         let mut timing = JobTiming { examined: 1, ..JobTiming::default() };
-        // A retryable job only waits for its backoff, which a retry is meant to skip.
+        // A retryable job counts as due: it is only waiting out its backoff, which a retry is meant to skip.
         let has_been_due =
             matches!(state, JobState::Available | JobState::Running | JobState::Retryable | JobState::Completed);
         if expires_at_ms.is_some_and(|expires_at_ms| expires_at_ms <= now_ms) {
@@ -65,7 +65,7 @@ impl JobTiming {
     }
 }
 
-/// A summary while it is counted.
+/// Accumulates a summary.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
@@ -74,14 +74,14 @@ pub struct Tally {
     timing: Option<JobTiming>,
     /// In the order in which they were first seen.
     groups: Vec<JobGroup>,
-    /// The place of each, by state, handler and pattern.
+    /// The index into `groups` for each state, handler and pattern.
     places: BTreeMap<(i32, String, String), usize>,
 }
 
 impl Tally {
     pub fn add_group(&mut self, mut group: JobGroup) {
         if group.pattern.is_empty() {
-            group.pattern = error_pattern(&group.error); // Nodes before release 0.4.0 send none.
+            group.pattern = error_pattern(&group.error); // Nodes before release 0.4.0 send no pattern.
         }
         self.jobs += group.jobs;
         let key = (group.state, group.handler.clone(), group.pattern.clone());

@@ -1,17 +1,17 @@
-//! Starts tasks as tokio does, but as trait objects: tokio compiles about 200 functions for each type of task.
+//! Spawns tokio tasks as trait objects. This saves build time, since tokio compiles about 200 functions per task type.
 
 use std::any::Any;
 
 use futures_util::future::BoxFuture;
 use tokio::task::{JoinError, JoinHandle};
 
-/// As [`tokio::spawn`].
+/// Like [`tokio::spawn`].
 pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     let work: BoxFuture<'static, T> = Box::pin(work);
     tokio::spawn(work)
 }
 
-/// As [`tokio::task::spawn_blocking`]: the work starts at once, and goes on if the returned future is dropped.
+/// Like [`tokio::task::spawn_blocking`]. The work starts immediately, and continues if the returned future is dropped.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T, JoinError>> + Send {

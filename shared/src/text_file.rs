@@ -1,4 +1,4 @@
-//! Reads text files as people's editors save them.
+//! Reads text files in the encodings that common editors produce.
 
 use std::{
     fs::File,
@@ -12,19 +12,19 @@ pub const TEXT_FILE_BYTES_MAX: u64 = 16 << 20;
 /// Reads UTF-8, or UTF-16 with a byte order mark, and removes that mark.
 ///
 /// # Errors
-/// The file cannot be read, is too large, or has another encoding. Then the error names the line.
+/// The file is unreadable, too large, or in another encoding. For invalid UTF-8, the error names the line.
 pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     decode(&read_bytes(path, TEXT_FILE_BYTES_MAX)?).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// As [`read`], for a file of settings or statements. A carriage return alone also ends a line there, and becomes a line feed.
+/// Like [`read`], but also converts lone carriage returns to line feeds. Meant for settings and scripts.
 #[doc(hidden)]
 pub fn read_source(path: impl AsRef<Path>) -> io::Result<String> {
     let text = read(path)?;
     Ok(Vec::from_iter(text.split("\r\n").map(|part| part.replace('\r', "\n"))).join("\r\n"))
 }
 
-/// Reads a file as it is.
+/// Reads a file without decoding it.
 ///
 /// # Errors
 /// The file cannot be read, or has more than `bytes_max` bytes.
@@ -39,7 +39,7 @@ pub fn read_bytes(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>>
     }
     let mut bytes = Vec::new();
     bytes.try_reserve_exact(size as usize)?;
-    // A pipe or a device does not tell its size.
+    // Pipes and devices do not report a size, so limit the read as well.
     if file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)? as u64 > bytes_max {
         return Err(too_large(format!("more than {bytes_max}")));
     }

@@ -1,8 +1,8 @@
-//! Both ends of a unary gRPC call, for the generated clients and servers.
+//! Type-erased unary gRPC calls, used by the generated clients and servers.
 //!
-//! Tonic is generic over the messages, so its framing and its bodies would be compiled again for each of a hundred calls. Here it
-//! sees only one pair of types: it receives bytes, and sends a trait object. A message is still encoded straight into tonic's
-//! buffer, when its body is polled.
+//! Tonic is generic over the message types, so its framing code would be compiled again for each of our hundred or so
+//! calls. Here it sees only one pair of types: it receives bytes and sends a trait object. Messages are still encoded
+//! directly into tonic's buffer when the body is polled.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -116,7 +116,8 @@ where
     grpc.unary(request, http::uri::PathAndQuery::from_static(path), UntypedCodec).await.map_err(correct_code)
 }
 
-/// Many callers decide by the code alone whether a call was done, so a failed connection must not keep the code of a refusal.
+/// Changes a connection failure that looks like a refusal to `Unavailable`. Many callers use only the code to decide
+/// whether a call may have been executed.
 fn correct_code(status: Status) -> Status {
     if !is_failure_of_connection(&status) {
         return status;
@@ -128,7 +129,7 @@ fn correct_code(status: Status) -> Status {
 
 type PendingReply = BoxFuture<'static, Reply<Box<dyn Outgoing>>>;
 
-/// One method of a service, whatever its messages are.
+/// A type-erased method of a service.
 pub(crate) struct Handler(Box<dyn Fn(Request<Bytes>) -> PendingReply + Send>);
 
 impl Handler {
@@ -152,7 +153,7 @@ impl Handler {
         }))
     }
 
-    /// Reads a request, and answers it. `grpc` has the size limits and the compression of the server.
+    /// Reads a request and answers it. `grpc` carries the server's size limits and compression settings.
     pub(crate) fn serve<B>(
         self,
         mut grpc: server::Grpc<UntypedCodec>,

@@ -6,9 +6,9 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 static WITH_COMMIT: OnceLock<String> = OnceLock::new();
 
-/// Records the commit that the program was built from, or nothing if `commit` is empty. The first call counts.
+/// Records the commit that the program was built from, unless `commit` is empty. Only the first commit is kept.
 ///
-/// Only `main` knows the commit: in a library, each commit would rebuild all crates above it.
+/// Only `main` knows the commit. If a library embedded it, every commit would rebuild all crates that depend on it.
 pub fn set_commit(commit: &str) {
     if !commit.is_empty() {
         WITH_COMMIT.get_or_init(|| format!("{VERSION} ({commit})"));

@@ -1,21 +1,21 @@
 //! The messages and services of `proto/`, package `raftdeck.v1`.
 //!
-//! The contract is the `.proto` files: read those. `cargo proto` generates this code from them.
-//! [`crate::ids`] gives the numbers of the wire their types.
+//! `cargo proto` generates this code. The `.proto` files are the contract, so read those instead. See [`crate::ids`]
+//! for typed versions of the ids.
 #![allow(missing_docs, unreachable_pub, rust_2018_idioms, clippy::all, clippy::pedantic)]
 
 use std::sync::LazyLock;
 
 include!("generated/raftdeck.v1.rs");
 
-/// A stream of observations carries a message at least this often: `still_here` if there is nothing else to send.
+/// The heartbeat interval of an observation stream. If there is nothing else to send, the node sends `still_here`.
 pub const STILL_HERE_EVERY: std::time::Duration = std::time::Duration::from_millis(400);
 
-/// The unit of disk space in settings and texts, in bytes.
+/// The number of bytes in a megabyte, as used in settings and messages.
 pub const MB: u64 = 1_000_000;
 
 impl NewJob {
-    /// Whether the job would be discarded without an attempt, if it were submitted at `now_ms`.
+    /// Returns true if the job, submitted at `now_ms`, would expire before it is due and so never run.
     #[must_use]
     pub fn expires_before_due(&self, now_ms: u64) -> bool {
         let wait_ms = self.run_at_ms.map_or(self.delay_ms, |run_at_ms| run_at_ms.saturating_sub(now_ms));
@@ -24,7 +24,7 @@ impl NewJob {
 }
 
 impl Submitted {
-    /// What is doubtful about the job, although it was accepted.
+    /// Returns a warning if the job was accepted but is probably a mistake.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         self.expires_before_due
@@ -33,7 +33,7 @@ impl Submitted {
 }
 
 impl ReloadReply {
-    /// Says in one line what a reload has done.
+    /// Summarises the reload in one line.
     #[must_use]
     pub fn summary(&self) -> String {
         let lists = [
@@ -53,7 +53,7 @@ impl ReloadReply {
 }
 
 impl Observation {
-    /// The role that the node changed to, if that is what it observed.
+    /// Returns the node's new role, if this observation is a role change.
     pub fn new_role(&self) -> Option<Role> {
         match &self.what {
             Some(observation::What::RoleChanged(changed)) => Some(changed.role()),
@@ -63,21 +63,21 @@ impl Observation {
 }
 
 impl Grant {
-    /// Its roles, from whichever field has them.
+    /// Returns the granted roles: `roles` if it is set, otherwise the single `role`.
     pub fn all_roles(&self) -> &[String] {
         if self.roles.is_empty() { std::slice::from_ref(&self.role) } else { &self.roles }
     }
 }
 
 impl Origin {
-    /// As [`Grant::all_roles`].
+    /// Returns the caller's roles. See [`Grant::all_roles`].
     pub fn all_roles(&self) -> &[String] {
         if self.roles.is_empty() { std::slice::from_ref(&self.role) } else { &self.roles }
     }
 }
 
 impl KeysSummary {
-    /// Removes all rows, and adds them to the numbers of those that are not listed.
+    /// Removes all rows, and adds them to the counts of unlisted rows.
     pub fn keep_only_counts(&mut self) {
         self.more_locks += self.locks.drain(..).len() as u64;
         self.more_keys += self.keys.drain(..).len() as u64;
@@ -91,13 +91,13 @@ impl DiskSpace {
         self.free_bytes < self.limit_bytes
     }
 
-    /// Whether so many bytes more leave the floor free, which is half of the limit.
+    /// Returns true if at least half of the limit would still be free after writing `bytes`.
     pub fn has_room_for(&self, bytes: u64) -> bool {
         self.free_bytes >= bytes.saturating_add(self.limit_bytes / 2)
     }
 }
 
-/// Such as `120 MB free, the limit is 1000 MB`.
+/// Formats as `120 MB free, the limit is 1000 MB`.
 impl std::fmt::Display for DiskSpace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (free_mb, limit_mb) = (self.free_bytes / MB, self.limit_bytes / MB);
@@ -105,7 +105,7 @@ impl std::fmt::Display for DiskSpace {
     }
 }
 
-/// Modules for `#[serde(with)]` in the generated code: in JSON, an enum is the name of its value and not its number.
+/// Defines `#[serde(with)]` modules for the generated code, so that JSON shows enums by name instead of by number.
 macro_rules! by_name {
     ($($module:ident: $enum:ident),*) => {$(
         pub(crate) mod $module {
@@ -137,7 +137,7 @@ by_name!(
 
 /// The encoded descriptor set of `proto/`, for gRPC reflection.
 pub static DESCRIPTORS: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    // Checked in as one string for each message, so that changes to two messages merge.
+    // The descriptors are checked in as one string per message, so that changes to different messages merge cleanly.
     let files: &[&[&[u8]]] = &include!("generated/descriptors.rs");
     let mut set = Vec::new();
     for file in files {

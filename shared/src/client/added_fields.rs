@@ -1,13 +1,15 @@
-//! Refuses a request with a field that its node would drop.
+//! Refuses to send a request to a node that is too old to understand one of its fields.
 //!
-//! A node ignores a field that its release does not have, and reports success. It cannot be taught otherwise, so whoever sends such
-//! a field, a client or a node that forwards, first asks for the release. A leader that knows the field checks its members itself.
+//! A node ignores unknown fields and reports success, and we cannot change nodes that are already released. So before a
+//! client or a forwarding node sends a newer field, it asks for the receiver's release. A leader that knows the field
+//! checks the other members itself.
 //!
-//! These fields pass, because an older node does no harm without them:
-//! - `allow_unknown_handler`, and `force` of a retry or a removal, lift checks that it does not make;
-//! - `round_robin` only changes the order of jobs, and `retry_of` the statistics;
-//! - `etcd` and `http` of a new member are only advertised;
-//! - the reply shows whether `query`, `wait_ms`, and `retry` of `RetryDependents` had an effect, and the client acts on that.
+//! These fields are not checked, because an older node can safely ignore them:
+//! - `allow_unknown_handler`, and `force` in a retry or a removal, disable checks that the older node does not make.
+//! - `round_robin` only affects the order of jobs, and `retry_of` only affects statistics.
+//! - `etcd` and `http` of a new member are only advertised.
+//! - For `query`, `wait_ms`, and `retry` in `RetryDependents`, the client can tell from the reply whether they took
+//!   effect.
 
 use std::{fmt, sync::Arc};
 
@@ -28,21 +30,21 @@ use crate::{
     wire::{self, NodeStatus, call, change_user_request},
 };
 
-/// The major and the minor version.
+/// A release, as major and minor version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Release(u32, u32);
 
 impl Release {
-    /// Stands for a node that does not tell its release. Its requests pass.
+    /// Used for a node that does not report its release. All requests to such a node are allowed.
     const UNTOLD: Release = Release(u32::MAX, 0);
 
-    /// Earlier ones refuse every forwarded call.
+    /// Earlier releases refuse all forwarded calls.
     const FIRST_WITH_FORWARDING: Release = Release(0, 3);
 
     fn of(node: &NodeStatus) -> Release {
         let mut numbers = node.version.split('.').map(str::parse::<u32>);
         match (numbers.next(), numbers.next()) {
-            // Release 0.2.0 calls itself 0.1.0, but is the first to report its disk.
+            // Release 0.2.0 reports its version as 0.1.0. We recognise it because it also reports disk space.
             (Some(Ok(0)), Some(Ok(1))) if node.disk_space.is_some() => Release(0, 2),
             (Some(Ok(major)), Some(Ok(minor))) => Release(major, minor),
             _ => Release::UNTOLD,
@@ -56,14 +58,14 @@ impl fmt::Display for Release {
     }
 }
 
-/// A field that a request uses, and that is newer than the request itself.
+/// A field that is set in a request, and was added in a later release than the request type.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AddedField {
     name: &'static str,
     since: Release,
 }
 
-/// Returns the first of the fields of a release that is set.
+/// Returns the first of `fields` that is set. All of them were added in release `since`.
 fn first_set(since: Release, fields: &[(&'static str, bool)]) -> Option<AddedField> {
     let (name, _) = fields.iter().find(|(_, is_set)| *is_set)?;
     Some(AddedField { name, since })
@@ -105,7 +107,7 @@ impl AddedField {
         first_set(Release(0, 2), &options)
     }
 
-    /// A list stores nothing, but its caller may act on jobs that a dropped filter would have left out.
+    /// A list changes nothing, but if the node ignored a filter, the caller might go on to act on the wrong jobs.
     pub(super) fn of_list(list: &wire::ListRequest) -> Option<AddedField> {
         let filters = [
             ("words", !list.words.is_empty()),
@@ -137,26 +139,26 @@ impl AddedField {
     }
 }
 
-/// Checks an operation against the status of a node. It is for the command line, and no stable interface.
+/// Checks that a node understands all fields of an operation. Used by the command line; not a stable API.
 ///
 /// # Errors
-/// The node would drop a field.
+/// The node would ignore a field.
 #[doc(hidden)]
 pub fn check_fields(request: &call::Request, node: &NodeStatus) -> Result<(), ClientError> {
     let Some(field) = AddedField::of_call(request) else { return Ok(()) };
     field.check(node).map_err(|status| ClientError::refused(&status))
 }
 
-/// Whether a request was held back because of a field.
+/// Returns true if the request was not sent because the node is too old for one of its fields.
 pub(super) fn is_refusal(status: &Status) -> bool {
     status.code() == Code::Unimplemented && status.metadata().contains_key(INVALID_HEADER)
 }
 
-/// The release of one node. A node is never downgraded, so it is asked again only while it is too old for a request.
+/// Caches a node's release. Nodes are never downgraded, so we only ask again if the cached release is too old.
 #[derive(Clone, Debug)]
 pub(super) struct NodeRelease {
     channel: Channel,
-    /// The lock is held during the question, so that concurrent calls ask once.
+    /// The lock is held while we ask the node, so that concurrent calls share one status request.
     known: Arc<Mutex<Release>>,
 }
 
@@ -165,13 +167,13 @@ impl NodeRelease {
         NodeRelease { channel, known: Arc::default() }
     }
 
-    /// Fails unless a request to `group` with this field may be sent to the node.
+    /// Fails if a request to `group` with this field must not be sent to the node.
     pub(super) async fn admit(&self, field: Option<AddedField>, group: GroupId) -> Result<(), Status> {
         let Some(field) = field else { return Ok(()) };
         self.check(field, group).await
     }
 
-    /// It is boxed, because a status would enlarge the future of every call.
+    /// The future is boxed, because holding a `NodeStatus` would enlarge the future of every call.
     fn check(&self, field: AddedField, group: GroupId) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async move {
             let mut known = self.known.lock().await;
@@ -181,7 +183,7 @@ impl NodeRelease {
             let node = self.status(group).await?;
             *known = Release::of(&node);
             match field.check(&node) {
-                // A follower would only redirect the request, and its leader may be upgraded already.
+                // A follower would only redirect the request, and its leader may already have been upgraded.
                 Err(refusal) if group != NO_GROUP && node.role() != wire::Role::Leader => {
                     Err(redirect(&node, &refusal))
                 }
@@ -195,11 +197,11 @@ impl NodeRelease {
         request.metadata_mut().insert(GROUP_HEADER, group.max(GroupId::FIRST).0.into());
         match admin(self.channel.clone()).status(request).await {
             Ok(reply) => Ok(reply.into_inner()),
-            // A proxy may pass on only the service for jobs.
+            // A proxy may expose only the jobs service.
             Err(status) if status.code() == Code::Unimplemented || is_refusal_of_proxy(&status) => {
                 Ok(NodeStatus::default())
             }
-            // Whatever became of the question, the request itself was not sent.
+            // Only the status request has an unknown outcome. The caller's request was never sent.
             Err(status) if is_undecided(&status) => Err(Status::failed_precondition(describe(&status))),
             Err(status) => Err(status),
         }

@@ -1,4 +1,5 @@
-//! One attempt at the node that the client guesses. It searches while that node is slow, and records the outcome in the guess.
+//! A single attempt at the presumed leader. Starts a leader search if that node is slow, and updates the client's guess
+//! with the outcome.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +14,7 @@ use super::{
     search,
 };
 
-/// How often an attempt looks at the result of a search.
+/// How often an attempt checks whether the search has found another leader.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 pub(super) struct Attempt {
@@ -21,9 +22,9 @@ pub(super) struct Attempt {
     pub(super) address: Arc<str>,
     pub(super) started: Instant,
     pub(super) limit: Duration,
-    /// The time for which the request asks the node to wait.
+    /// How long the request asks the node to wait, as in a long poll.
     pub(super) wait: Duration,
-    /// The attempt fails once its node is silent and another one leads.
+    /// Whether to abandon the attempt if its node is silent and another node is found to be the leader.
     pub(super) may_leave: bool,
     pub(super) has_left: bool,
 }
@@ -41,7 +42,7 @@ impl Attempt {
         }
     }
 
-    /// Waits for the reply of the node.
+    /// Waits for the node's reply.
     pub(super) async fn reply<T>(
         &mut self,
         mut reply: impl Future<Output = Result<T, Status>> + Unpin,
@@ -53,8 +54,8 @@ impl Attempt {
         }
     }
 
-    /// Waits for any answer to the question who leads. This precedes a request that cannot be repeated at another node, because the
-    /// system accepts connections and bytes also for a suspended process.
+    /// Checks that the node responds, by asking it who the leader is. We do this before a request that cannot be
+    /// retried elsewhere, because the kernel accepts connections and data even for a suspended process.
     pub(super) async fn ask_who_leads(&mut self, channel: Channel) -> Result<(), Status> {
         let routes = self.routes.clone();
         self.may_leave = true;
@@ -63,7 +64,7 @@ impl Attempt {
         Ok(())
     }
 
-    /// Returns the time until the next check, unless the attempt is over.
+    /// Returns the time until the next check, or an error if the attempt has timed out or is abandoned.
     fn check(&mut self) -> Result<Duration, Status> {
         let now = Instant::now();
         let left = self.limit.saturating_sub(now - self.started);
@@ -76,6 +77,7 @@ impl Attempt {
         let mut known = self.routes.lock();
         let is_silent = known.answered_question_at.get(&self.address).is_none_or(|at| *at <= self.started);
         let guess = known.guess(self.routes.group);
+        // The search has confirmed another leader, so there is nothing left to search for.
         if guess.is_confirmed() && guess.address != self.address {
             if self.may_leave && is_silent {
                 self.has_left = true;
@@ -83,7 +85,7 @@ impl Attempt {
             }
             return Ok(left);
         }
-        // A request may ask the node to wait, but that does not excuse a node that has not replied yet.
+        // Allow for a long poll's wait, but only if the node has already been confirmed as the leader.
         let due_at = if guess.is_confirmed() { now.max(self.started + self.wait) } else { now };
         let slow_at = guess.await_reply(due_at);
         if now < slow_at && !guess.is_searching(now) {
@@ -96,7 +98,7 @@ impl Attempt {
         Ok(left.min(CHECK_EVERY))
     }
 
-    /// Records that the node has decided the request.
+    /// Records that the node has executed or refused the request.
     pub(super) fn record_reply(&self) {
         let now = Instant::now();
         let mut known = self.routes.lock();
@@ -111,7 +113,7 @@ impl Attempt {
         known.last_confirmed = Some(Arc::clone(&self.address));
     }
 
-    /// Records that the node is not the leader. Returns true if it has named another one, which can be asked at once.
+    /// Records that the node is not the leader. Returns true if it named another node, which we can try immediately.
     pub(super) fn record_redirect(&self, status: &Status) -> bool {
         self.routes.learn_members(status);
         let Some(leader) = header(status, LEADER_HEADER).filter(|leader| **leader != *self.address) else {
@@ -122,7 +124,7 @@ impl Attempt {
         true
     }
 
-    /// Records that the node has not decided the request.
+    /// Records that the node has neither executed nor refused the request, as far as we know.
     pub(super) fn record_failure(&self, status: &Status) {
         let was_guess = self.routes.guessed() == self.address;
         self.routes.leave(&self.address);

@@ -1,4 +1,4 @@
-//! Bulk actions: one request, which a node works off.
+//! Bulk actions. The client sends a single request, and a node applies the action to every matching job.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     wire::{BulkReply, BulkRequest, bulk_actions_client::BulkActionsClient},
 };
 
-/// What can be done to all jobs that match a query.
+/// An action to apply to all jobs that match a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum BulkAction {
@@ -44,14 +44,14 @@ pub enum BulkError {
 }
 
 impl BulkAction {
-    /// The request for this action on the jobs that match a query.
+    /// Builds the request that applies this action to the jobs matching `query`.
     #[must_use]
     pub fn on(self, query: &Query) -> BulkRequest {
         BulkRequest { action: self.to_string(), query: query.to_string(), ..BulkRequest::default() }
     }
 
-    /// The jobs that this action takes for a query. If the query names no state, these are the discarded ones for a retry, and
-    /// otherwise all to which the action applies.
+    /// Returns the query for the jobs that this action will affect. If `query` names no state, a retry defaults to
+    /// discarded jobs, and any other action defaults to all states that it applies to.
     ///
     /// # Errors
     /// The query is empty, or names a state to which the action does not apply.
@@ -69,10 +69,11 @@ impl BulkAction {
         }
     }
 
-    /// Narrows a query to all those of its jobs to which this action applies. Unlike [`BulkAction::selection`], it assumes no state.
+    /// Restricts a query to the states that this action applies to. Unlike [`BulkAction::selection`], a retry does not
+    /// default to discarded jobs.
     ///
     /// # Errors
-    /// The query is empty, or the action applies to none of its states.
+    /// The query is empty, or the action applies to none of the query's states.
     #[doc(hidden)]
     pub fn among(self, query: Query) -> Result<Query, BulkError> {
         if query.is_empty() {
@@ -82,14 +83,14 @@ impl BulkAction {
         let mut states = self.states();
         states.retain(|state| chosen.contains(state));
         match chosen.first() {
-            // Its conditions contradict each other, and must go on doing so.
+            // The query's conditions contradict each other. Leave it alone, so that it still matches nothing.
             None => Ok(query),
             Some(&state) if states.is_empty() => Err(BulkError::WrongState { action: self, state }),
             Some(_) => Ok(Query::default().in_states(&states).and(query.in_any_state())),
         }
     }
 
-    /// Such as `cancelled`.
+    /// Returns the action's past participle, such as `cancelled`.
     #[must_use]
     pub fn participle(self) -> &'static str {
         match self {
@@ -102,7 +103,7 @@ impl BulkAction {
         }
     }
 
-    /// The states of the jobs to which it applies.
+    /// Returns the job states that the action applies to.
     #[doc(hidden)]
     #[must_use]
     pub fn states(self) -> Vec<JobState> {
@@ -148,13 +149,13 @@ impl FromStr for BulkAction {
 }
 
 impl Client {
-    /// Acts on the jobs that match a query, in all groups; [`BulkAction::on`] makes the request.
+    /// Applies an action to the matching jobs in all groups. Build the request with [`BulkAction::on`].
     ///
-    /// `progress` gets the counts so far several times a second. `timeout` limits how long the node may be silent, not how long the
-    /// action takes. To drop the future stops the action.
+    /// `progress` receives the running counts several times a second. `timeout` limits how long the node may be silent,
+    /// not how long the action takes. Dropping the future stops the action.
     ///
     /// # Errors
-    /// After [`ClientError::Unknown`], a part may be done, and the request can be repeated.
+    /// After [`ClientError::Unknown`], the action may be partly done. It is safe to repeat the request.
     pub async fn bulk(
         &self,
         request: BulkRequest,
@@ -168,7 +169,7 @@ impl Client {
         self.follow_action(begin, timeout, progress).await
     }
 
-    /// Begins an action on any node, and reads its replies until the last one.
+    /// Starts an action on any node, and reads the stream of replies to its end.
     pub(super) async fn follow_action<Begun: Future<Output = Result<Response<Streaming<BulkReply>>, Status>>>(
         &self,
         begin: impl Fn(BulkActionsClient<Channel>) -> Begun,
@@ -198,10 +199,10 @@ impl Client {
                 Ok(Err(status)) => status,
                 Ok(Ok(None)) | Err(_) => Status::unknown("the node has fallen silent"),
             };
-            // The gate of a node ends the stream of a user whose rights change, wherever the action is.
+            // A node cuts off the stream when the user's permissions change, even in the middle of the action.
             let is_cut_off = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
             return Err(if done > 0 || is_cut_off || is_undecided(&status) {
-                // A broken connection has a source. The errors of a node have the count already.
+                // Add the count if the connection broke (the status has a source). A node's own errors include it.
                 let count = if std::error::Error::source(&status).is_some() || is_silent {
                     format!("stopped after at least {done} jobs: ")
                 } else {

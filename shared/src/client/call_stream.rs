@@ -1,8 +1,8 @@
-//! The stream of calls to one node, shared by all callers of a client.
+//! Multiplexes all of a client's calls to one node over a single gRPC stream.
 //!
-//! The first call opens the stream, also after it broke. Calls that arrive while a frame is being sent go into the next
-//! frame, so frames grow with the load and no call waits for others. A caller that stops waiting cancels only a forwarded claim or read;
-//! the answer to any other call is ignored when it comes.
+//! The first call opens the stream, or reopens it after a failure. Calls that arrive while a frame is being sent are
+//! batched into the next frame, so batches grow with the load and no call waits for a batch to fill. If a caller stops
+//! waiting, we cancel its call only if it is a forwarded claim or read. Otherwise we ignore the answer.
 
 use std::{collections::HashMap, error::Error as _, sync::Arc, time::Duration};
 
@@ -23,34 +23,34 @@ use crate::{
     wire::{self, Origin, answer::Outcome, call, groups_client::GroupsClient},
 };
 
-/// Most calls in one frame.
+/// Maximum number of calls in a frame.
 const FRAME_CALLS_MAX: usize = 256;
 
-/// Bytes after which a frame is full. With one more call of the largest size, it still fits a message.
+/// A frame is full at this size. Even after adding one more call of the maximum size, it still fits in a message.
 const FRAME_FULL_BYTES: usize = 1 << 20;
 
-/// Most calls without an answer. With one more, the node would read no frame, and so no cancellation.
+/// Maximum number of calls in flight. At `CALLS_MAX` the node would stop reading frames, including cancellations.
 const PENDING_MAX: usize = CALLS_MAX - 1;
 
-/// Most frames that wait for the connection.
+/// Maximum number of frames queued for the connection.
 const FRAMES_WAITING_MAX: usize = 2;
 
-/// A node ends a stream that has carried no call for so long. An open stream keeps a connection slot of its peer.
+/// A forwarding node closes a stream that has been idle this long, because it occupies a connection slot at the peer.
 const FORWARDED_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A call, and where its outcome goes.
+/// A queued call, with the channel for its outcome.
 struct Asked {
     group: GroupId,
     content: Content,
     answer: oneshot::Sender<Result<Outcome, Status>>,
 }
 
-/// What a call asks for.
+/// The request in a call.
 pub(super) enum Content {
     Own(call::Request),
-    /// An operation that a node passes on for this caller.
+    /// An operation that a node forwards on behalf of the given caller.
     Forwarded(call::Request, Box<Origin>),
-    /// A read that a node passes on.
+    /// A read that a node forwards.
     Read(wire::ForwardRequest),
 }
 
@@ -68,11 +68,11 @@ impl Content {
     }
 }
 
-/// Whose calls a stream carries.
+/// Whether a stream carries the client's own calls or forwarded calls.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Whose {
     Own,
-    /// Those of the callers of a node.
+    /// Calls that a node forwards for its callers.
     Forwarded,
 }
 
@@ -80,11 +80,11 @@ pub(super) enum Whose {
 #[derive(Clone, Debug)]
 pub(super) struct CallStream {
     asked: mpsc::Sender<Asked>,
-    /// Notified when the caller of a cancellable call has gone.
+    /// Notified when the caller of a cancellable call stops waiting.
     gone: Arc<Notify>,
 }
 
-/// Waits for an outcome. If it is dropped before that, it notifies `gone`.
+/// A caller's wait for an outcome. Notifies `gone` if dropped before the outcome arrives.
 struct Awaited<'a> {
     answered: oneshot::Receiver<Result<Outcome, Status>>,
     gone: Option<&'a Notify>,
@@ -115,7 +115,7 @@ impl CallStream {
         }
     }
 
-    /// Fails only if the node has not answered.
+    /// Like `call`, but fails only if the node did not answer. A failure reported by the node is an `Outcome`.
     pub(super) async fn send(&self, group: GroupId, content: Content) -> Result<Outcome, Status> {
         let (answer, answered) = oneshot::channel();
         let mut awaited = Awaited { answered, gone: content.is_cancellable().then_some(&self.gone) };
@@ -125,7 +125,7 @@ impl CallStream {
     }
 }
 
-/// The callers that wait for an answer, by the number of their call.
+/// The callers waiting for an answer, by call number.
 #[derive(Default)]
 struct Pending {
     last: u64,
@@ -143,7 +143,7 @@ impl Pending {
                 Some(request)
             }
             Content::Read(read) => {
-                frame.origins.push(Origin::default()); // The read names its caller.
+                frame.origins.push(Origin::default()); // A placeholder: the read carries its own origin.
                 frame.reads.push(wire::ForwardRequest { call: self.last, ..read });
                 None
             }
@@ -162,7 +162,7 @@ impl Pending {
         self.callers.len() < PENDING_MAX
     }
 
-    /// The frame that cancels the calls whose callers have gone. They keep their places until the node answers.
+    /// Builds a frame that cancels the calls whose callers have gone. They stay pending until the node answers.
     fn cancel(&self) -> wire::ForwardFrame {
         let gone = self.callers.iter().filter(|(_, caller)| caller.is_closed());
         wire::ForwardFrame { cancelled: gone.map(|(number, _)| *number).collect(), ..Default::default() }
@@ -176,7 +176,7 @@ impl Pending {
     }
 }
 
-/// Keeps a stream open while there are calls, until the client is dropped.
+/// Opens a stream whenever there are calls to send, until the client is dropped.
 async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>, gone: Arc<Notify>) {
     while let Some(first) = waiting.recv().await {
         if first.answer.is_closed() {
@@ -188,14 +188,15 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
         let (channel, outgoing) = (channel.clone(), ReceiverStream::new(outgoing));
         let opened = match whose {
             Whose::Own => {
-                // Before the stream is opened: a node may accept it only when it has read the first frame.
+                // Queue the frame first, because a node may not accept the stream until it has read a frame.
                 let _ = frames.try_send(frame);
                 jobs(channel)
                     .calls(outgoing.map(|frame| wire::CallFrame { calls: frame.calls, refused: Vec::new() }))
                     .await
             }
-            // These calls may have no session, and the connection may be one that a stopping node is closing. So they wait until
-            // the stream is open, and a failure before that has done nothing.
+            // Forwarded calls may have no session, so they cannot always be retried, and a stopping node may be closing
+            // this connection. Hold them back until the stream is open, so that an earlier failure is known to have
+            // done nothing.
             Whose::Forwarded => {
                 let _ = frames.try_send(wire::ForwardFrame::default());
                 match GroupsClient::new(channel)
@@ -222,7 +223,7 @@ async fn run(channel: Channel, whose: Whose, mut waiting: mpsc::Receiver<Asked>,
     }
 }
 
-/// Sends calls and receives answers until the stream breaks. Returns why it did.
+/// Sends calls and receives answers until the stream ends. Returns the reason.
 async fn exchange(
     whose: Whose,
     pending: &mut Pending,
@@ -243,7 +244,7 @@ async fn exchange(
                 Ok(Some(frame)) if frame.answers.is_empty() => is_stopping = true,
                 Ok(Some(frame)) => pending.answered(frame),
                 Ok(None) => return Status::unavailable("the node closed the stream of calls"),
-                // A status with a source was made by the transport, not by the node.
+                // A status with a source comes from the transport, not from the node.
                 Err(status) if status.source().is_some() => return Status::unavailable("the connection was lost"),
                 Err(status) => return Status::unavailable(format!("the stream of calls broke: {}", status.message())),
             },
@@ -252,8 +253,8 @@ async fn exchange(
                 must_cancel = false;
                 permit.send(pending.cancel());
             }
-            // A frame is gathered only when the connection can take it: until then, further calls join it. No arm may wait, because a
-            // node reads no calls while its answers are not read.
+            // Build a frame only once the connection can take it, so that more calls can join the batch. No arm may
+            // block, because a node stops reading calls while we are not reading its answers.
             next = async { Some((frames.reserve().await.ok()?, waiting.recv().await?)) }, if takes_calls => match next {
                 Some((_, first)) if first.answer.is_closed() => {}
                 Some((_, first)) if is_stopping => drop(first.answer.send(Err(stopping()))),
@@ -270,12 +271,12 @@ async fn exchange(
     stopping()
 }
 
-/// Says that the call was not sent, and that another node may take it.
+/// Returns a status meaning that the call was not sent and can be retried at another node.
 fn stopping() -> Status {
     Status::failed_precondition("the node is stopping")
 }
 
-/// Puts the first call and those that wait behind it into a frame.
+/// Builds a frame from `first` and the calls queued behind it.
 fn batch(first: Asked, waiting: &mut mpsc::Receiver<Asked>, pending: &mut Pending) -> wire::ForwardFrame {
     let mut bytes = first.content.bytes();
     let mut frame = wire::ForwardFrame::default();

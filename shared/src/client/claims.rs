@@ -1,4 +1,4 @@
-//! Claims, and the wait for jobs without a claim.
+//! Claims jobs, or waits for jobs without claiming them.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::{
 };
 
 impl Client {
-    /// Leases jobs of one group to a worker. Waits up to `wait_ms` of the request until there is one.
+    /// Leases jobs from one group to a worker. If there are none, waits for up to the request's `wait_ms`.
     ///
-    /// If no reply comes, there is time for a second attempt. It gets the jobs that the first one leased: no other worker
-    /// gets them until their leases end.
+    /// The timeout leaves room for a second attempt if the reply is lost. That attempt receives the jobs that the first
+    /// attempt leased, which would otherwise be stuck until their leases expire.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -33,8 +33,8 @@ impl Client {
         Box::pin(self.claim_by(&request, Deadline::after(2 * attempt_max))).await
     }
 
-    /// As [`Client::claim`] in one group, but waits no longer once `stop` is true. To drop a claim instead would leave the jobs that it
-    /// has just leased to the end of their leases, which costs each an attempt.
+    /// Like [`Client::claim`] for a single group, but stops waiting once `stop` is true. Simply dropping a claim could
+    /// strand freshly leased jobs until their leases expire, which would cost each job an attempt.
     pub(crate) async fn claim_until(
         &self,
         request: ClaimRequest,
@@ -51,17 +51,18 @@ impl Client {
                 let reply = tokio::select! {
                     biased;
                     reply = self.send(route.clone(), request.clone(), session) => reply,
-                    // The same call with a shorter wait takes the place of the first.
+                    // Resend the same session call with a minimal wait, which replaces the pending claim.
                     () = stopped(), if request.wait_ms > 1 => {
                         self.send(route, ClaimRequest { wait_ms: 1, ..request.clone() }, session).await
                     }
                 };
-                // After an attempt with an unknown outcome, only a reply shows whether it has leased jobs.
+                // Once an attempt has an unknown outcome, only a reply can tell us whether it leased jobs.
                 let is_decided = |status: &Status| !is_undecided(status);
                 is_sent.send_replace(was_sent || !reply.as_ref().is_err_and(is_decided));
                 reply
             }
         };
+        // After a stop, we can return without a reply as soon as no attempt can have leased jobs.
         let can_end = async {
             stopped().await;
             drop(is_sent.subscribe().wait_for(|is| !is).await);
@@ -80,7 +81,7 @@ impl Client {
         reply_to::<ClaimRequest>(client.call_with(claim.clone().into_call(), deadline.left(), attempt_max).await?)
     }
 
-    /// Waits until a claim would get a job in a state after `after_index`. Returns false if its wait ends first.
+    /// Waits until a job can be claimed, as of a log index after `after_index`. Returns false if the wait expires.
     pub(crate) async fn await_jobs(
         &self,
         claim: ClaimRequest,

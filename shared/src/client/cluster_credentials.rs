@@ -1,12 +1,12 @@
-//! Ties a client to one cluster. Addresses alone do not: another cluster may use the same ports or hosts later.
+//! Binds a client to one cluster. Addresses are not enough, since another cluster may later reuse the hosts or ports.
 
 use std::{sync::Arc, time::Duration};
 
 use super::{Channel, Client, ClientError, Credentials, Dial, Keys, NotConnected, connection::Connector};
 
-/// Credentials, and the id of the cluster if it is known.
+/// Credentials together with the cluster's id, if known.
 ///
-/// Every call names that id, and a node of another cluster refuses it. A client treats such a node like one that is down.
+/// Every call carries the id, and nodes of other clusters refuse the call. The client treats such nodes as down.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterCredentials {
     pub(super) credentials: Credentials,
@@ -14,14 +14,14 @@ pub struct ClusterCredentials {
 }
 
 impl Credentials {
-    /// Uses these credentials only with the cluster that has this `cluster_id` in its file.
+    /// Restricts these credentials to the cluster with this `cluster_id` in its cluster file.
     #[must_use]
     pub fn for_cluster(self, cluster_id: &str) -> ClusterCredentials {
         ClusterCredentials { credentials: self, cluster_id: Some(cluster_id.into()) }
     }
 }
 
-/// For whichever cluster answers.
+/// The result accepts whichever cluster answers.
 impl From<Credentials> for ClusterCredentials {
     fn from(credentials: Credentials) -> ClusterCredentials {
         ClusterCredentials { credentials, cluster_id: None }
@@ -34,7 +34,7 @@ impl ClusterCredentials {
         self.cluster_id.as_deref()
     }
 
-    /// The credentials without the id.
+    /// Returns the credentials without the cluster id.
     #[must_use]
     pub fn unbound(&self) -> &Credentials {
         &self.credentials
@@ -45,7 +45,7 @@ impl ClusterCredentials {
         !matches!(self.credentials, Credentials::None)
     }
 
-    /// As [`Client::with_credentials`].
+    /// Creates a client for this cluster. See [`Client::with_credentials`].
     ///
     /// # Errors
     /// The list is empty.
@@ -53,7 +53,7 @@ impl ClusterCredentials {
         Client::of_cluster(self.clone(), addresses.into_iter().collect())
     }
 
-    /// As [`Keys::new`].
+    /// Creates a key-value client for this cluster. See [`Keys::new`].
     ///
     /// # Errors
     /// The list is empty, an address is malformed, or the certificate cannot be used.
@@ -61,7 +61,7 @@ impl ClusterCredentials {
         Keys::of_cluster(self, addresses)
     }
 
-    /// As [`Credentials::channel`].
+    /// Creates a channel that connects on first use. See [`Credentials::channel`].
     ///
     /// # Errors
     /// The address or the id is malformed, or the certificate cannot be used.
@@ -69,10 +69,10 @@ impl ClusterCredentials {
         Ok(Connector::new(&self.credentials, self.cluster_id(), address, Dial::default())?.channel())
     }
 
-    /// As [`Credentials::connect`].
+    /// Connects immediately. See [`Credentials::connect`].
     ///
     /// # Errors
-    /// Has the probable cause.
+    /// The connection failed. The error gives the probable cause.
     pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
         self.credentials.connect_to_cluster(self.cluster_id(), address, dial).await
     }

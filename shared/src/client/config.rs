@@ -1,4 +1,4 @@
-//! Reads and changes the settings of the cluster and the addresses of its members.
+//! Reads and changes the cluster settings and the members' addresses.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::wire::{
 };
 
 impl Client {
-    /// Reads the settings in effect, and what the file of each member says.
+    /// Returns the settings in effect, and the settings in each member's cluster file.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -21,7 +21,7 @@ impl Client {
     /// Replaces the settings of the cluster.
     ///
     /// # Errors
-    /// After [`ClientError::Unknown`], the call can be repeated.
+    /// After [`ClientError::Unknown`], it is safe to repeat the call.
     pub async fn apply_config(
         &self,
         request: ApplyConfigRequest,
@@ -31,10 +31,10 @@ impl Client {
         self.ask(timeout, Repeat::Forbidden, request, apply).await
     }
 
-    /// Changes addresses of a member, and returns all that it has now.
+    /// Changes some of a member's addresses, and returns all of its current addresses.
     ///
     /// # Errors
-    /// After [`ClientError::Unknown`], the call can be repeated.
+    /// After [`ClientError::Unknown`], it is safe to repeat the call.
     pub async fn set_addresses(
         &self,
         request: SetAddressesRequest,

@@ -1,4 +1,4 @@
-//! Connections to nodes. Every client and every tool connects through [`Credentials::channel`] or [`Credentials::connect`].
+//! Connections to nodes. All clients and tools connect through [`Credentials::channel`] or [`Credentials::connect`].
 
 use std::{
     task::{Context, Poll},
@@ -25,15 +25,15 @@ use crate::{
     wire::{ProblemCause, admin_client::AdminClient, jobs_client::JobsClient},
 };
 
-/// Largest message on the api listener: a bulk with 4 MiB of payload, and what is around it.
+/// Maximum message size on the api listener: enough for a bulk submission with 4 MiB of payload, plus overhead.
 pub const API_MESSAGE_BYTES_MAX: usize = 6 << 20;
 
-/// The HTTP/2 window of a connection: the largest that the protocol allows. Each stream has its own, much smaller window, which limits
-/// the memory that it takes. With the default window, a few streams that nobody reads would block all other calls, and many small
-/// unread messages would make h2 close the connection.
+/// The HTTP/2 connection window, set to the protocol's maximum. Memory use is still bounded by the much smaller window
+/// of each stream. With the default, a few unread streams would block all other calls, and many small unread messages
+/// would make h2 close the connection.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
-/// A channel without TLS. See [`Credentials::channel`].
+/// Creates a channel without TLS. See [`Credentials::channel`].
 ///
 /// # Errors
 /// The address is malformed.
@@ -42,8 +42,9 @@ pub fn channel(address: &str) -> Result<Channel, ClientError> {
 }
 
 impl Credentials {
-    /// A channel to `address` (`HOST:PORT`). It connects when it is first used, and again after the connection broke. A node
-    /// that keeps the connection open but does not answer, such as a stopped process, is noticed within four seconds.
+    /// Creates a channel to `address` (`HOST:PORT`), which connects on first use and reconnects after a failure. An
+    /// unresponsive node, such as a suspended process, is detected within four seconds even if its connection stays
+    /// open.
     ///
     /// # Errors
     /// The address is malformed, or the certificate cannot be used.
@@ -51,7 +52,7 @@ impl Credentials {
         Ok(Connector::new(self, None, address, Dial::default())?.channel())
     }
 
-    /// As [`Credentials::channel`]. With TLS, only this node is accepted at the other end.
+    /// Like [`Credentials::channel`], but with TLS the other end must be the given node.
     ///
     /// # Errors
     /// The address is malformed, or the certificate cannot be used.
@@ -59,10 +60,10 @@ impl Credentials {
         Ok(Connector::new(self, None, address, Dial::default().to(node, true))?.channel())
     }
 
-    /// Connects now. Also returns the round trip to the node, unless it is on loopback.
+    /// Connects immediately. Returns the channel and, unless the node is on loopback, the round-trip time.
     ///
     /// # Errors
-    /// Has the probable cause.
+    /// The connection failed. The error gives the probable cause.
     pub async fn connect(&self, address: &str, dial: Dial) -> Result<(Channel, Option<Duration>), NotConnected> {
         self.connect_to_cluster(None, address, dial).await
     }
@@ -87,13 +88,13 @@ impl Credentials {
     }
 }
 
-/// Makes the connections of a channel.
+/// Opens the connections for a channel.
 pub(super) struct Connector {
     credentials: Credentials,
     headers: Bearer,
     endpoint: Endpoint,
     dial: Dial,
-    /// A connection that is open already.
+    /// An already open connection, to be used first.
     first: Option<Box<dyn Io>>,
 }
 
@@ -136,7 +137,7 @@ impl Connector {
         Channel::new(self.endpoint.clone().connect_with_connector_lazy(self), headers)
     }
 
-    /// With the certificate of now.
+    /// Returns a dialer that uses the current certificate.
     fn dialer(&self) -> Dialer {
         let (tls, forwarded_by) = match &self.credentials {
             Credentials::Tls { current, forwarded_by, .. } => {
@@ -163,7 +164,7 @@ impl Service<Uri> for Connector {
         if let Some(stream) = self.first.take() {
             return std::future::ready(Ok(TokioIo::new(stream))).boxed();
         }
-        // A task, so that the connection is there for the next request if this one gives up.
+        // Connect in a separate task, so that the next request can use the connection even if this one gives up.
         let dialer = self.dialer();
         let connecting = task::spawn(async move { dialer.connect().await });
         let ended = |ended: tokio::task::JoinError| NotConnected::new(ProblemCause::Unspecified, ended.to_string());
@@ -171,7 +172,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// The job service at the other end of a channel.
+/// Returns a gRPC client for the jobs service.
 #[must_use]
 pub fn jobs(channel: Channel) -> JobsClient<Channel> {
     JobsClient::new(channel)
@@ -179,7 +180,7 @@ pub fn jobs(channel: Channel) -> JobsClient<Channel> {
         .max_encoding_message_size(API_MESSAGE_BYTES_MAX)
 }
 
-/// The admin service at the other end of a channel.
+/// Returns a gRPC client for the admin service.
 #[must_use]
 pub fn admin(channel: Channel) -> AdminClient<Channel> {
     AdminClient::new(channel).max_decoding_message_size(API_MESSAGE_BYTES_MAX)

@@ -1,8 +1,8 @@
-//! The credentials of a client, and the authorities by which it verifies nodes.
+//! A client's credentials, and the certificate authorities that it uses to verify nodes.
 //!
-//! A node is known by the identity in its certificate, not by the name or address at which it answers: these may change, or be
-//! those of a tunnel. If a name cannot be looked up, the ports of the nodes may be forwarded by another host, such as one that runs them
-//! in containers, a service of Kubernetes or a load balancer ([`Credentials::forwarded_by`]).
+//! We identify a node by its certificate, not by its host name or address, which may change or belong to a tunnel. If a
+//! node's name does not resolve, another host may forward its port, such as a container host, a Kubernetes service or a
+//! load balancer (see [`Credentials::forwarded_by`]).
 
 use std::{
     path::Path,
@@ -29,13 +29,13 @@ use crate::{
     identity::{Identity, Owner},
 };
 
-/// The protocol inside of TLS.
+/// The application protocol negotiated in the TLS handshake.
 pub const ALPN: &[u8] = b"h2";
 
-/// How connections to the nodes of a cluster are made. Clones share the certificate.
+/// The TLS settings for connecting to a cluster's nodes. Clones share the certificate.
 #[derive(Clone, Debug, Default)]
 pub enum Credentials {
-    /// Without TLS.
+    /// No TLS.
     #[default]
     None,
     Tls {
@@ -44,18 +44,18 @@ pub enum Credentials {
         forwarded_by: Option<Arc<str>>,
         token: Bearer,
     },
-    /// There should be a certificate, but it cannot be used, for this reason.
+    /// A certificate is required but cannot be used. Holds the reason.
     Unusable(String),
 }
 
 impl Credentials {
-    /// Shows the certificate in these files. If they are of no use, each connection fails and says why.
+    /// Authenticates with the certificate in these files. If they are unusable, every connection fails with the reason.
     #[must_use]
     pub fn load(files: &Files) -> Credentials {
         Certificate::load(files).map_or_else(Credentials::Unusable, |certificate| Credentials::new(&certificate))
     }
 
-    /// Shows a certificate, and accepts nodes of its cluster only.
+    /// Authenticates with a certificate, and accepts only nodes of that certificate's cluster.
     #[must_use]
     pub fn new(certificate: &Certificate) -> Credentials {
         Credentials::of(config_for(certificate), Bearer::default())
@@ -65,16 +65,16 @@ impl Credentials {
         Credentials::Tls { current: Arc::new(RwLock::new(config)), forwarded_by: None, token }
     }
 
-    /// Shows no certificate, and accepts the nodes of any cluster whose certificates these authorities have signed.
+    /// Presents no certificate, and accepts nodes of any cluster if one of these authorities signed their certificates.
     ///
     /// # Errors
-    /// Names the file, and what is wrong with it.
+    /// The file cannot be used. The error names the file and the problem.
     pub fn anonymous(authorities: &Path) -> Result<Credentials, String> {
         let authorities = read_authorities(authorities)?;
         Ok(Credentials::of(config(None, authorities, None), Bearer::default()))
     }
 
-    /// Sends a token instead of a certificate, to the nodes whose certificates these authorities have signed.
+    /// Authenticates with a token instead of a certificate. Accepts nodes whose certificates these authorities signed.
     ///
     /// # Errors
     /// The file cannot be used, or the token is malformed.
@@ -82,8 +82,9 @@ impl Credentials {
         Ok(Credentials::of(config(None, read_authorities(authorities)?, None), Bearer::new(token)?))
     }
 
-    /// Looks for a node whose name is not known on this machine at all addresses of this host, behind the same port. Only the node
-    /// with that name in its certificate is accepted there. Without TLS, or with an empty host, this has no effect.
+    /// Sets a fallback host. If a node's name does not resolve on this machine, the client tries the same port at each
+    /// address of `host`, and accepts only the node with that name in its certificate. Has no effect without TLS or if
+    /// `host` is empty.
     #[must_use]
     pub fn forwarded_by(self, host: &str) -> Credentials {
         match self {
@@ -94,12 +95,12 @@ impl Credentials {
         }
     }
 
-    /// Uses another certificate from the next connection on.
+    /// Uses another certificate for future connections.
     pub fn replace(&self, certificate: &Certificate) {
         self.replace_tls(&Credentials::new(certificate));
     }
 
-    /// Uses the authorities and the certificate of other credentials from the next connection on. A token stays.
+    /// Uses the authorities and certificate of `other` for future connections. The token, if any, is kept.
     pub fn replace_tls(&self, other: &Credentials) {
         if let (Credentials::Tls { current, .. }, Credentials::Tls { current: new, .. }) = (self, other) {
             let new = Arc::clone(&new.read().expect("no holder panics"));
@@ -127,11 +128,11 @@ fn config(
         None => config.with_no_client_auth(),
     };
     config.alpn_protocols = vec![ALPN.to_vec()];
-    config.resumption = Resumption::disabled(); // A new connection shows the certificate of now.
+    config.resumption = Resumption::disabled(); // Every new connection must present the current certificate.
     Arc::new(config)
 }
 
-/// Accepts the nodes of a cluster, or of all.
+/// A verifier that accepts the nodes of `cluster`, or of any cluster if that is `None`.
 #[derive(Debug)]
 struct Nodes {
     cluster: Option<String>,

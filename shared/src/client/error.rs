@@ -1,4 +1,4 @@
-//! How a request fails.
+//! The errors of client requests.
 
 use std::error::Error as _;
 
@@ -13,27 +13,28 @@ pub use crate::calls::{LEADER_HEADER, MEMBERS_HEADER, SESSION_HEADER};
 /// The value of [`SESSION_HEADER`] for a session that the cluster no longer knows.
 pub const SESSION_EXPIRED: &str = "expired";
 
-/// A request without a reply.
+/// Why a request failed. The variant tells the caller whether the request may have taken effect.
 #[derive(Clone, Debug, Error)]
 pub enum ClientError {
-    /// Nothing was done: the request reached no node that could decide it.
+    /// The request had no effect, because it never reached a node that could execute it.
     #[error("{0}")]
     NotDone(String),
-    /// Nothing was done: a node decided against it.
+    /// The request had no effect, because a node refused it.
     #[error("{message}")]
     Refused {
         /// The kind of refusal.
         code: Code,
-        /// One line: the thing, the limit, the value.
+        /// A one-line reason, such as which value exceeded which limit.
         message: String,
     },
-    /// The request was sent and no reply came: it may have been done, or may be done later.
+    /// The request was sent, but no reply came. It may have been executed, or may still be executed later.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }
 
 impl ClientError {
-    /// For a read that precedes an operation: whatever became of the read, the operation was not sent.
+    /// Turns `Unknown` into `NotDone`. Use this when a preliminary read fails, since the operation itself was never
+    /// sent.
     pub(super) fn before_sending(self) -> ClientError {
         if let ClientError::Unknown(reason) = self { ClientError::NotDone(reason) } else { self }
     }
@@ -55,7 +56,7 @@ pub fn describe(status: &Status) -> String {
     }
 }
 
-/// Why a node that runs does not let the caller in, if that is how a request failed.
+/// Returns the reason if the request failed because a running node denied the caller access.
 #[must_use]
 pub fn refusal(status: &Status) -> Option<String> {
     if let Some(failure) = NotConnected::in_status(status).filter(|failure| failure.is_refusal()) {
@@ -68,20 +69,20 @@ pub fn refusal(status: &Status) -> Option<String> {
     }
 }
 
-/// Whether a node has refused a call because the client expects another cluster.
+/// Returns true if a node refused the call because the client expects a different cluster.
 #[must_use]
 pub fn is_from_other_cluster(status: &Status) -> bool {
     status.metadata().contains_key(CLUSTER_HEADER)
 }
 
-/// Whether there was no connection to a node of the cluster, so that none can have seen the request.
+/// Returns true if the request never reached a node of this cluster.
 #[must_use]
 pub fn never_sent(status: &Status) -> bool {
     NotConnected::in_status(status).is_some() || is_from_other_cluster(status)
 }
 
-/// Whether a status looks like a node's refusal, but the connection has failed. Tonic reports two errors of HTTP/2 with these codes,
-/// and only a status that the transport made has a source. The node may have executed the call.
+/// Returns true if the connection failed, although the status code looks like a refusal. The node may then have
+/// executed the call. Tonic maps two HTTP/2 errors to these codes, and only a status from the transport has a source.
 pub(crate) fn is_failure_of_connection(status: &Status) -> bool {
     let looks_like_refusal = matches!(status.code(), Code::ResourceExhausted | Code::PermissionDenied);
     looks_like_refusal && status.source().is_some() && !never_sent(status)

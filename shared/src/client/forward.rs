@@ -1,4 +1,5 @@
-//! The client of a node that passes requests on for its own callers (`Groups.Forward` and `ForwardCalls`). Only nodes may do that.
+//! The client methods that a node uses to forward its callers' requests (`Groups.Forward` and `ForwardCalls`). Only
+//! nodes are allowed to forward.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,11 +20,11 @@ use crate::wire::{
     jobs_client::JobsClient,
 };
 
-/// Largest message between nodes: that of a client, and the names of its caller.
+/// Maximum size of a forwarded message: a client's message plus the caller's identity.
 pub const FORWARD_BYTES_MAX: usize = API_MESSAGE_BYTES_MAX + (1 << 20);
 
 impl Client {
-    /// Returns a client with connections of its own, for a node of a cluster with so many groups.
+    /// Returns a client with its own connections, for use by a node. `groups` is the number of groups in the cluster.
     #[must_use]
     pub fn for_node(&self, groups: usize) -> Client {
         let requester = Requester::new(self.requester.routes.for_forwarding());
@@ -37,20 +38,20 @@ impl Client {
         }
     }
 
-    /// Returns a client whose reads, and requests to [`Client::forward`], are those of another caller.
+    /// Returns a client that makes its reads and [`Client::forward`] requests on behalf of another caller.
     #[must_use]
     pub fn on_behalf_of(&self, origin: Origin) -> Client {
         let router = self.router.as_ref().map(|_| Router::default());
         Client { router, origin: Some(Arc::new(origin)), ..self.in_group(self.requester.routes.group) }
     }
 
-    /// Lets the next request to the group of this client begin at this address.
+    /// Makes the next request to this client's group try `address` first.
     pub fn expect_leader(&self, address: &str) {
         self.requester.routes.record_leader(address);
     }
 
-    /// Passes a request to the leader of the group of this client. It looks for the leader for `timeout`; an attempt that has begun
-    /// may take `grace` longer. An operation is not sent again if its outcome is unknown.
+    /// Forwards a request to the leader of this client's group. Looks for the leader for up to `timeout`, and gives an
+    /// attempt in flight an extra `grace` to finish. An operation whose outcome is unknown is not retried.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -64,7 +65,7 @@ impl Client {
         decode_reply(self.forward_alone(&self.forward_request(method, message), timeout, grace).await?)
     }
 
-    /// As [`Client::forward`], for a request that is complete.
+    /// Like [`Client::forward`], but takes a ready-made request and returns the encoded reply.
     #[doc(hidden)]
     pub async fn forward_alone(
         &self,
@@ -86,7 +87,7 @@ impl Client {
         Ok(reply.message)
     }
 
-    /// As [`Client::forward_alone`], for a read with a small request and reply. It travels on the stream that all callers share.
+    /// Like [`Client::forward_alone`], but uses the shared stream. Only for reads with a small request and reply.
     #[doc(hidden)]
     pub async fn forward_read(
         &self,
@@ -104,7 +105,8 @@ impl Client {
         };
         let deadline = Deadline::after(timeout).with_grace(grace);
         match self.requester.attempt(deadline, timeout + grace, Repeat::Allowed, attempt).await.map_err(Into::into) {
-            // The leader may run a release whose stream takes no reads. If it is far away, its refusal has used up the deadline.
+            // The leader may be too old to accept reads on the stream. Start with a fresh timeout, because the round
+            // trip to a distant leader may have used up the first.
             Err(ClientError::Refused { code: Code::InvalidArgument, .. }) => {
                 Box::pin(self.forward_alone(request, timeout, grace)).await
             }
@@ -123,8 +125,8 @@ impl Client {
         }
     }
 
-    /// As [`Client::forward`], on a stream that all callers share. It looks for another leader after a failure for which
-    /// `is_not_done` is true; any other is an outcome.
+    /// Like [`Client::forward`], but uses the shared stream. If the leader reports a failure for which `is_not_done`
+    /// returns true, looks for another leader. Any other failure that it reports is returned as the inner `Err`.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -136,7 +138,7 @@ impl Client {
     ) -> Result<Result<Outcome, Status>, ClientError> {
         let attempt = |route: Route, _| async move {
             match route.release.admit(AddedField::of_forwarded_call(request), self.requester.routes.group).await {
-                // As an error, it would send the caller to that leader, which then drops the field.
+                // Return this as an outcome. An error would redirect the caller to a leader that ignores the field.
                 Err(status) if added_fields::is_refusal(&status) => return Ok(Err(status)),
                 admitted => admitted?,
             }
@@ -154,7 +156,7 @@ impl Client {
         Ok(self.requester.attempt(deadline, timeout + grace, Repeat::Forbidden, attempt).await?)
     }
 
-    /// Reads for the caller of this client.
+    /// Performs a read, forwarding it if this client acts on behalf of another caller.
     pub(super) async fn read_as<Req, Rep, Rpc, Fut>(
         &self,
         method: Method,

@@ -1,7 +1,8 @@
-//! Sends a request straight to the leader of its Raft group. If it concerns several groups, a node splits it.
+//! Routes a request directly to the leader of its Raft group. A request that spans several groups is split by a node.
 //!
-//! A new client names no group, and says that it can route. A cluster with one group serves it. A node of a cluster with several refuses
-//! what it cannot dispatch, such as a new session, and names the number of groups: that is all a client needs to route by itself.
+//! A new client names no group, but sends a header saying that it can route. A single-group cluster simply serves the
+//! request. In a cluster with several groups, a node refuses requests that it cannot dispatch, such as opening a
+//! session, and reports the number of groups. From then on the client routes by itself.
 
 use std::{
     sync::{
@@ -25,27 +26,27 @@ use crate::{
     wire::{DeliverRequest, answer::Outcome, call::Request, groups_client::GroupsClient},
 };
 
-/// The group of a call that names none.
+/// The placeholder for a call that names no group.
 pub(super) const NO_GROUP: GroupId = GroupId(0);
 
 #[derive(Debug)]
 pub(super) struct Router {
     clients: OnceLock<Vec<Client>>,
-    /// Names no group, so that a node sends its calls to the groups.
+    /// A client that names no group, and so leaves the routing to a node.
     unrouted: OnceLock<Box<Client>>,
     turn: AtomicUsize,
 }
 
 impl Default for Router {
     fn default() -> Router {
-        // Clients that submit one job each must not all choose the same partition.
+        // Start at an arbitrary turn, or clients that submit one job each would all pick the same partition.
         let turn = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() as usize;
         Router { clients: OnceLock::new(), turn: turn.into(), unrouted: OnceLock::new() }
     }
 }
 
 impl Client {
-    /// Returns the number of groups among which this client routes. It may open a session to learn that.
+    /// Returns the number of groups that this client routes to. May open a session to find out.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -60,7 +61,7 @@ impl Client {
         self.one_or_several(one, |count| async move { Ok(count) }).await
     }
 
-    /// Delivers commands of another group to the group of this client. Only nodes may do that.
+    /// Delivers commands from another group to this client's group. Only nodes may call this.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -72,19 +73,20 @@ impl Client {
         Ok(self.requester.attempt(Deadline::after(timeout), ATTEMPT_MAX, Repeat::Allowed, attempt).await?)
     }
 
-    /// Whether it is known that there is nothing to route.
+    /// Returns true if this client is bound to one group, or the cluster is known to have only one.
     pub(crate) fn has_one_group(&self) -> bool {
         self.router.is_none() || self.requester.routes.group_count() == Some(1)
     }
 
-    /// Returns the client that has the sessions of a group.
+    /// Returns the client that holds the sessions for `group`.
     pub(crate) fn of(&self, group: GroupId) -> &Client {
         let Some(router) = self.router.as_ref().filter(|_| !self.has_one_group()) else { return self };
         let all = || GroupId::all(GROUPS_MAX).map(|group| self.in_group(group)).collect();
         &router.clients.get_or_init(all)[group.position()]
     }
 
-    /// Returns the client of a single group. For several, returns one that names none, so that a node passes its calls on.
+    /// Returns the client for a set of groups. For more than one group, that is the client that lets a node do the
+    /// routing.
     pub(super) fn of_groups(&self, groups: GroupSet) -> &Client {
         if let Some(group) = groups.only() {
             return self.of(group);
@@ -93,19 +95,21 @@ impl Client {
         router.unrouted.get_or_init(|| Box::new(self.in_group(NO_GROUP)))
     }
 
-    /// The timeout of a first attempt. A node that passes a call on may first wait for a group that is down.
+    /// Returns the timeout for a first attempt. It is doubled if a node forwards the call, since that node may first
+    /// wait for a group that is down.
     pub(super) fn attempt_max(&self) -> Duration {
         let is_passed_on = self.router.is_none() && self.requester.routes.group == NO_GROUP;
         if is_passed_on { 2 * ATTEMPT_MAX } else { ATTEMPT_MAX }
     }
 
-    /// Returns the groups, and begins with another one each time.
+    /// Iterates over the groups, rotating the starting point on each call.
     pub(super) fn in_turn(&self, groups: GroupSet) -> impl Iterator<Item = GroupId> + use<> {
         let router = self.router.as_ref().filter(|_| groups.only().is_none());
         groups.in_turn(router.map_or(0, |router| router.turn.fetch_add(1, Ordering::Relaxed)))
     }
 
-    /// Runs `one`, or `several` with the number of groups if the cluster has several or turns out to.
+    /// Runs `several` with the group count if the cluster is known to have several groups. Otherwise runs `one`, and
+    /// falls back to `several` if a refusal reveals that there are several.
     pub(super) async fn one_or_several<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         one: impl Future<Output = Result<T, ClientError>>,
@@ -122,7 +126,7 @@ impl Client {
         several(count).await
     }
 
-    /// Executes an operation in its groups.
+    /// Executes an operation in the groups that it concerns.
     pub(super) fn route(&self, request: Request, deadline: Deadline) -> BoxFuture<'_, Result<Outcome, ClientError>> {
         Box::pin(async move {
             let one = async { self.call_with(request.clone(), deadline.timeout, ATTEMPT_MAX).await };
@@ -141,13 +145,14 @@ impl Client {
         let client = self.of_groups(groups);
         let has_parts = groups.only().is_none() && !matches!(request, Request::ChangeSchedule(_));
         match client.call_with(request.clone(), deadline.left(), client.attempt_max()).await {
-            // A node of release 0.2.0 passes nothing on, and no node takes more leases at once than one group does.
+            // Split the request ourselves. A 0.2.0 node does not forward, and no node accepts more leases in one
+            // request than a single group does.
             Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if has_parts => {
                 let call =
                     |group| self.of(group).call_with(parts::part(request, group, count), deadline.left(), ATTEMPT_MAX);
                 parts::merge(request, count, groups.iter().zip(join_all(groups.iter().map(call)).await).collect())
             }
-            // The other leases are renewed. A caller must not take these for renewed too.
+            // Only some leases were renewed. Fail, so that the caller does not assume that all of them were.
             Ok(Outcome::Heartbeat(reply)) if reply.renewals.iter().any(|renewal| renewal.outcome.is_none()) => {
                 Err(ClientError::Unknown("the group of some leases does not answer".into()))
             }

@@ -1,16 +1,16 @@
-//! The node that a client takes for the leader of one group. The Python package has the same rules, in `search.py`.
+//! The client's guess at a group's leader. The Python package implements the same rules in `search.py`.
 //!
-//! An attempt goes to the guess. If it fails, the guess moves to the leader that the node has named, or else to the next address in
-//! turn. If the guess is slow or takes no connection, a search runs beside the call (`search`), and the leader that it finds becomes
-//! the guess.
+//! Every attempt goes to the guessed node. If the attempt fails, the guess moves to the leader that the node named, or
+//! else to the next address. If the guessed node is slow or unreachable, a search runs alongside the call (see
+//! `search`), and the leader that it finds becomes the guess.
 //!
-//! All this belongs to the client, so a call that is cancelled loses none of it.
+//! This state belongs to the client, so it survives a cancelled call.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-/// The time after which a guess is slow. It grows for a distant or busy leader.
+/// Bounds on the delay after which the guessed node counts as slow. The delay grows for a distant or busy leader.
 const SLOW_AFTER_MIN: Duration = Duration::from_millis(200);
 const SLOW_AFTER_MAX: Duration = Duration::from_secs(1);
 
@@ -21,7 +21,7 @@ pub(super) struct Guess {
     pub(super) address: Arc<str>,
     confirmed_at: Option<Instant>,
     turn: usize,
-    /// The earliest time since the last reply at which another was due, also to a call that was cancelled.
+    /// The earliest time at which a reply was due since the last reply arrived. Cancelled calls count too.
     reply_due_at: Option<Instant>,
     slow_after: Duration,
     search: Option<Search>,
@@ -33,10 +33,10 @@ struct Search {
     ends_at: Instant,
 }
 
-/// The addresses that a search asks.
+/// Which addresses a search asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ask {
-    /// The guess has a head start, so that a leader that is only busy ends the search before it spreads.
+    /// Ask only the guessed node at first, so that a leader that is merely busy can end the search early.
     Guess,
     All,
 }
@@ -66,7 +66,8 @@ impl Guess {
         self.record_reply(now);
     }
 
-    /// Records a reply of the guess. A follower gives some replies too, so later ones do not outweigh a redirect.
+    /// Records a reply from the guessed node. Followers answer some requests too, so only the first reply sets
+    /// `confirmed_at`. Otherwise a later reply could override a redirect.
     pub(super) fn record_reply(&mut self, now: Instant) {
         self.confirmed_at.get_or_insert(now);
         self.reply_due_at = None;
@@ -86,7 +87,7 @@ impl Guess {
 
     pub(super) fn record_failure(&mut self, address: &str, addresses: &[String]) {
         if *self.address != *address {
-            return; // Another call has left this node already.
+            return; // Another call has already moved the guess.
         }
         self.turn += 1;
         if addresses[self.turn % addresses.len()] == address {
@@ -96,14 +97,14 @@ impl Guess {
         self.confirmed_at = None;
     }
 
-    /// Returns the time from which the guess counts as slow.
+    /// Records that a reply is due, and returns the time from which the guessed node counts as slow.
     pub(super) fn await_reply(&mut self, due_at: Instant) -> Instant {
         let earliest = self.reply_due_at.map_or(due_at, |earlier| earlier.min(due_at));
         self.reply_due_at = Some(earliest);
         earliest + self.slow_after
     }
 
-    /// Begins or prolongs the search, and returns whom it asks now.
+    /// Starts or extends the search, and returns which addresses to ask now.
     pub(super) fn search(&mut self, at_first: Ask, now: Instant) -> Ask {
         let asks_all_at = match (at_first, self.search) {
             (Ask::All, _) => now,

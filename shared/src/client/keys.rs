@@ -1,4 +1,4 @@
-//! The client for coordination keys. Every node serves them, so it stays with any node that answers.
+//! The client for the key-value store. Every node serves keys, so the client sticks with any node that answers.
 
 use std::{
     pin::pin,
@@ -31,13 +31,13 @@ use crate::{
     ids::GroupId,
 };
 
-/// A node that does not answer within this time is left for the next one.
+/// How long to wait for a node before moving on to the next.
 const NODE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Most keys in one reply of [`Keys::read_all`].
+/// Maximum number of keys in one page of [`Keys::read_all`].
 const PAGE_KEYS: i64 = 10_000;
 
-/// The pause after all nodes were tried.
+/// The pause after all nodes have been tried.
 const PAUSE: Duration = Duration::from_millis(100);
 
 const NO_USER: &str = "etcdserver: user name is empty";
@@ -46,7 +46,7 @@ const NO_USER: &str = "etcdserver: user name is empty";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
     pub key: Bytes,
-    /// The first key after the range. Empty for one key, and one zero byte for no end.
+    /// The exclusive end of the range. Empty means a single key, and a single zero byte means unbounded.
     pub end: Bytes,
 }
 
@@ -55,19 +55,19 @@ impl KeyRange {
         KeyRange { key: key.into(), end: Bytes::new() }
     }
 
-    /// All keys that begin with `prefix`.
+    /// Returns the range of all keys that start with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> KeyRange {
         let key = prefix.into();
         KeyRange { end: end_of_prefix(&key).into(), key: if key.is_empty() { vec![0].into() } else { key } }
     }
 
-    /// The request that reads it.
+    /// Builds a request that reads this range.
     #[must_use]
     pub fn read(self) -> pb::RangeRequest {
         pb::RangeRequest { key: self.key, range_end: self.end, ..Default::default() }
     }
 
-    /// The request that watches it from a revision on, or with 0 from now on.
+    /// Builds a request that watches this range from `start_revision`, or from now if that is 0.
     #[must_use]
     pub fn watch(self, start_revision: i64) -> pb::WatchCreateRequest {
         pb::WatchCreateRequest { key: self.key, range_end: self.end, start_revision, ..Default::default() }
@@ -76,8 +76,8 @@ impl KeyRange {
 
 /// Reads, writes and watches keys. Clones share their connections.
 ///
-/// A write is sent again only if it certainly had no effect. So every method fails with one of the three outcomes of
-/// [`ClientError`], and a write is never done twice.
+/// A write is retried only if it is known to have had no effect, so it is never executed twice. On failure, the
+/// [`ClientError`] says whether the write may have taken effect.
 ///
 /// # Examples
 ///
@@ -115,7 +115,7 @@ struct Headers {
 
 #[derive(Default)]
 struct Login {
-    /// A node has given a token, or has said that the keys need none.
+    /// Whether a node has issued a token or told us that none is needed.
     is_answered: bool,
     token: Option<AsciiMetadataValue>,
 }
@@ -146,8 +146,8 @@ fn kv(node: Node) -> KvClient<Node> {
 }
 
 impl Keys {
-    /// Creates a client of the nodes at these api addresses (`HOST:PORT`). If the keys need a user, it logs in as etcdctl does:
-    /// with `ETCDCTL_USER=NAME:PASSWORD`.
+    /// Creates a client, given the nodes' api addresses (`HOST:PORT`). If the store requires a user, the client logs in
+    /// with `ETCDCTL_USER=NAME:PASSWORD`, as etcdctl does.
     ///
     /// # Errors
     /// There is no address, or one is malformed.
@@ -167,14 +167,14 @@ impl Keys {
         Ok(Keys { routes, headers: Headers::default(), user, retry_for: Duration::from_secs(10) })
     }
 
-    /// Logs in as this user of etcd's Auth service, if that is enabled.
+    /// Logs in as this user if etcd authentication is enabled.
     #[must_use]
     pub fn with_user(self, name: &str, password: &str) -> Keys {
         let headers = Headers { login: Arc::default(), ..self.headers };
         Keys { user: Some(format!("{name}:{password}").into()), headers, ..self }
     }
 
-    /// Returns a client for the keys of a Raft group other than the first, over the connections of this one.
+    /// Returns a client for the keys in another Raft group than the first. The two clients share their connections.
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Keys {
         let headers = Headers { login: Arc::default(), group: Some(group), ..self.headers };
@@ -182,7 +182,8 @@ impl Keys {
         Keys { routes: self.routes.in_group(group), headers, ..self.clone() }
     }
 
-    /// Makes one attempt at each request, which a node without a leader refuses. Otherwise a request is tried for 10 seconds.
+    /// Makes requests fail fast: each gets one attempt, and a node without a leader refuses it. By default a request is
+    /// retried for 10 seconds.
     #[must_use]
     pub fn without_waiting(self) -> Keys {
         Keys { headers: Headers { needs_leader: true, ..self.headers }, retry_for: Duration::ZERO, ..self }
@@ -200,7 +201,7 @@ impl Keys {
         Ok(reply.header.unwrap_or_default().revision)
     }
 
-    /// Writes a key that ends with a lease, unless the key exists. Returns the revision that has created it.
+    /// Creates a key attached to `lease`. Returns the revision that created it, or `None` if the key already exists.
     pub async fn create(
         &self,
         key: impl Into<Bytes>,
@@ -211,8 +212,9 @@ impl Keys {
         self.put_if(Some((put.key.clone(), 0)), put).await
     }
 
-    /// Writes a key if another one was created by a certain revision, where 0 means that it does not exist. With the key and the
-    /// fencing token of a lock, only its holder writes. Returns the new revision.
+    /// Performs `put` if the key in `created` has the given creation revision, where 0 means that the key does not
+    /// exist. Pass a lock's key and fencing token to write only while you hold the lock. Returns the new revision, or
+    /// `None` if the condition failed.
     pub async fn put_if(&self, created: Option<(Bytes, i64)>, put: pb::PutRequest) -> Result<Option<i64>, ClientError> {
         let compare = created.map(|(key, revision)| pb::Compare {
             key,
@@ -223,7 +225,8 @@ impl Keys {
         self.put_after(compare, put).await
     }
 
-    /// Writes a key if a certain revision has changed it last, where 0 means that it does not exist. Returns the new revision.
+    /// Writes a key if it was last modified at `revision`, where 0 means that the key does not exist. Returns the new
+    /// revision, or `None` if the condition failed.
     pub async fn replace(
         &self,
         key: impl Into<Bytes>,
@@ -260,12 +263,12 @@ impl Keys {
         self.repeat(request, |node, request| async { kv(node).range(request).await }).await
     }
 
-    /// Reads any number of keys in pages, as of one revision. Returns them with that revision.
+    /// Reads a whole range, page by page, at a single revision. Returns the keys and that revision.
     pub async fn read_all(&self, keys: KeyRange) -> Result<(Vec<pb::KeyValue>, i64), ClientError> {
         let (mut request, mut keys) = (pb::RangeRequest { limit: PAGE_KEYS, ..keys.read() }, Vec::new());
         loop {
             let page = match self.range(request.clone()).await {
-                // A page with fewer keys may be small enough.
+                // The page may have been too large, so retry with fewer keys.
                 Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if request.limit > 1 => {
                     request.limit /= 2;
                     continue;
@@ -283,21 +286,21 @@ impl Keys {
         }
     }
 
-    /// Begins to watch. The stream ends if its node fails.
+    /// Starts a watch. The stream ends if its node fails.
     pub async fn watch(&self, request: pb::WatchCreateRequest) -> Result<Streaming<pb::WatchResponse>, ClientError> {
         if !self.retry_for.is_zero() {
-            // A stream reports a missing login too late to repeat the call, so a read finds out first.
+            // A stream reports a missing login too late for a retry, so trigger the login with a read first.
             let probe = KeyRange::one(request.key.clone()).read();
             self.range(pb::RangeRequest { count_only: true, serializable: true, ..probe }).await?;
         }
         let request = pb::WatchRequest { request_union: Some(pb::watch_request::RequestUnion::CreateRequest(request)) };
-        // A watch outlasts an election.
+        // Do not require a leader, so that the watch survives an election.
         let keys = Keys { headers: Headers { needs_leader: false, ..self.headers.clone() }, ..self.clone() };
         keys.repeat(request, |node, request| async { WatchClient::new(node).watch(tokio_stream::once(request)).await })
             .await
     }
 
-    /// Waits for the first change that a watch sees. Returns false if the watch fails before.
+    /// Waits for the first change that the watch sees. Returns false if the watch fails first.
     pub async fn changed(&self, request: pb::WatchCreateRequest) -> bool {
         let Ok(mut changes) = self.watch(request).await else { return false };
         loop {
@@ -309,7 +312,8 @@ impl Keys {
         }
     }
 
-    /// Grants a key lease of whole seconds, at least one. With the id 0 the cluster chooses one. Returns the id.
+    /// Grants a key lease and returns its id. If `id` is 0, the cluster picks one. `ttl` is rounded down to whole
+    /// seconds, with a minimum of one.
     pub async fn grant(&self, id: i64, ttl: Duration) -> Result<i64, ClientError> {
         let request = pb::LeaseGrantRequest { ttl: ttl.as_secs().max(1).cast_signed(), id };
         Ok(self
@@ -327,13 +331,13 @@ impl Keys {
         Ok(self.call(pb::LeaseKeepAliveRequest { id }, renew).await?.ttl > 0)
     }
 
-    /// Ends a key lease, and deletes its keys.
+    /// Revokes a key lease and deletes its keys.
     pub async fn revoke(&self, id: i64) -> Result<(), ClientError> {
         let revoke = |node, request| async move { LeaseClient::new(node).lease_revoke(request).await };
         self.call(pb::LeaseRevokeRequest { id }, revoke).await.map(drop)
     }
 
-    /// For a caller that has given up on a node. The search may have found another one meanwhile.
+    /// Moves on to the next node after the caller has timed out, unless the search has already found a responsive node.
     pub(super) fn leave_slow_node(&self) {
         if self.is_guess_new_or_slow() {
             self.routes.leave(&self.routes.guessed());
@@ -344,7 +348,7 @@ impl Keys {
         self.routes.lock().guess(self.routes.group).is_new_or_slow(Instant::now())
     }
 
-    /// Calls with a request that changes nothing, so it goes to the next node after any failure of a node.
+    /// Sends a read-only request, which is safe to retry at the next node after any node failure.
     async fn repeat<R: Clone, T, F>(&self, request: R, send: impl Fn(Node, R) -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -381,7 +385,8 @@ impl Keys {
             let mut attempt = Attempt::new(&self.routes, &route, NODE_TIMEOUT);
             attempt.may_leave = repeat == Repeat::Allowed;
             let node = || InterceptedService::new(route.channel.clone(), self.headers.clone());
-            // A node does not ask a caller with a certificate for a login: it would take it for the user of that name.
+            // Log in before the first request. If we have a certificate, the node would never ask for a login, and
+            // would treat us as the user named in the certificate.
             let logs_in_first = self.user().is_some() && !self.headers.login().is_answered;
             let reply = match logs_in_first {
                 true => Err(Status::invalid_argument(NO_USER)),
@@ -406,11 +411,12 @@ impl Keys {
             if !never_sent(&status) && !is_undecided(&status) {
                 attempt.record_reply();
             }
-            // Even a refusal may concern only this node.
+            // Move on even after a refusal, which may be specific to this node.
             attempt.record_failure(&status);
             if is_from_other_cluster(&status) {
                 foreign_node = Some(format!("{}: {}", route.address, describe(&status)));
             }
+            // Retry only if the request is known to have had no effect.
             let has_no_leader = status.code() == Code::Unavailable && status.message().ends_with("no leader");
             match never_sent(&status) || has_no_leader || (needs_login && is_undecided(&status)) {
                 true if may_retry => failures += 1,
@@ -425,7 +431,7 @@ impl Keys {
         }
     }
 
-    /// Chooses a node that answers. If none of the others does, it is the last one in turn.
+    /// Picks a node that responds. The last node is returned unchecked if none of the others respond.
     fn answering_node(&self) -> BoxFuture<'_, Result<Route, ClientError>> {
         Box::pin(async move {
             for _ in 1..self.routes.address_count() {
@@ -433,7 +439,7 @@ impl Keys {
                 let mut attempt = Attempt::new(&self.routes, &route, ATTEMPT_MAX);
                 match attempt.ask_who_leads(route.channel.clone()).await {
                     Ok(()) => return Ok(route),
-                    // The request itself will be refused too, and its error then names the other cluster.
+                    // The actual request will be refused too, with an error that names the other cluster.
                     Err(status) if is_from_other_cluster(&status) => return Ok(route),
                     Err(status) => attempt.record_failure(&status),
                 }

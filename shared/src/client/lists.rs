@@ -1,4 +1,4 @@
-//! Lists and counts jobs. The nodes evaluate the query in slices of time; the client only asks for one slice after the other.
+//! Lists and counts jobs. Nodes evaluate a query in time slices, and the client requests one slice after another.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -18,17 +18,17 @@ use crate::{
     wire::{JobSummary, ListReply, ListRequest, forward_request::Method},
 };
 
-/// A page of jobs ends at about this size.
+/// The approximate maximum size of a page of jobs.
 pub const PAGE_BYTES: usize = 2 << 20;
 
 /// The number of jobs that [`Client::search`] returns if the request has no limit.
 const SEARCH_DEFAULT: usize = 50;
 
 impl ListRequest {
-    /// All its conditions as one query.
+    /// Combines all of the request's conditions into one query.
     ///
     /// # Errors
-    /// It has an unknown state, or its query is malformed.
+    /// The request has an unknown state or a malformed query.
     pub fn conditions(&self) -> Result<Query, QueryError> {
         let known =
             |number: &i32| states::from_number(*number).ok_or_else(|| QueryError::UnknownState(number.to_string()));
@@ -55,11 +55,11 @@ impl Client {
         if !(request.summary && reply.more && reply.applied == 0) {
             return Ok(reply);
         }
-        // Callers take the summary of several groups for the whole.
+        // Callers assume that a summary across several groups is complete, so count to the end.
         Ok(ListReply { summary: Some(self.summarize(request, deadline.left()).await?), ..ListReply::default() })
     }
 
-    /// Counts the matching jobs. After `timeout`, it finishes the current page and sets `incomplete`.
+    /// Counts the matching jobs. If `timeout` passes first, finishes the current page and sets `incomplete`.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -73,8 +73,8 @@ impl Client {
 
     /// Searches until the page is full or no job is left. With `summary`, counts all matching jobs instead.
     ///
-    /// During a long search, `progress` gets the reply so far several times a second, and may end the search. To drop the future
-    /// ends it too. `timeout` limits each request.
+    /// During a long search, `progress` receives the partial reply several times a second, and can stop the search.
+    /// Dropping the future also stops it. `timeout` applies to each request.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -87,7 +87,7 @@ impl Client {
         self.continue_search(request, None, timeout, progress).await
     }
 
-    /// As [`Client::search`], from the reply `so_far` of the same search, which `progress` has ended.
+    /// Resumes a [`Client::search`] that `progress` stopped. `so_far` is the reply that the search returned.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -109,7 +109,7 @@ impl Client {
             if let Some(last) = reply.jobs.last()
                 && (reply.jobs.len() >= limit || reply.encoded_len() > PAGE_BYTES / 2)
             {
-                // The id of a job is enough to name the next page.
+                // The page is full. Continue from its last job, so that a job id alone identifies the next page.
                 reply.next_before = last.id;
                 reply.next_before_ms = Some(last.submitted_at_ms);
                 break;

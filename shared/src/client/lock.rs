@@ -1,9 +1,10 @@
-//! Locks, elections, and keys that exist only while their program runs. They follow etcd's recipe, so its clients share them.
+//! Locks, leader elections and ephemeral keys. They follow etcd's recipe, so they interoperate with etcd clients.
 //!
-//! A client that holds the lock `NAME`, or waits for it, has a key below `NAME/` with a key lease. The oldest keys hold the lock,
-//! and the revision that created a key is its fencing token.
+//! Every client that holds or waits for the lock `NAME` has a leased key under `NAME/`. The oldest keys hold the lock,
+//! and a key's creation revision is its fencing token.
 //!
-//! Invariant: a lease counts from when the request that renewed it was sent. So the holder learns of its loss before another one can hold.
+//! Invariant: the holder measures its lease from the moment it sent the renewal. It therefore learns that it has lost
+//! the lock before another client can acquire it.
 
 use std::time::{Duration, Instant};
 
@@ -22,10 +23,10 @@ use crate::etcd::etcdserverpb::{
     watch_create_request::FilterType,
 };
 
-/// After this time, a caller is told whom it waits for.
+/// How long to wait before telling the caller who holds the lock.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// A watch starts again after this time, because its node may be cut off.
+/// How often a watch is restarted, in case its node has been cut off from the cluster.
 const WATCH_MAX: Duration = Duration::from_secs(10);
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -38,7 +39,7 @@ pub enum LockError {
     Client(#[from] ClientError),
     #[error("the key {0} exists")]
     Exists(String),
-    /// A key below the name of the lock has no lease, so it would hold the lock for ever.
+    /// A key under the lock's name has no lease, so it would hold the lock for ever.
     #[error("the lock needs all keys below its name, but {0} is an ordinary key")]
     OrdinaryKey(String),
     #[error("the lock is held with the limit {0}")]
@@ -47,7 +48,7 @@ pub enum LockError {
     Lost(Lost),
 }
 
-/// Why another client may hold a lock by now.
+/// Why a lock was lost. Another client may hold it by now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Lost {
     #[error("its key was deleted")]
@@ -58,8 +59,8 @@ pub enum Lost {
     NoAnswer,
 }
 
-/// A key lease that is renewed in the background, and the key that it holds. If it is dropped without [`Lock::release`], the
-/// lease expires.
+/// A lock or ephemeral key, backed by a key lease that is renewed in the background. If you drop it without calling
+/// [`Lock::release`], the key remains until the lease expires.
 ///
 /// # Examples
 ///
@@ -92,7 +93,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Grants the lease. If this program fails, what it holds is free after `ttl`, in whole seconds.
+    /// Creates the lease. If this program dies, its lock or key is freed after `ttl`, rounded down to whole seconds.
     pub async fn new(keys: &Keys, ttl: Duration) -> Result<Lock, ClientError> {
         let (asked, ttl) = (Instant::now(), Duration::from_secs(ttl.as_secs().max(1)));
         let (lease, own) = (keys.grant(0, ttl).await?, keys.clone());
@@ -103,10 +104,11 @@ impl Lock {
         Ok(Lock { keys: keys.clone(), lease, held: None, lease_lost, _renewal: renewal })
     }
 
-    /// Waits until this client is among the `limit` holders of a lock, and returns its fencing token. Others see it as `holder`.
-    /// After a second of waiting, `on_wait` gets the keys of the present holders.
+    /// Waits until this client is one of the lock's `limit` holders, and returns its fencing token. Other clients see
+    /// it under the name `holder`. After a second of waiting, `on_wait` is called with the current holders' keys.
     ///
-    /// If this fails or is dropped, the client keeps its place in the queue: call it again, or release or drop the `Lock`.
+    /// If the call fails or is dropped, the client keeps its place in the queue. Call it again, or release or drop the
+    /// `Lock`.
     pub async fn acquire(
         &mut self,
         name: &str,
@@ -122,7 +124,8 @@ impl Lock {
         }
     }
 
-    /// Creates a key that ends with the lease, such as the address of a service. Returns the revision that created it.
+    /// Creates a key that lives as long as the lease, for example to advertise a service. Returns its creation
+    /// revision.
     pub async fn hold_key(&mut self, key: &str, value: &str) -> Result<i64, LockError> {
         let created = tokio::select! {
             biased;
@@ -133,7 +136,7 @@ impl Lock {
         Ok(created)
     }
 
-    /// Returns when the holder must stop its work.
+    /// Waits until the lock is lost. The holder must then stop its work.
     pub async fn lost(&self) -> Lost {
         tokio::select! {
             () = self.key_deleted() => Lost::KeyDeleted,
@@ -141,12 +144,13 @@ impl Lock {
         }
     }
 
-    /// Gives back what it holds. If that fails, the lease expires.
+    /// Releases the lock or key. If this fails, they are freed when the lease expires.
     pub async fn release(self) -> Result<(), ClientError> {
         self.keys.revoke(self.lease).await
     }
 
-    /// An earlier attempt may have created the key. Then it has this lease.
+    /// Creates the key. An existing key with our lease and value counts as success, since an earlier attempt created
+    /// it.
     async fn create(&self, key: &str, value: &str) -> Result<i64, LockError> {
         loop {
             match self.keys.create(key.to_owned(), value.to_owned(), self.lease).await {
@@ -180,7 +184,7 @@ impl Lock {
         }
     }
 
-    /// Waits until a key is deleted after a revision, the watch fails, or the time is up.
+    /// Waits until a key is deleted after revision `after`, the watch fails, or `time_limit` passes.
     async fn next_deletion(&self, keys: KeyRange, after: i64, time_limit: Duration) {
         let deletions = pb::WatchCreateRequest { filters: vec![FilterType::Noput.into()], ..keys.watch(after + 1) };
         if timeout(time_limit, self.keys.changed(deletions)).await == Ok(false) {
@@ -212,13 +216,15 @@ impl Lock {
             if holders.kvs.iter().any(|key| key.create_revision == token) {
                 return Ok(());
             }
+            // There is a free place and we are not in it, so our key must have been deleted.
             if holders.kvs.len() < limit {
                 return Err(LockError::Lost(Lost::KeyDeleted));
             }
             if let Some(on_wait) = on_wait.take_if(|_| started.elapsed() >= SILENT_WAIT_MAX) {
                 on_wait(&holders.kvs);
             }
-            // A higher limit would need a watch for each of that many predecessors, so its waiters watch the whole queue.
+            // With a single holder, watch only our predecessor. A higher limit would need several watches, so watch the
+            // whole queue instead.
             let ahead = if limit == 1 { self.predecessor(&oldest, token).await } else { None };
             let timeout = if on_wait.is_some() { SILENT_WAIT_MAX } else { WATCH_MAX };
             self.next_deletion(
@@ -230,7 +236,8 @@ impl Lock {
         }
     }
 
-    /// Returns the last key of a queue that was created before a revision; none if there is none, or the call fails.
+    /// Returns the newest key in the queue that is older than revision `created`, or `None` if there is none or on
+    /// error.
     async fn predecessor(&self, queue: &pb::RangeRequest, created: i64) -> Option<KeyRange> {
         let last = pb::RangeRequest {
             sort_order: SortOrder::Descend.into(),
@@ -241,7 +248,7 @@ impl Lock {
     }
 }
 
-/// Renews a lease until it may have ended.
+/// Keeps renewing a lease. Returns once the lease has expired or may have expired.
 async fn renew(keys: &Keys, lease: i64, ttl: Duration, mut renewed: Instant) -> Lost {
     loop {
         let attempts = async {

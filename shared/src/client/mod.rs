@@ -1,17 +1,17 @@
-//! The client of a cluster: it finds the leader and follows it.
+//! The cluster client, which finds the leader and follows it across elections.
 //!
-//! A caller says what it wants and how long that may take. The client chooses a node (`guess`, `search`), and makes
-//! attempts until one decides the request (`requester`). It may send a request more than once, so every operation on jobs is a
-//! call of a session, which the cluster executes once (`sessions`).
+//! Use [`Client`] for jobs and members, and [`Keys`] and [`Lock`] for coordination.
 //!
-//! [`Client`] is for jobs and members, [`Keys`] and [`Lock`] are for coordination.
+//! The caller passes a request and a timeout. The client picks a node (`guess`, `search`) and retries until a node
+//! executes or refuses the request (`requester`). Retries can deliver a request more than once, so every job operation
+//! is sent in a session, which lets the cluster detect duplicates (`sessions`).
 //!
 //! Invariants:
-//! - each call ends by its deadline, plus the time of one wake-up;
-//! - the error says which of three things happened: nothing was done ([`ClientError::NotDone`]), the request was
-//!   refused ([`ClientError::Refused`]), or the outcome is unknown ([`ClientError::Unknown`]). The last is never
-//!   reported as one of the others;
-//! - a request is never done twice.
+//! - Every call returns by its deadline, plus scheduling delay.
+//! - An error reports one of three cases: nothing was done ([`ClientError::NotDone`]), the request was refused
+//!   ([`ClientError::Refused`]), or the outcome is unknown ([`ClientError::Unknown`]). An unknown outcome is never
+//!   reported as one of the other two.
+//! - A request is never executed twice.
 
 use std::{sync::Arc, time::Duration};
 
@@ -92,7 +92,7 @@ pub use self::{
     token::Channel,
 };
 
-/// Longest time that a claim waits for a job.
+/// Maximum time that a claim waits for a job.
 pub const CLAIM_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Submits, claims and manages jobs, and changes the cluster. Share it behind an `Arc`: calls run concurrently.
@@ -120,19 +120,19 @@ pub struct Client {
     requester: Requester,
     sessions: Arc<Sessions>,
     session_pool: Option<SessionPool>,
-    /// `None` if the client sends all its calls to one group.
+    /// `None` if this client is bound to a single group.
     router: Option<Router>,
-    /// The caller for which a node uses this client.
+    /// The original caller, if a node uses this client to forward requests.
     origin: Option<Arc<wire::Origin>>,
 }
 
-// Released programs may use a client or a job inside `catch_unwind`. Their panic ends a call as dropping its future does.
+// Existing programs may use a client or a job inside `catch_unwind`. A panic is safe, because it ends a call in the
+// same way as dropping the call's future.
 impl std::panic::UnwindSafe for Client {}
 impl std::panic::RefUnwindSafe for Client {}
 
 impl Client {
-    /// Creates a client of the cluster whose api listeners are at these addresses (`HOST:PORT`), without TLS. Connects when
-    /// first used.
+    /// Creates a client without TLS, given the nodes' api addresses (`HOST:PORT`). Connects on first use.
     ///
     /// # Errors
     /// The list is empty.
@@ -140,7 +140,7 @@ impl Client {
         Client::with_credentials(Credentials::None, addresses)
     }
 
-    /// As [`Client::new`], with TLS.
+    /// Like [`Client::new`], but connects with the given TLS credentials.
     ///
     /// # Errors
     /// The list is empty.
@@ -162,21 +162,22 @@ impl Client {
         })
     }
 
-    /// For a caller at a terminal: a call fails at once if every node refuses the connection. A worker would wait for
-    /// the cluster to come back. While a call waits for something else, such as an election, `on_wait` is called once.
+    /// Configures the client for interactive use. A call then fails immediately if every node refuses the connection,
+    /// instead of waiting for the cluster to come back. If a call is delayed for another reason, such as an election,
+    /// `on_wait` is called once with a message.
     #[must_use]
     pub fn interactive(self, on_wait: fn(&str)) -> Client {
         Client { requester: Requester { on_wait: Some(on_wait), ..self.requester }, ..self }
     }
 
-    /// Reports each attempt. It is for the console, and no stable interface.
+    /// Reports each attempt to `listener`. Used by the console; not a stable API.
     #[doc(hidden)]
     #[must_use]
     pub fn with_listener(self, listener: Arc<dyn AttemptListener>) -> Client {
         Client { requester: Requester { listener: Some(listener), ..self.requester }, ..self }
     }
 
-    /// Reuses the sessions of earlier clients of the same cluster and user. It is for the console, and no stable interface.
+    /// Reuses the sessions of earlier clients of the same cluster and user. Used by the console; not a stable API.
     #[doc(hidden)]
     #[must_use]
     pub fn with_sessions(self, pool: SessionPool) -> Client {
@@ -184,7 +185,7 @@ impl Client {
         Client { sessions: pool.of(group), session_pool: Some(pool), ..self }
     }
 
-    /// Returns a client that sends all its calls to one Raft group, over the connections of this one.
+    /// Returns a client that sends all calls to one Raft group. The two clients share their connections.
     #[must_use]
     pub fn in_group(&self, group: GroupId) -> Client {
         let requester = Requester {
@@ -196,10 +197,10 @@ impl Client {
         Client { requester, sessions, session_pool: None, router: None, origin: self.origin.clone() }
     }
 
-    /// Executes an operation once. The client fills in the session of the request.
+    /// Executes an operation at most once. The client fills in the request's session.
     ///
-    /// An operation on several groups is not atomic. If only some of them execute it, the error is
-    /// [`ClientError::Unknown`]. Its reply has the index 0, because each group has its own log.
+    /// An operation that spans several groups is not atomic: if only some groups execute it, the error is
+    /// [`ClientError::Unknown`]. The reply to such an operation has index 0, because each group has its own log.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -222,7 +223,7 @@ impl Client {
         reply.job.ok_or_else(|| ClientError::Unknown("the node replied without a job".into()))
     }
 
-    /// Submits many jobs: all or none. They must belong to one group.
+    /// Submits several jobs atomically. All the jobs must belong to the same group.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -239,7 +240,7 @@ impl Client {
     /// Renews leases.
     ///
     /// # Errors
-    /// See [`ClientError`]; a lease that is no longer held is part of the reply.
+    /// See [`ClientError`]. A lost lease is reported in the reply, not as an error.
     pub async fn heartbeat(
         &self,
         request: wire::HeartbeatLeasesRequest,
@@ -251,7 +252,7 @@ impl Client {
     /// Completes a job.
     ///
     /// # Errors
-    /// See [`ClientError`]; a stale lease is part of the reply.
+    /// See [`ClientError`]. A stale lease is reported in the reply, not as an error.
     pub async fn ack(
         &self,
         job: JobId,
@@ -266,7 +267,7 @@ impl Client {
     /// Completes many jobs and returns an outcome for each.
     ///
     /// # Errors
-    /// See [`ClientError`]; a stale lease is part of the reply.
+    /// See [`ClientError`]. A stale lease is reported in the reply, not as an error.
     pub async fn ack_all(&self, acks: Vec<wire::Ack>, timeout: Duration) -> Result<Vec<wire::Settled>, ClientError> {
         Ok(self.call(wire::AckRequest { acks, session: None }, timeout).await?.settled)
     }
@@ -274,15 +275,15 @@ impl Client {
     /// Reports that an attempt at a job has failed.
     ///
     /// # Errors
-    /// See [`ClientError`]; a stale lease is part of the reply.
+    /// See [`ClientError`]. A stale lease is reported in the reply, not as an error.
     pub async fn fail(&self, failure: wire::Failure, timeout: Duration) -> Result<wire::Settled, ClientError> {
         first(self.call(wire::FailRequest { failures: vec![failure], session: None }, timeout).await?.settled)
     }
 
-    /// Gives a job back that the worker does not finish now, to run again after `delay_ms`. The attempt does not count.
+    /// Returns an unfinished job to its queue, to run again after `delay_ms`. The attempt does not count.
     ///
     /// # Errors
-    /// See [`ClientError`]; a stale lease is part of the reply.
+    /// See [`ClientError`]. A stale lease is reported in the reply, not as an error.
     pub async fn release(
         &self,
         lease: wire::LeaseRef,
@@ -300,10 +301,10 @@ impl Client {
         self.call(wire::CancelRequest { id: id.0, session: None }, timeout).await
     }
 
-    /// Makes a job that waits available now, or puts one that has failed back into its queue.
+    /// Makes a waiting job available immediately, or puts a failed job back into its queue.
     ///
     /// # Errors
-    /// See [`ClientError`]; a job that is running or finished is part of the reply.
+    /// See [`ClientError`]. If the job is running or has completed, the reply says so.
     pub async fn retry(&self, id: JobId, timeout: Duration) -> Result<wire::RetryReply, ClientError> {
         self.call(wire::RetryRequest { id: id.0, ..Default::default() }, timeout).await
     }
@@ -324,7 +325,8 @@ impl Client {
         self.call(wire::PauseQueueRequest { queue: queue.to_owned(), paused: false, session: None }, timeout).await
     }
 
-    /// Executes an operation in the group of this client. It is boxed, so that it is compiled once for all operations and crates.
+    /// Executes an operation in this client's group. The future is boxed so that the code is compiled only once, not
+    /// for every operation and crate.
     fn call_with(
         &self,
         request: wire::call::Request,
@@ -338,7 +340,7 @@ impl Client {
         )
     }
 
-    /// One attempt at a call of a session.
+    /// Makes a single attempt at a session call.
     async fn send<O: OperationRequest>(
         &self,
         route: Route,
@@ -353,8 +355,8 @@ impl Client {
         O::reply(outcome).ok_or_else(|| Status::unknown("the node replied to another operation"))
     }
 
-    /// Makes all attempts at an operation as the same call of one session. If the session has expired, another one is
-    /// used, but only if no earlier attempt can have been done.
+    /// Retries an operation under one session and sequence number, so that the cluster can detect duplicates. If the
+    /// session has expired, switches to a new session, but only if no earlier attempt can have been executed.
     async fn in_session<Rep, Fut: Future<Output = Result<Rep, Status>>>(
         &self,
         deadline: Deadline,
@@ -372,6 +374,7 @@ impl Client {
                 Ok(reply) => return Ok(reply),
                 Err(Failed::SessionExpired { maybe_done, error }) => {
                     let was_new = session.expired();
+                    // Even a brand-new session has expired, so pause instead of opening sessions in a tight loop.
                     if was_new && !maybe_done {
                         tokio::time::sleep(PAUSE.min(deadline.left())).await;
                     }
@@ -384,13 +387,14 @@ impl Client {
         }
     }
 
-    /// Opens a session. If that fails, the call that needs it was not sent.
+    /// Opens a session. A failure is never `Unknown`, because the call that needs the session has not been sent.
     async fn open_session(&self, deadline: Deadline) -> Result<u64, ClientError> {
         let request = wire::OpenSessionRequest {};
         match self.read(request, deadline, |mut c, r| async move { c.open_session(r).await }).await {
             Ok(reply) => {
                 if self.router.is_some() {
-                    self.requester.routes.set_group_count(1); // With more, a session needs a group.
+                    // With several groups, the node would have refused a session that names no group.
+                    self.requester.routes.set_group_count(1);
                 }
                 Ok(reply.session)
             }
@@ -399,7 +403,7 @@ impl Client {
         }
     }
 
-    /// Adds the time limit and the group to a message.
+    /// Wraps a message in a request with the timeout and the routing headers.
     fn request<T>(&self, message: T, limit: Duration) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(limit);
@@ -411,7 +415,7 @@ impl Client {
         request
     }
 
-    /// Sends a request that may be sent any number of times.
+    /// Sends an idempotent request, with retries.
     async fn read<Req, Rep, Rpc, Fut>(&self, request: Req, deadline: Deadline, rpc: Rpc) -> Result<Rep, Failed>
     where
         Req: Clone,

@@ -1,7 +1,7 @@
-//! Looks names up without waiting for a slow name server twice.
+//! Resolves host names without waiting twice for a slow name server.
 //!
-//! All connections of a process share one lookup of a name, which goes on when they give up. The last answer is kept for the
-//! times when no new one comes.
+//! All connections in the process share one lookup per name, which keeps running even if they give up. The last result
+//! is cached as a fallback for when the name server does not answer.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use std::{
 
 use tokio::sync::watch;
 
-/// With more names, their last answers are forgotten.
+/// The cache is cleared when it reaches this many names.
 const NAMES_MAX: usize = 1024;
 
 type Answer = Result<Vec<SocketAddr>, String>;
@@ -28,7 +28,7 @@ fn names() -> MutexGuard<'static, BTreeMap<String, Name>> {
     NAMES.lock().expect("no holder panics")
 }
 
-/// Returns the addresses of a host. It takes as long as the system's resolver does.
+/// Resolves a host. There is no timeout other than the system resolver's.
 pub(super) async fn look_up(host: &str, port: u16) -> Answer {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, port)]);
@@ -38,7 +38,7 @@ pub(super) async fn look_up(host: &str, port: u16) -> Answer {
     answer.expect("it was waited for").map(|found| with_port(found, port))
 }
 
-/// The addresses that a host had at its last successful lookup.
+/// Returns the addresses from the host's last successful lookup.
 pub(super) fn last_known(host: &str, port: u16) -> Vec<SocketAddr> {
     with_port(names().get(host).map(|name| name.last.clone()).unwrap_or_default(), port)
 }
@@ -48,7 +48,7 @@ fn with_port(mut addresses: Vec<SocketAddr>, port: u16) -> Vec<SocketAddr> {
     addresses
 }
 
-/// A lookup has a thread of its own: a runtime that ends would wait for one of its pool.
+/// Starts or joins a lookup. It runs on its own thread, because the runtime waits for its blocking pool at shutdown.
 fn begin(host: &str) -> Result<watch::Receiver<Option<Answer>>, String> {
     let mut all = names();
     if all.len() >= NAMES_MAX {

@@ -1,4 +1,4 @@
-//! Why there is no connection to a node.
+//! Diagnoses why a connection to a node failed.
 
 use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 
 use crate::wire::ProblemCause;
 
-/// A connection that ended before any request was sent.
+/// A connection failure that happened before any request was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]
 #[non_exhaustive]
@@ -15,7 +15,7 @@ pub struct NotConnected {
     /// The probable cause.
     pub cause: ProblemCause,
     pub detail: String,
-    /// The node's certificate has expired, by the clock of this end.
+    /// Whether the node's certificate has expired, according to our clock.
     pub is_certificate_expired: bool,
 }
 
@@ -33,7 +33,7 @@ impl NotConnected {
         NotConnected::new(cause, format!("no secure connection: {why}"))
     }
 
-    /// `if_closed` is the cause if the other end has only closed the connection.
+    /// Classifies a TLS error. `if_closed` is the cause to report if the node simply closed the connection.
     pub(super) fn of_tls(error: &io::Error, if_closed: ProblemCause) -> NotConnected {
         use rustls::Error::{AlertReceived, General, InvalidCertificate, InvalidMessage};
         let certificate = |why: &dyn fmt::Display| NotConnected::insecure(ProblemCause::Certificate, why);
@@ -63,13 +63,13 @@ impl NotConnected {
         }
     }
 
-    /// The failure that a status comes from, if the request was never sent.
+    /// Returns the connection failure behind a status, if the request was never sent.
     #[must_use]
     pub fn in_status(status: &Status) -> Option<&NotConnected> {
         std::iter::successors(status.source(), |error| (*error).source()).find_map(|error| error.downcast_ref())
     }
 
-    /// The probable cause why the first call on a connection has failed.
+    /// Works out the probable cause of a failed first call on a connection.
     #[must_use]
     pub fn of_first_call(status: &Status, has_tls: bool) -> NotConnected {
         if let Some(failure) = NotConnected::in_status(status) {
@@ -91,13 +91,13 @@ impl NotConnected {
         NotConnected::new(cause, super::describe(status))
     }
 
-    /// Whether a node runs there, and one end does not accept the other.
+    /// Returns true if the other end is running, but one side rejects the other.
     #[must_use]
     pub fn is_refusal(&self) -> bool {
         matches!(self.cause, ProblemCause::Certificate | ProblemCause::TlsMismatch | ProblemCause::OtherCluster)
     }
 
-    /// Of several failures, the one with the highest rank is reported.
+    /// Ranks the failure. When there are several, the highest-ranked failure is reported.
     pub(super) fn rank(&self) -> (bool, bool) {
         (self.is_refusal(), self.cause == ProblemCause::ClosedPort)
     }

@@ -1,6 +1,7 @@
-//! Requests of an operator to the leader: to list, add and remove members, to transfer leadership, and to manage users.
+//! Operator requests to the leader: listing, adding and removing members, transferring leadership, and managing users.
 //!
-//! Invariant: a change that may have been made is never sent again. Its outcome is then unknown until the members are listed.
+//! Invariant: a change that may have taken effect is never resent. The caller must list the members to learn the
+//! outcome.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::wire::{self, access_client::AccessClient, groups_client::GroupsClient};
 
-/// Longest attempt at one node: a little more than a node itself takes before it gives up.
+/// The timeout for an attempt at one node, slightly longer than the node's own timeout.
 const ATTEMPT_MAX: Duration = Duration::from_secs(6);
 
 impl Client {
@@ -32,7 +33,7 @@ impl Client {
         Ok(reply)
     }
 
-    /// Begins to add a member.
+    /// Starts adding a member.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -44,7 +45,7 @@ impl Client {
         self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).add_member(r).await }).await
     }
 
-    /// Begins to remove a member. The leader refuses if too few voters respond to commit that.
+    /// Starts removing a member. The leader refuses if too few voters are responding to commit the change.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -53,7 +54,7 @@ impl Client {
         self.ask(timeout, Repeat::Forbidden, request, |c, r| async move { admin(c).remove_member(r).await }).await
     }
 
-    /// Begins to remove a member, even if the cluster then commits nothing until more voters return.
+    /// Starts removing a member, even if the cluster then cannot commit anything until more voters return.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -65,7 +66,7 @@ impl Client {
     /// Asks the leader whether it would add or remove a member.
     ///
     /// # Errors
-    /// Those of the change itself.
+    /// The errors that the change itself would return.
     pub async fn check_member_change(
         &self,
         request: wire::CheckMemberChangeRequest,
@@ -103,7 +104,7 @@ impl Client {
     /// Asks the leader whether it would change the placement table.
     ///
     /// # Errors
-    /// Those of [`Client::place`].
+    /// The errors that [`Client::place`] would return.
     pub async fn check_place(
         &self,
         change: wire::place_request::Change,
@@ -114,7 +115,7 @@ impl Client {
         self.ask(timeout, Repeat::Allowed, request, check).await
     }
 
-    /// Takes the first step to continue a group that has lost its quorum.
+    /// Performs the first step in recovering a group that has lost its quorum.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -127,7 +128,7 @@ impl Client {
         self.ask(timeout, Repeat::Forbidden, request, announce).await
     }
 
-    /// Lets the group of this client begin to work, if it was restored with a hold.
+    /// Lets this client's group start working, if it was restored with a hold.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -148,7 +149,7 @@ impl Client {
         self.ask(timeout, Repeat::Allowed, wire::UsersRequest {}, users).await
     }
 
-    /// Adds certificates to the list of who has access. The timeout applies to each batch.
+    /// Records certificates in the cluster's list of who has access. The timeout applies to each batch.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -198,8 +199,8 @@ impl Client {
         self.ask(timeout, Repeat::Forbidden, request, change).await
     }
 
-    /// Asks the leader. Each attempt has a connection of its own: on one that has just broken, a change could get lost
-    /// and its outcome would be unknown; a new one is refused, and then nothing was done.
+    /// Sends a request to the leader, using a new connection for each attempt. An existing connection may just have
+    /// broken, which would leave the outcome unknown. If a new connection is refused, we know that nothing was done.
     pub(super) async fn ask<Req, Rep, Rpc, Fut>(
         &self,
         timeout: Duration,

@@ -7,7 +7,7 @@ use crate::{
     wire::{self, answer::Outcome, call::Request},
 };
 
-/// Returns the request without the jobs of other groups.
+/// Returns a copy of the request with only the jobs that belong to `group`.
 #[must_use]
 pub fn part(request: &Request, group: GroupId, count: usize) -> Request {
     let mut part = request.clone();
@@ -26,7 +26,7 @@ fn retain_jobs(request: &mut Request, mut keeps: impl FnMut(u64) -> bool) {
     }
 }
 
-/// Merges the outcomes of the parts of a request, which are in the order of their groups.
+/// Merges the outcomes of a split request, which must be in group order. Partial success becomes `Unknown`.
 pub(super) fn merge(
     request: &Request,
     count: usize,
@@ -43,14 +43,14 @@ pub(super) fn merge(
     Ok(sum(request, count, outcomes.into_iter().flat_map(|(_, outcome)| outcome).collect()))
 }
 
-/// Adds up the replies to the parts of a request, which are in the order of their groups.
+/// Combines the replies to a split request, which must be in group order.
 ///
 /// # Panics
-/// There is no reply.
+/// `replies` is empty.
 #[must_use]
 pub fn sum(request: &Request, count: usize, replies: Vec<Outcome>) -> Outcome {
     let mut sum = replies.into_iter().reduce(add).expect("no scope is empty");
-    // The replies list the jobs by group. These are their places in the request.
+    // The replies list the jobs group by group. Put them back into the order of the request.
     let mut places = Vec::new();
     retain_jobs(&mut request.clone(), |job| {
         places.push((GroupSet::of_job(job, count).only(), places.len()));

@@ -1,6 +1,7 @@
-//! Resumes a pipeline: retries the jobs that the failure of another one has cancelled.
+//! Resumes a pipeline by retrying the jobs that were cancelled because a parent failed.
 //!
-//! A node does that with an index. The walk in this file lists all cancelled jobs, and is only for clusters with an earlier release.
+//! Normally a node does this, using an index. For older clusters, the client lists all cancelled jobs and walks the
+//! dependencies itself.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,11 +18,11 @@ use crate::{
     wire::{self, bulk_actions_client::BulkActionsClient},
 };
 
-/// Most retries that are in flight at a time.
+/// Maximum number of retries in flight.
 const PARALLEL: usize = 32;
 
 impl wire::Job {
-    /// The names under which jobs wait for this one, as in `waits_for`: its own, and that of its batch.
+    /// Returns the names by which other jobs refer to this job in `waits_for`: its own and its batch's.
     #[doc(hidden)]
     #[must_use]
     pub fn awaited_as(&self) -> Vec<String> {
@@ -30,10 +31,10 @@ impl wire::Job {
     }
 }
 
-/// What a retry of dependents has done.
+/// The result of retrying a job's dependents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revived {
-    /// The jobs that wait for their parents again.
+    /// The jobs that are waiting for their parents again.
     pub retried: Vec<JobId>,
     /// The jobs that stay cancelled, each with the reason.
     pub refused: BTreeMap<JobId, String>,
@@ -49,7 +50,7 @@ impl Revived {
 }
 
 impl wire::RetryReply {
-    /// Whether the job has not failed, or no longer has, so that its dependents can be retried.
+    /// Returns true if the job is not, or is no longer, in a failed state, so that its dependents can be retried.
     #[must_use]
     pub fn frees_dependents(&self) -> bool {
         self.refused.is_empty() || matches!(self.state(), wire::JobState::Running | wire::JobState::Completed)
@@ -57,10 +58,10 @@ impl wire::RetryReply {
 }
 
 impl Client {
-    /// Retries a job, and then its dependents as [`Client::retry_dependents`] does, with one request.
+    /// Retries a job and then its dependents (see [`Client::retry_dependents`]) in a single request.
     ///
     /// # Errors
-    /// See [`ClientError`]. Some may have been retried, and the call can be repeated.
+    /// See [`ClientError`]. Some jobs may have been retried, and it is safe to repeat the call.
     pub async fn retry_with_dependents(
         &self,
         request: wire::RetryRequest,
@@ -77,7 +78,7 @@ impl Client {
         if let Some(own) = reply.retry.take() {
             return Ok((own, Revived::of(reply)));
         }
-        // The node runs an earlier release, and has done nothing.
+        // The node runs an older release and has done nothing, so retry in two steps.
         let own = self.call(wire::RetryRequest { keep_waiting: true, ..request }, timeout).await?;
         if !own.frees_dependents() {
             return Ok((own, Revived::default()));
@@ -88,12 +89,12 @@ impl Client {
         }
     }
 
-    /// Retries the jobs that were cancelled because these jobs had failed, then their dependents, and so on. Each waits for its parents
-    /// again; one that still has a failed parent stays cancelled. For a user with limited queues, only those queues are
-    /// searched. `timeout` limits how long the node may be silent.
+    /// Recursively retries the jobs that were cancelled because `parents` failed. Each retried job waits for its
+    /// parents again. A job that still has a failed parent stays cancelled. If the user is restricted to certain
+    /// queues, only those are searched. `timeout` limits how long the node may be silent.
     ///
     /// # Errors
-    /// See [`ClientError`]. Some may have been retried, and the call can be repeated.
+    /// See [`ClientError`]. Some jobs may have been retried, and it is safe to repeat the call.
     pub async fn retry_dependents(&self, parents: &[JobId], timeout: Duration) -> Result<Revived, ClientError> {
         let begin = |mut service: BulkActionsClient<Channel>| async move {
             let parents = parents.iter().map(|id| id.0).collect();
@@ -101,7 +102,7 @@ impl Client {
         };
         match self.follow_action(begin, timeout, |_| ()).await {
             Ok(reply) => Ok(Revived::of(reply)),
-            // The node runs an earlier release.
+            // The node runs an older release.
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
                 self.retry_dependents_with(parents, timeout, |retry| self.call(retry, timeout)).await
             }
@@ -109,7 +110,8 @@ impl Client {
         }
     }
 
-    /// As [`Client::retry_dependents`], in this process. This client only reads, and `retry` retries one job.
+    /// Like [`Client::retry_dependents`], but walks the dependencies in this process. The client is used only for
+    /// reading, and `retry` is called to retry each job.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -120,7 +122,8 @@ impl Client {
         retry: impl Fn(wire::RetryRequest) -> Retry,
     ) -> Result<Revived, ClientError> {
         let (mut waiting, mut own_names) = (BTreeMap::<String, Vec<u64>>::new(), BTreeMap::new());
-        // Blocked jobs count, too: an earlier call may have ended after them.
+        // Index the cancelled jobs by what they wait for. Include blocked jobs, because an interrupted earlier call may
+        // have retried them but not their dependents.
         let states = [wire::JobState::Cancelled, wire::JobState::Blocked].map(Into::into).into();
         let request =
             wire::ListRequest { states, limit: 1000, allow_empty: true, before_ms: Some(0), ..Default::default() };
@@ -128,7 +131,7 @@ impl Client {
         let mut requests = Vec::from_iter(groups.iter().map(|group| (group, request.clone())));
         while let Some((group, request)) = requests.pop() {
             let page = match self.of(group).list_group(request.clone(), Deadline::after(timeout)).await {
-                // A leader of an earlier release wants the name of a queue.
+                // An older leader requires a queue name, so search the parents' queues.
                 Err(ClientError::Refused { code: Code::PermissionDenied, .. }) if request.queue.is_empty() => {
                     let mut queues = BTreeSet::new();
                     for id in parents {
@@ -156,6 +159,7 @@ impl Client {
                 level.extend(self.get(*id, 0, timeout).await?.job.iter().flat_map(wire::Job::awaited_as));
             }
         }
+        // Walk the dependencies breadth first, so that parents are retried before their children.
         let mut revived = Revived::default();
         while !level.is_empty() {
             let children =
@@ -176,12 +180,12 @@ impl Client {
                         revived.refused.remove(&JobId(id));
                         revived.retried.push(JobId(id));
                     }
-                    // Its turn comes again if another of its parents is retried.
+                    // We will try this job again if another of its parents is retried.
                     Some(Ok(reply)) if reply.state() == wire::JobState::Unspecified => {
                         revived.refused.insert(JobId(id), reply.refused);
                         continue;
                     }
-                    // It was retried meanwhile, perhaps by an attempt of this call whose reply was lost.
+                    // The job was already retried, perhaps by an attempt of ours whose reply was lost.
                     Some(Ok(_)) => {}
                     Some(Err(ClientError::Refused { code: Code::NotFound, .. })) => continue,
                     Some(Err(error)) => return Err(error),

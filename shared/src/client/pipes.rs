@@ -1,4 +1,5 @@
-//! Connections in memory, for Raftdeck's own tests. A paused clock of tokio overtakes bytes in a socket, but not those in a pipe.
+//! In-memory connections for Raftdeck's own tests. Tokio's paused clock can jump ahead while bytes are still in a
+//! socket, but not while they are in a pipe.
 
 use std::{
     collections::BTreeMap,
@@ -14,12 +15,12 @@ use tokio::{
 
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// The listeners have ports of this host, which stands for no socket.
+/// A fake host for the listeners. No real socket is bound to it.
 const HOST: Ipv4Addr = Ipv4Addr::new(127, 255, 255, 254);
 
 static LISTENERS: Mutex<BTreeMap<SocketAddr, UnboundedSender<DuplexStream>>> = Mutex::new(BTreeMap::new());
 
-/// Returns a new address, and the connections that clients of this process make to it.
+/// Returns a new address, and a receiver for the connections that clients in this process make to it.
 #[must_use]
 pub fn listen() -> (SocketAddr, UnboundedReceiver<DuplexStream>) {
     let mut listeners = LISTENERS.lock().expect("no holder panics");

@@ -1,7 +1,7 @@
-//! Reads of single jobs, schedules, limits and workers.
+//! Reads single jobs, schedules, limits and workers.
 //!
-//! A node serves a read that concerns several groups. It is linearizable in each of them, fails if any group fails, and has no log
-//! index: it ignores `min_index`, and `applied` of its reply is 0.
+//! A read that spans several groups is assembled by a node. Such a read is linearizable within each group, and fails if
+//! any group fails. It has no single log index, so it ignores `min_index` and its reply has `applied` set to 0.
 
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ use crate::{
     wire::{self, forward_request::Method},
 };
 
-/// How long one request waits for a job. A node that hangs is left after this time.
+/// How long a single request waits for a job. Keeping this short lets us move on from a node that hangs.
 const WAIT_AT_ONCE: Duration = Duration::from_secs(5);
 
-/// The pause after a node has answered without waiting.
+/// The minimum interval between requests, in case a node answers without waiting.
 const WAIT_PAUSE: Duration = Duration::from_millis(100);
 
 impl Client {
-    /// Reads one job, from a state that includes at least the log of its group up to `min_index`.
+    /// Reads a job, as of log index `min_index` or later in the job's group.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -38,11 +38,11 @@ impl Client {
             .await
     }
 
-    /// Waits until a job is completed, cancelled or discarded, also through elections and outages. Returns `None` if it has not
-    /// finished after `timeout`.
+    /// Waits until a job is completed, cancelled or discarded, riding out elections and outages. Returns `None` if the
+    /// job has not finished within `timeout`.
     ///
     /// # Errors
-    /// There is no such job, or no leader has answered in the end.
+    /// The job does not exist, or no leader answered the final request.
     pub async fn wait(&self, id: JobId, timeout: Duration) -> Result<Option<wire::Job>, ClientError> {
         let end = Deadline::after(timeout);
         loop {
@@ -58,7 +58,7 @@ impl Client {
                 .with_wait(end.left().min(WAIT_AT_ONCE));
             let reply = client.requester.attempt(deadline, WAIT_AT_ONCE + ATTEMPT_MAX, Repeat::Allowed, attempt).await;
             let job = match reply.map_err(|failed| ClientError::from(failed).before_sending()) {
-                // An interactive client gives up at once while all nodes are down.
+                // An interactive client fails immediately while all nodes are down, but we keep waiting.
                 Err(ClientError::NotDone(_)) if !end.left().is_zero() => None,
                 reply => reply?.job,
             };
@@ -70,7 +70,7 @@ impl Client {
         }
     }
 
-    /// The client of the group of a job, once the number of groups is known. Until then, nodes redirect this one.
+    /// Returns the client for a job's group. Until the group count is known, returns `self` and relies on redirects.
     fn of_job(&self, id: JobId) -> &Client {
         let group = self.requester.routes.group_count().and_then(|count| GroupSet::of_job(id.0, count).only());
         group.map_or(self, |group| self.of(group))
@@ -89,7 +89,7 @@ impl Client {
         .await
     }
 
-    /// Lists the queues with limits.
+    /// Lists the queues that have limits.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -115,7 +115,7 @@ impl Client {
         .await
     }
 
-    /// Reads with the client for the groups of a queue, or of all queues if the name is empty.
+    /// Runs `read` with the client for a queue's groups, or for all groups if the queue name is empty.
     pub(super) async fn read_queue<'a, T, F: Future<Output = Result<T, ClientError>>>(
         &'a self,
         queue: &str,

@@ -1,4 +1,4 @@
-//! Sends a request to one node after the other, until one decides it or the time is up.
+//! The retry loop: sends a request to one node after another until a node executes or refuses it, or time runs out.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,28 +22,28 @@ use super::{
 };
 use crate::wire::ProblemCause;
 
-/// Longest first attempt at a node before another is asked. It doubles when it was too short, so that a distant node can answer.
+/// The timeout for the first attempt at a node. It doubles each time it expires, so that a distant node can answer.
 pub(super) const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 
 /// Pause before the next attempt when no node knows a leader, or a node does not answer.
 pub(super) const PAUSE: Duration = Duration::from_millis(40);
 
-/// Pause before the next attempt at a cluster that is full: more requests would only keep it full.
+/// Pause before retrying when the cluster is full. Retrying sooner would only keep it full.
 const PAUSE_FULL: Duration = Duration::from_millis(200);
 
-/// An interactive client reports a wait that lasts longer.
+/// How long an interactive client waits before telling the user about the delay.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 const UNKNOWN_CALL: &str = "expected the api port of a current node, not its etcd or peer port";
 
-/// The end of the time that a request may take.
+/// The deadline of a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     start: Instant,
     pub(super) timeout: Duration,
-    /// How much longer an attempt that has begun may take.
+    /// Extra time for an attempt that is already in flight at the deadline.
     grace: Duration,
-    /// How long the request asks a node to wait, which is not slow until then.
+    /// How long the request asks the node to wait, as in a long poll. The node does not count as slow before then.
     wait: Duration,
 }
 
@@ -68,15 +68,15 @@ impl Deadline {
 /// Whether a request may be sent again after an attempt whose outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Repeat {
-    /// It only reads, or it is a call of a session.
+    /// The request is a read or is deduplicated by a session.
     Allowed,
-    /// It could be done twice.
+    /// A retry could execute the request twice.
     Forbidden,
 }
 
-/// A request that was given up.
+/// Why we gave up on a request.
 pub(super) enum Failed {
-    /// The session of the call has expired. Without `maybe_done`, no attempt can have been done.
+    /// The call's session has expired. `maybe_done` is true if an earlier attempt may have been executed.
     SessionExpired { maybe_done: bool, error: ClientError },
     /// Nothing is left to try.
     Final(ClientError),
@@ -90,21 +90,21 @@ impl From<Failed> for ClientError {
     }
 }
 
-/// What a failed attempt says about the request.
+/// What a failed attempt tells us about the request.
 enum Verdict {
-    /// Not done: the node is not the leader, or no longer.
+    /// Not executed: the node is not the leader, or has lost leadership.
     NotLeader,
-    /// Not done: the cluster has reached a limit, such as that of unfinished jobs.
+    /// Not executed: the cluster has reached a limit, such as the maximum number of unfinished jobs.
     Full,
     /// Not sent: there was no connection to a node of this cluster.
     NotSent,
-    /// It may have been done, or may be done later.
+    /// The request may have been executed, or may still be executed later.
     Unknown,
-    /// Not done, and decided.
+    /// Not executed, and a retry would not help.
     Refused,
 }
 
-/// The HTTP status with which a proxy has answered in place of a node. Only the text of tonic has it.
+/// Returns the HTTP status if a proxy answered instead of a node. Tonic only exposes it in the error text.
 fn status_of_proxy(status: &Status) -> Option<u16> {
     const WITHOUT_BODY: &str = "grpc-status header missing, mapped from HTTP status code ";
     const WITH_BODY: &str = "while receiving response with status: ";
@@ -113,7 +113,7 @@ fn status_of_proxy(status: &Status) -> Option<u16> {
     text.strip_prefix(WITHOUT_BODY).or_else(of_page)?.get(..3)?.parse().ok()
 }
 
-/// Whether a proxy has not passed the request on, and would refuse it again.
+/// Returns true if a proxy refused to forward the request, and would refuse again.
 pub(super) fn is_refusal_of_proxy(status: &Status) -> bool {
     matches!(status_of_proxy(status), Some(401 | 403 | 404 | 413))
 }
@@ -125,7 +125,8 @@ impl Verdict {
             _ if is_failure_of_connection(status) => Verdict::Unknown,
             Code::FailedPrecondition if is_from_other_cluster(status) => Verdict::NotSent,
             Code::FailedPrecondition => Verdict::NotLeader,
-            // For an operation on jobs, another leader replaced its entry. A change of the cluster was decided against.
+            // For a job operation, `Aborted` means that a new leader replaced its log entry, so we retry. For a cluster
+            // change, it is a refusal.
             Code::Aborted if repeat == Repeat::Allowed => Verdict::NotLeader,
             Code::ResourceExhausted => Verdict::Full,
             Code::Unavailable if never_sent(status) => Verdict::NotSent,
@@ -146,7 +147,7 @@ impl Verdict {
     }
 }
 
-/// Whether an attempt that has failed may have been done.
+/// Returns true if a failed attempt may nevertheless have been executed.
 pub(super) fn is_undecided(status: &Status) -> bool {
     matches!(Verdict::of(status, Repeat::Allowed), Verdict::Unknown)
 }
@@ -155,26 +156,26 @@ pub(super) fn is_undecided(status: &Status) -> bool {
 #[derive(Debug)]
 pub(super) struct Requester {
     pub(super) routes: Routes,
-    /// Gets a message about a long wait; only an interactive client has one.
+    /// Called with a message about a long wait. Set only for interactive clients.
     pub(super) on_wait: Option<fn(&str)>,
     pub(super) listener: Option<Arc<dyn AttemptListener>>,
 }
 
-/// Learns of each attempt of a client. It is for the console, and no stable interface.
+/// Observes each attempt that a client makes. Used by the console; not a stable API.
 #[doc(hidden)]
 pub trait AttemptListener: std::fmt::Debug + Send + Sync {
     fn sent(&self, address: &str);
 
-    /// The client will try again if it has time left.
+    /// Called when an attempt fails. The client will retry if it has time left.
     fn failed(&self, address: &str, error: &ClientError);
 
-    /// The least time for which an attempt waits for its reply. A console that stops a cluster's clock needs a long one.
+    /// Returns the minimum timeout for an attempt. A console that pauses the cluster's clock needs a long timeout.
     fn attempt_timeout_min(&self) -> Duration {
         Duration::ZERO
     }
 }
 
-/// Returns the error of a call on jobs that is not sent again. It is for the command line, and no stable interface.
+/// Converts the status of a job call that will not be retried. Used by the command line; not a stable API.
 #[doc(hidden)]
 #[must_use]
 pub fn error_of_attempt(status: &Status) -> ClientError {
@@ -194,7 +195,7 @@ impl Requester {
         self.listener.as_ref().map_or(usual, |listener| usual.max(listener.attempt_timeout_min()))
     }
 
-    /// Makes attempts until a node decides the request, or the time is up.
+    /// Makes attempts until a node executes or refuses the request, or time runs out.
     pub(super) async fn attempt<Rep, Fut>(
         &self,
         deadline: Deadline,
@@ -207,7 +208,7 @@ impl Requester {
     {
         let mut attempts = Attempts::new(self, deadline, repeat);
         let attempt_max = self.attempt_timeout(attempt_max);
-        // This loop is compiled for each kind of request, so all that can be is in the methods of `Attempts`.
+        // This loop is compiled once per request type, so keep as much code as possible in the methods of `Attempts`.
         loop {
             let route = if attempts.asks_first() { attempts.answering_node().await? } else { attempts.next_node()? };
             let mut attempt = attempts.begin(&route, attempt_max);
@@ -227,35 +228,36 @@ impl Requester {
     }
 }
 
-/// What an attempt has sent.
+/// What an attempt sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sent {
     Request,
-    /// Only the question who leads.
+    /// Only a probe asking who the leader is.
     Question,
 }
 
-/// What is known about a request from its attempts.
+/// The state of one request across its attempts.
 struct Attempts<'a> {
     requester: &'a Requester,
-    /// Those of the request's group, once a node has named it.
+    /// Switches to the routes of the request's group once a node has named that group.
     routes: Routes,
     deadline: Deadline,
     repeat: Repeat,
     maybe_done: bool,
-    /// The message of a cluster that was full.
+    /// The error message, if the cluster was full.
     full: Option<String>,
-    /// The nodes that refused the connection since the last one that took it.
+    /// The nodes that have refused a connection since we last reached any node.
     refused_by: BTreeSet<Arc<str>>,
-    /// The time limit for each node that has missed one.
+    /// The increased timeout for each node that has timed out.
     timeouts: BTreeMap<Arc<str>, Duration>,
-    /// The last attempt has named a leader.
+    /// Whether the last attempt was redirected to a leader.
     was_redirected: bool,
-    /// It ends with its first use: a large request on a slow link must not alternate between two addresses of the leader.
+    /// Whether we may abandon an attempt for another leader. Allowed only once, or a large request on a slow link could
+    /// bounce between two addresses of the same leader.
     may_leave: bool,
-    /// Why no connection to a node can be made, unless it only does not run.
+    /// Why we cannot connect to a node, if the reason is anything other than a closed port.
     obstacle: Option<String>,
-    /// The last attempt: its node, and why it failed.
+    /// The address and error of the last attempt.
     last: String,
     is_reported: bool,
 }
@@ -291,7 +293,7 @@ impl Attempts<'_> {
         self.repeat == Repeat::Forbidden && self.routes.searches() && self.routes.address_count() > 1
     }
 
-    /// As [`Attempts::next_node`], and only one that has just answered.
+    /// Like [`Attempts::next_node`], but only returns a node that has just answered a probe.
     fn answering_node(&mut self) -> BoxFuture<'_, Result<Route, Failed>> {
         Box::pin(async move {
             loop {
@@ -312,7 +314,7 @@ impl Attempts<'_> {
         Attempt { wait: self.deadline.wait, may_leave: self.may_leave, ..Attempt::new(&self.routes, route, limit) }
     }
 
-    /// Ends an attempt that has failed. Returns the pause of [`Attempts::failed`], fitted to the deadline.
+    /// Handles a failed attempt. Returns the pause from [`Attempts::failed`], adjusted to the deadline.
     fn end(&mut self, mut attempt: Attempt, status: &Status, sent: Sent) -> Result<Duration, Failed> {
         let took = attempt.started.elapsed();
         if took >= attempt.limit {
@@ -325,11 +327,11 @@ impl Attempts<'_> {
             listener.failed(&attempt.address, &error_of_attempt(status));
         }
         let left = self.deadline.left();
-        // An attempt that the deadline has cut short says less than the one before it.
+        // If the deadline cut this attempt short, the previous attempt's error is more informative.
         if left < PAUSE / 2 && is_undecided(status) && !earlier.is_empty() {
             self.last = earlier;
         }
-        // An attempt that the deadline cuts short would turn a clear refusal into an unknown outcome.
+        // Give up early on a full cluster. An attempt cut short would turn a clear refusal into an unknown outcome.
         if self.full.is_some() && left < pause + (4 * took).max(pause) {
             return Err(Failed::Final(self.out_of_time()));
         }
@@ -337,11 +339,11 @@ impl Attempts<'_> {
             return Ok(pause);
         }
         self.report_wait();
-        // For the same reason, no attempt begins in the last moments.
+        // For the same reason, do not start an attempt just before the deadline.
         Ok(if left < pause + PAUSE / 2 { left } else { pause })
     }
 
-    /// Records a failed attempt. Returns the pause before the next one, or the error if there is none.
+    /// Records a failed attempt. Returns the pause before the next attempt, or an error if we must not retry.
     fn failed(&mut self, attempt: &mut Attempt, status: &Status, sent: Sent) -> Result<Duration, Failed> {
         let address = Arc::clone(&attempt.address);
         self.last = format!("{address}: {}", describe(status));
@@ -354,6 +356,7 @@ impl Attempts<'_> {
         }
         self.routes.learn_group_count(status);
         let was_redirected = std::mem::take(&mut self.was_redirected);
+        // First update the leader guess, then decide whether and when to retry.
         let verdict = Verdict::of(status, self.repeat);
         match verdict {
             Verdict::NotLeader => self.follow_redirect(attempt, status),
@@ -395,7 +398,7 @@ impl Attempts<'_> {
                     Repeat::Forbidden => Err(Failed::Final(ClientError::Unknown(self.last.clone()))),
                 }
             }
-            // The node has not looked at the session, so it says nothing about the earlier attempt.
+            // This refusal came before the session check, so the earlier attempt may still have been executed.
             Verdict::Refused
                 if self.maybe_done
                     && (matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
@@ -416,7 +419,7 @@ impl Attempts<'_> {
     }
 
     fn follow_redirect(&mut self, attempt: &mut Attempt, status: &Status) {
-        // A client that does not route yet learns the group of its request.
+        // If the client is not routing yet, the redirect tells it which group the request belongs to.
         if let Some(routes) = self.routes.of_redirect(status) {
             attempt.record_reply();
             attempt.routes = routes.clone();
@@ -431,7 +434,7 @@ impl Attempts<'_> {
         if is_expired { Failed::SessionExpired { maybe_done, error } } else { Failed::Final(error) }
     }
 
-    /// Ends the call of an interactive client when every node refuses the connection.
+    /// Fails an interactive client's call if every node has refused the connection.
     fn fail_if_all_refuse(&self) -> Result<(), Failed> {
         if self.requester.on_wait.is_none() {
             return Ok(());
@@ -471,7 +474,8 @@ impl Attempts<'_> {
         }
     }
 
-    /// The error of a request that no node has decided: it was not done, unless an attempt may have been.
+    /// Returns the error for an unanswered request: `Unknown` if an attempt may have been executed, otherwise
+    /// `NotDone`.
     fn not_done(&self, reason: String) -> ClientError {
         if self.maybe_done { ClientError::Unknown(reason) } else { ClientError::NotDone(reason) }
     }

@@ -1,4 +1,4 @@
-//! The nodes that a client knows, its connections to them, and its guess for each group.
+//! Tracks the nodes that a client knows, its connections to them, and its leader guess for each group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +26,7 @@ use crate::{
     ids::GroupId,
 };
 
-/// Most addresses that a client keeps.
+/// Maximum number of addresses that a client remembers.
 const ADDRESSES_MAX: usize = 128;
 
 /// The connection to one node.
@@ -39,13 +39,13 @@ pub(super) struct Route {
     pub(super) release: NodeRelease,
 }
 
-/// Whom the routes serve.
+/// The kind of client that uses the routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     Jobs,
-    /// Every node serves keys, so this client stays with the addresses that it was given.
+    /// Every node serves keys, so this client only uses the addresses that it was given.
     Keys,
-    /// A node that passes requests on. It knows from Raft who leads, so it does not search.
+    /// A node that forwards requests. It learns the leader from Raft, so it never searches.
     Forwarding,
 }
 
@@ -53,9 +53,9 @@ pub(super) enum Purpose {
 pub(super) struct Routes {
     pub(super) group: GroupId,
     purpose: Purpose,
-    /// The routes of all groups share their connections.
+    /// Shared by the routes of all groups, so that they use the same connections.
     known: Arc<Mutex<Known>>,
-    /// The number of groups; 0 until a node has shown it.
+    /// The number of groups, or 0 until a node has reported it.
     count: Arc<AtomicUsize>,
 }
 
@@ -66,10 +66,10 @@ pub(super) struct Known {
     /// The addresses that the members advertise.
     members: Vec<String>,
     open: BTreeMap<String, Route>,
-    /// The addresses at which a node of another cluster was logged.
+    /// The addresses for which we have already logged that a node of another cluster answers.
     reported_foreign: BTreeSet<Arc<str>>,
     guesses: BTreeMap<GroupId, Guess>,
-    /// The first guess for another group.
+    /// The most recently confirmed leader of any group, used as the initial guess for other groups.
     pub(super) last_confirmed: Option<Arc<str>>,
     pub(super) being_asked: BTreeSet<(GroupId, Arc<str>)>,
     pub(super) answered_question_at: BTreeMap<Arc<str>, Instant>,
@@ -97,7 +97,7 @@ impl Routes {
         Routes { group, ..self.clone() }
     }
 
-    /// Routes to the same nodes, over new connections.
+    /// Returns routes to the same nodes over new connections.
     pub(super) fn for_forwarding(&self) -> Routes {
         let known = self.lock();
         Routes::new(known.addresses.clone(), known.credentials.clone(), Purpose::Forwarding)
@@ -119,7 +119,7 @@ impl Routes {
         }
     }
 
-    /// The routes of the group that a redirect names, if it is another one.
+    /// Returns the routes for the group named in a redirect, if that is a different group.
     pub(super) fn of_redirect(&self, status: &Status) -> Option<Routes> {
         header(status, GROUPS_HEADER)?;
         let group = GroupId(header(status, GROUP_HEADER)?.parse().ok()?);
@@ -134,14 +134,14 @@ impl Routes {
         Arc::clone(&self.lock().guess(self.group).address)
     }
 
-    /// The route for the next attempt.
+    /// Returns the route for the next attempt.
     pub(super) fn next(&self) -> Result<Route, ClientError> {
         let mut known = self.lock();
         let address = Arc::clone(&known.guess(self.group).address);
         known.route(&address)
     }
 
-    /// A connection of its own.
+    /// Creates a new channel that is not shared with other calls.
     pub(super) fn connect(&self, address: &str) -> Result<Channel, ClientError> {
         self.lock().credentials.channel(address)
     }
@@ -161,13 +161,14 @@ impl Routes {
         known.last_confirmed = Some(Arc::clone(&guess.address));
     }
 
-    /// Moves the guess from this address to the next in turn.
+    /// Moves the guess from this address to the next, round-robin.
     pub(super) fn leave(&self, address: &str) {
         let addresses = self.addresses();
         self.lock().guess(self.group).record_failure(address, &addresses);
     }
 
-    /// Lets the next attempt make a new connection. That may lead to another node, unless the address is a member's own.
+    /// Makes the next attempt open a new connection, which may reach a different node behind a load balancer. Does
+    /// nothing for a member's own address.
     pub(super) fn reconnect(&self, address: &str) {
         let mut known = self.lock();
         if !known.members.iter().any(|member| member == address) {
@@ -178,11 +179,11 @@ impl Routes {
     /// Records that a node of another cluster has refused a call.
     pub(super) fn record_foreign(&self, address: &Arc<str>, refusal: &Status) {
         let mut known = self.lock();
-        // The name may soon lead to the right node, while this connection would stay with the wrong one.
+        // Drop the connection. It would stay with the wrong node, while the name may soon resolve to the right node.
         known.open.remove(&**address);
         let is_new = known.reported_foreign.insert(Arc::clone(address));
         drop(known);
-        // A worker retries without end, and may have logged only that its cluster is down.
+        // Log this once. A worker retries for ever, and might otherwise only report that its cluster is down.
         if is_new {
             tracing::warn!("{address} is skipped: {}", describe(refusal));
         }
@@ -197,8 +198,8 @@ impl Routes {
         self.learn(members.unwrap_or_default().split(',').chain(header(status, LEADER_HEADER)));
     }
 
-    /// Adds the addresses of members, so that the cluster is found when all nodes that were known at first have left.
-    /// Addresses are never removed: a node that is no member today may be one tomorrow.
+    /// Adds members' addresses, so that we can still find the cluster after all the initial nodes have left. Addresses
+    /// are never removed, because a former member may rejoin.
     pub(super) fn learn<'a>(&self, members: impl Iterator<Item = &'a str>) {
         if self.purpose == Purpose::Keys {
             return;
@@ -222,7 +223,7 @@ impl Known {
         self.guesses.entry(group).or_insert_with(|| Guess::new(first()))
     }
 
-    /// Chooses the first guess for a group, so that the groups begin at different nodes.
+    /// Sets a group's initial guess so that different groups start at different nodes.
     pub(super) fn spread(&mut self, group: GroupId) {
         let address = &self.addresses[group.position() % self.addresses.len()];
         self.guesses.entry(group).or_insert_with(|| Guess::new(address.as_str().into()));

@@ -1,6 +1,7 @@
-//! Asks the addresses of a client in parallel who leads. Only this question is ever sent to several nodes at once.
+//! Searches for the leader by probing all known addresses in parallel. No other request is sent to several nodes at
+//! once.
 //!
-//! The question is `Admin/Members`: every user may ask it, and it succeeds only at a leader that has its majority.
+//! The probe is `Admin/Members`, because every user may call it and it succeeds only at a leader with a quorum.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,11 +14,11 @@ use crate::{groups::GROUP_HEADER, ids::GroupId, task, wire::MembersRequest};
 
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause grows with each question to the same address.
+/// Bounds on the backoff between probes to the same address.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// Begins or prolongs the search for the leader of a group.
+/// Starts or extends the search for a group's leader.
 pub(super) fn begin(routes: &Routes, at_first: Ask) {
     if !routes.searches() {
         return;
@@ -35,10 +36,10 @@ pub(super) fn begin(routes: &Routes, at_first: Ask) {
     }
 }
 
-/// Returns whether a node leads. Fails if it gives no answer.
+/// Probes a node and returns whether it is the leader. Fails if the node does not answer.
 pub(super) fn ask(routes: &Routes, channel: Channel) -> BoxFuture<'_, Result<bool, Status>> {
     let mut request = Request::new(MembersRequest {});
-    // Any node takes a call that names no group, and a leader is a healthy one.
+    // Any node can serve a call that names no group, so look for the first group's leader, which must be healthy.
     request.metadata_mut().insert(GROUP_HEADER, routes.group.max(GroupId::FIRST).0.into());
     Box::pin(async move {
         match admin(channel).members(request).await {
@@ -52,7 +53,7 @@ pub(super) fn ask(routes: &Routes, channel: Channel) -> BoxFuture<'_, Result<boo
     })
 }
 
-/// Asks one address until the search ends.
+/// Probes one address repeatedly until the search ends.
 struct Asker {
     routes: Routes,
     address: Arc<str>,
@@ -70,7 +71,8 @@ impl Asker {
                 self.routes.record_leader(&self.address);
                 return;
             }
-            // A leader that is only slow needs no handshakes on top of its load.
+            // Reconnect only if we have no confirmed leader. A leader that is merely slow does not need extra
+            // handshakes.
             if !self.routes.lock().guess(self.routes.group).is_confirmed() {
                 self.routes.reconnect(&self.address);
             }

@@ -1,12 +1,11 @@
-//! The client's sessions: each pending call has one to itself, and later calls use it again.
+//! The client's pool of sessions. Each call in flight has a session to itself, and later calls reuse it.
 //!
-//! A session takes one call at a time. When a call with the next number arrives, the cluster drops the reply to the one
-//! before (`node/crates/state-machine/src/sessions.rs`). So a call keeps its session until it ends. A call whose caller stopped
-//! waiting gives its session back too: an attempt of it that is still on its way is refused once the next call was
-//! done.
+//! A session handles one call at a time: when the next sequence number arrives, the cluster discards the previous reply
+//! (see `node/crates/state-machine/src/sessions.rs`). A call therefore keeps its session until it ends. A cancelled
+//! call also returns its session to the pool. That is safe, because the cluster refuses a delayed attempt once the next
+//! call has been executed.
 //!
-//! The session that was used last is used first. After many concurrent calls, the sessions that a few calls do not need
-//! are left to expire.
+//! The most recently used session is reused first, so that surplus sessions expire after a burst of concurrent calls.
 
 use std::{
     collections::BTreeMap,
@@ -15,27 +14,27 @@ use std::{
 
 use crate::{ids::GroupId, wire::SessionCall};
 
-/// Most sessions kept for later calls.
+/// Maximum number of idle sessions to keep.
 const FREE_MAX: usize = 256;
 
-/// Sessions that outlast their client. Clones share them.
+/// A pool of sessions that outlives any one client. Clones share the pool.
 #[derive(Clone, Debug, Default)]
 pub struct SessionPool(Arc<Mutex<BTreeMap<Option<GroupId>, Arc<Sessions>>>>);
 
 impl SessionPool {
-    /// The sessions for clients of one group, or with `None` for clients that route.
+    /// Returns the sessions for clients bound to `group`, or for routing clients if `group` is `None`.
     pub(super) fn of(&self, group: Option<GroupId>) -> Arc<Sessions> {
         Arc::clone(self.0.lock().expect("no holder panics").entry(group).or_default())
     }
 }
 
-/// The last call of each session that is free, the session used last at the end.
+/// The idle sessions, each represented by its last call. The most recently used is last.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     free: Mutex<Vec<SessionCall>>,
 }
 
-/// The session of a pending call. It is free again when this is dropped, unless it has expired.
+/// A session in use by a call. Dropping it returns it to the pool, unless it has expired.
 #[derive(Debug)]
 pub(super) struct Session<'a> {
     sessions: &'a Sessions,
@@ -51,12 +50,12 @@ impl Sessions {
         Some(Session { sessions: self, call: SessionCall { id, seq: seq + 1 }, is_new: false, has_expired: false })
     }
 
-    /// Adds a session that was opened for a call.
+    /// Wraps a newly opened session for its first call.
     pub(super) fn opened(&self, id: u64) -> Session<'_> {
         Session { sessions: self, call: SessionCall { id, seq: 1 }, is_new: true, has_expired: false }
     }
 
-    /// Adds a session that has had no call.
+    /// Adds an unused session to the pool.
     pub(super) fn keep(&self, id: u64) {
         self.lock().push(SessionCall { id, seq: 0 });
     }
@@ -71,8 +70,8 @@ impl Session<'_> {
         self.call
     }
 
-    /// Drops the session because the cluster no longer knows it, and with it all free sessions: they were idle for
-    /// longer. Returns true if it was opened for this call, so that another new one is not likely to last either.
+    /// Discards an expired session, along with all idle sessions, which have been unused for even longer. Returns true
+    /// if the session was opened for this call, in which case another new session is unlikely to last either.
     pub(super) fn expired(mut self) -> bool {
         self.has_expired = true;
         self.sessions.lock().clear();

@@ -1,5 +1,5 @@
-//! The shares of users. Each group with queues has its own, so these calls go to all of them.
-//! A share is also set in group 1, where it limits keys.
+//! Manages users' shares (quotas). Every group with queues tracks shares separately, so these calls go to all such
+//! groups. A share is also set in group 1, where it limits keys.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Client {
-    /// Lists what each user holds and may hold, by group and name.
+    /// Lists each user's usage and limits, by group and user name.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -25,10 +25,10 @@ impl Client {
         Ok(try_join_all(calls).await?.into_iter().flat_map(|reply| reply.users).collect())
     }
 
-    /// Replaces the share of a user. One without limits removes it.
+    /// Replaces a user's share. Passing a share without limits removes it.
     ///
     /// # Errors
-    /// After [`ClientError::Unknown`], some groups may have the new share, and the call can be repeated.
+    /// After [`ClientError::Unknown`], some groups may have the new share. It is safe to repeat the call.
     pub async fn set_share(&self, share: Share, timeout: Duration) -> Result<(), ClientError> {
         let set = |channel, request| async move { SharesClient::new(channel).set_share(request).await };
         let mut calls = Vec::new();
@@ -40,10 +40,10 @@ impl Client {
         outcomes.into_iter().try_for_each(|outcome| outcome.map(drop)).map_err(|error| failure(error, is_partly_done))
     }
 
-    /// Frees what a user holds, and returns the sums. `timeout` is for each of the calls that this takes.
+    /// Frees what a user holds, and returns the totals. This may take several calls, and `timeout` applies to each.
     ///
     /// # Errors
-    /// After [`ClientError::Unknown`], a part may be freed, and the call can be repeated.
+    /// After [`ClientError::Unknown`], the share may be partly freed. It is safe to repeat the call.
     pub async fn free_share(
         &self,
         mut request: FreeShareRequest,
@@ -71,7 +71,8 @@ impl Client {
         groups: fn(usize) -> GroupSet,
         timeout: Duration,
     ) -> Result<Vec<&Client>, ClientError> {
-        // Unlike a session, this read is open to every role that may list shares, and needs no log entry.
+        // Learn the group count from a read, not by opening a session. The read needs no log entry, and is allowed for
+        // every role that may list shares.
         let one = async {
             let list = |channel, request| async move { SharesClient::new(channel).list_shares(request).await };
             self.ask(timeout, Repeat::Allowed, ListSharesRequest {}, list).await.map(|_| vec![self])

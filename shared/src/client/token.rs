@@ -1,4 +1,4 @@
-//! Sends the token of a client, and the id of its cluster, with each of its calls.
+//! Attaches the client's token and cluster id to every call.
 
 use tonic::{
     Request, Status,
@@ -11,7 +11,7 @@ use crate::calls::CLUSTER_HEADER;
 /// A connection to a node.
 pub type Channel = InterceptedService<tonic::transport::Channel, Bearer>;
 
-/// The headers of every call. `Debug` does not show the token.
+/// The headers sent with every call. The `Debug` output hides the token.
 #[derive(Clone, Debug, Default)]
 pub struct Bearer {
     authorization: Option<AsciiMetadataValue>,

@@ -1,6 +1,6 @@
 //! The address of a node: `HOST:PORT`, where the host is a name or an IP address.
 //!
-//! A name is looked up each time that a connection is made. So a node that comes back with another IP address is found.
+//! A name is resolved on every connection, so a node is still found if it comes back with a different IP address.
 
 use std::{fmt, net::SocketAddr};
 
@@ -17,19 +17,19 @@ impl Address {
         self.0.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or_default()
     }
 
-    /// The name or the IP address.
+    /// Returns the host name or IP address.
     #[must_use]
     pub fn host(&self) -> &str {
         self.0.rsplit_once(':').map_or(&*self.0, |(host, _)| host.trim_matches(['[', ']']))
     }
 
-    /// The IP address and the port; `None` for a name.
+    /// Returns the socket address, or `None` if the host is a name.
     #[must_use]
     pub fn socket(&self) -> Option<SocketAddr> {
         self.0.parse().ok()
     }
 
-    /// Whether it certainly is an address of this machine.
+    /// Returns true if the host is `localhost` or a loopback address.
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.socket().map_or_else(|| self.0.starts_with("localhost:"), |address| address.ip().is_loopback())
@@ -73,7 +73,7 @@ impl TryFrom<String> for Address {
 /// Checks that an address is `HOST:PORT`.
 ///
 /// # Errors
-/// Names the address.
+/// The address is malformed.
 pub fn check_address(text: &str) -> Result<(), String> {
     let refuse = || Err(format!("{text:?} is not HOST:PORT"));
     if text.parse::<SocketAddr>().is_ok() {

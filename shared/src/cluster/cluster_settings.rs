@@ -1,4 +1,5 @@
-//! The settings that belong to the cluster and not to a machine: those by which nodes delete, refuse or move data.
+//! The settings that belong to the whole cluster rather than to one machine. They decide when nodes delete, refuse or
+//! move data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterFile, JobSettings, KeySettings, QueueSettings, RetentionScope};
 
-/// The part of a cluster file that `config apply` puts into the log. The log has it as TOML, so a new field needs a default.
+/// The part of a cluster file that `config apply` writes to the log. It is stored as TOML, so new fields need a
+/// default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -31,7 +33,7 @@ struct Groups {
     replace_after_s: u32,
 }
 
-/// A setting with two values.
+/// A setting that has one value in the cluster and another in a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct SettingDifference {
@@ -40,7 +42,7 @@ pub struct SettingDifference {
     pub file: String,
 }
 
-/// See [`ClusterSettings::agreed`].
+/// A vote on the settings among the members' files. See [`ClusterSettings::agreed`].
 struct Vote<'a> {
     files: &'a [&'a ClusterSettings],
     /// See [`ClusterSettings::agreed_by_edit`].
@@ -68,7 +70,7 @@ impl Vote<'_> {
 }
 
 impl JobSettings {
-    /// The number of jobs and of days that a queue has or inherits.
+    /// Returns a queue's retention as (jobs, days), falling back to the general settings.
     fn of_queue(&self, name: &str) -> (u64, u32) {
         let own = self.queues.get(name).copied().unwrap_or_default();
         (own.keep_finished.unwrap_or(self.keep_finished), own.keep_finished_days.unwrap_or(self.keep_finished_days))
@@ -76,7 +78,7 @@ impl JobSettings {
 }
 
 impl ClusterSettings {
-    /// Takes them from a file. `scope` applies if the file has no `keep_finished_per`.
+    /// Extracts the settings from a cluster file. `scope` is the default for `keep_finished_per`.
     #[must_use]
     pub fn of(file: &ClusterFile, scope: RetentionScope) -> ClusterSettings {
         let KeySettings { keep_changes, keep_for_s, store_mb, celery_percent, .. } = file.keys;
@@ -89,7 +91,7 @@ impl ClusterSettings {
         }
     }
 
-    /// Reads what [`ClusterSettings::to_toml`] writes.
+    /// Parses the output of [`ClusterSettings::to_toml`].
     ///
     /// # Errors
     /// A setting is unknown, missing or out of range.
@@ -104,7 +106,7 @@ impl ClusterSettings {
         toml::to_string(self).expect("settings have no value that TOML cannot hold")
     }
 
-    /// Returns the file with these settings in place of its own.
+    /// Returns a copy of `file` with these settings replacing its own.
     #[must_use]
     pub fn laid_over(&self, file: &ClusterFile) -> ClusterFile {
         let Keys { keep_changes, keep_for_s, store_mb, celery_percent } = self.keys;
@@ -120,7 +122,7 @@ impl ClusterSettings {
         self.jobs.keep_finished_per.unwrap_or(RetentionScope::Cluster)
     }
 
-    /// Lists the values by their full names, such as `jobs.keep_finished`. A queue has the values that it inherits, too.
+    /// Lists the values by their full names, such as `jobs.keep_finished`. Values that a queue inherits are included.
     #[must_use]
     pub fn values(&self) -> BTreeMap<String, String> {
         let ClusterSettings { jobs, keys, groups } = self;
@@ -147,8 +149,9 @@ impl ClusterSettings {
         values
     }
 
-    /// Chooses for each setting the value that a majority of so many `voters` has in its file. Without such a value, the `current` one
-    /// stays; without that, the one that keeps the most applies. Returns `None` if `files` are no majority.
+    /// For each setting, picks the value that a majority of the `voters` have in their files. If no value has a
+    /// majority, keeps the `current` value, or failing that picks the value that retains the most data. Returns `None`
+    /// if there are too few `files` to form a majority.
     #[doc(hidden)]
     #[must_use]
     pub fn agreed(
@@ -159,8 +162,8 @@ impl ClusterSettings {
         ClusterSettings::agreed_by_edit(files, &[], voters, current)
     }
 
-    /// As [`ClusterSettings::agreed`], but a value wins only if at least one file was edited to it. `unedited` has, for some of the
-    /// `files`, the values that are no edits.
+    /// Like [`ClusterSettings::agreed`], but a value only wins if at least one file was edited to have it. `unedited`
+    /// holds, for some of the `files`, the values that do not count as edits.
     #[doc(hidden)]
     #[must_use]
     pub fn agreed_by_edit(
@@ -188,7 +191,7 @@ impl ClusterSettings {
                 queues.insert(name.clone(), rule);
             }
         }
-        // A file without a size may mean no limit.
+        // An unset size may mean no limit, so it beats any number.
         let largest_size = || files.iter().try_fold(0, |largest, file| Some(file.jobs.keep_finished_mb?.max(largest)));
         Some(ClusterSettings {
             jobs: JobSettings {
@@ -208,7 +211,7 @@ impl ClusterSettings {
         })
     }
 
-    /// Compares the settings of the cluster with those of a file.
+    /// Lists the differences between the cluster's settings and a file's.
     #[must_use]
     pub fn differences(&self, file: &ClusterSettings) -> Vec<SettingDifference> {
         let of_cluster = self.values();

@@ -1,4 +1,4 @@
-//! Settings that a node gets from its command line or its environment instead of the cluster file. They have the same names:
+//! Settings that a node takes from its command line or environment instead of the cluster file. The names correspond:
 //!
 //! | cluster file | command line | environment |
 //! |---|---|---|
@@ -6,13 +6,13 @@
 //! | `tick_ms = 20` under `[timing]` | `--timing-tick-ms 20` | `RAFTDECK_TIMING_TICK_MS=20` |
 //! | `metrics = "127.0.0.1:7301"` of a node | `--metrics 127.0.0.1:7301` | `RAFTDECK_METRICS=127.0.0.1:7301` |
 //!
-//! What other nodes and clients must know, such as the addresses of the nodes, is in the file alone.
+//! Anything that other nodes or clients must know, such as node addresses, can only be set in the file.
 
 use toml::{Table, Value};
 
 use super::ClusterFile;
 
-/// Each setting: its option on the command line, what its value is, and what it does. A switch needs no value.
+/// The option name, value placeholder and help text of each setting. A switch needs no value.
 pub const SETTINGS: [(&str, &str, &str); 31] = [
     ("listen-api", "IP:PORT", "Bind the API port to this address instead of the advertised one"),
     ("listen-peer", "IP:PORT", "Bind the peer port to this address instead of the advertised one"),
@@ -50,24 +50,24 @@ pub const SETTINGS: [(&str, &str, &str); 31] = [
 /// The placeholder for the value of a boolean setting.
 pub const SWITCH: &str = "true|false";
 
-/// The tables of the cluster file with settings.
+/// The tables in the cluster file that hold settings.
 const TABLES: [&str; 10] = ["tls", "groups", "timing", "log", "disk", "memory", "cpu", "jobs", "keys", "executor"];
 
-/// The settings in the entry of a node.
+/// The settings that belong to a node's own `[[nodes]]` entry.
 const OF_NODE: [&str; 5] = ["listen-api", "listen-peer", "listen-etcd", "listen-http", "metrics"];
 
-/// A setting that is given outside of the cluster file.
+/// A setting from the command line or the environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Given {
     /// One of [`SETTINGS`].
     pub option: &'static str,
-    /// For errors: `--metrics` or `RAFTDECK_METRICS`.
+    /// Where the setting came from, for error messages: `--metrics` or `RAFTDECK_METRICS`.
     pub origin: String,
     pub value: String,
 }
 
 impl Given {
-    /// The value that the environment has for one of [`SETTINGS`]. An empty variable counts as unset.
+    /// Reads one of [`SETTINGS`] from the environment. An empty variable counts as unset.
     #[must_use]
     pub fn from_environment(option: &'static str) -> Option<Given> {
         let origin = format!("RAFTDECK_{}", option.to_uppercase().replace('-', "_"));
@@ -75,29 +75,29 @@ impl Given {
         Some(Given { option, origin, value })
     }
 
-    /// Its table in the cluster file, and its name there.
+    /// Returns the setting's table and key in the cluster file.
     fn place(&self) -> (Option<&'static str>, String) {
         let in_table = self.option.split_once('-').filter(|(table, _)| TABLES.contains(table));
         let (table, name) = in_table.map_or((None, self.option), |(table, name)| (Some(table), name));
         (table, name.replace('-', "_"))
     }
 
-    /// Whether this is the setting with these keys.
+    /// Returns true if `keys` is the path of this setting in the cluster file.
     pub(super) fn is_at(&self, keys: &[&str]) -> bool {
         let (table, name) = self.place();
         let table = if OF_NODE.contains(&self.option) { Some("nodes") } else { table };
         keys.last() == Some(&name.as_str()) && table.is_none_or(|table| keys.first() == Some(&table))
     }
 
-    /// Changes the settings of a node.
+    /// Returns a copy of `file` with this setting applied for `node`.
     ///
     /// # Errors
-    /// The value is of another type.
+    /// The value has the wrong type.
     pub(super) fn set(&self, file: &ClusterFile, node: &str) -> Result<ClusterFile, String> {
         let (table, name) = self.place();
         let node = file.node(node).map(|node| i64::try_from(node.id.0).unwrap_or(i64::MAX));
         let read = |value: Value| {
-            // Through text, so that the settings need no second serializer and deserializer, which are much code.
+            // Round-trip through text, to avoid compiling a second serializer and deserializer for all settings.
             let mut all: Table = file.to_toml().parse().expect("a cluster file is a table");
             let place = if OF_NODE.contains(&self.option) {
                 let nodes = all.get_mut("nodes").and_then(Value::as_array_mut).into_iter().flatten();
@@ -110,7 +110,7 @@ impl Given {
             place.into_iter().for_each(|place| drop(place.insert(name.clone(), value.clone())));
             ClusterFile::from_toml_unchecked(&all.to_string()).map_err(|error| error.message().trim().to_owned())
         };
-        // Paths and addresses have no quotes here. A path may look like a number.
+        // Try the value as a string first, because it is unquoted and a path may look like a number.
         let text = read(Value::String(self.value.clone()));
         match self.value.parse() {
             Ok(value) => text.or_else(|_| read(value)),

@@ -1,4 +1,4 @@
-//! A handler of the cluster file: a program, a URL, or the name of what other workers run.
+//! Handlers in the cluster file. A handler is a program, a URL, or just a name that external workers serve.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -7,13 +7,13 @@ use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
 
 use super::{HandlerLimits, is_default};
 
-/// The variables that describe the job to a program, beside those that begin with `STEP_`.
+/// The environment variables that describe the job to a program, in addition to those starting with `STEP_`.
 pub const JOB_VARIABLES: [&str; 5] = ["JOB_ID", "ATTEMPT", "QUEUE", "FENCE_TOKEN", "DEADLINE"];
 
-/// The headers that the node sets, beside those that begin with `webhook-` or `raftdeck-`.
+/// The headers that the node sets itself, in addition to those starting with `webhook-` or `raftdeck-`.
 const OWN_HEADERS: [&str; 3] = ["content-length", "transfer-encoding", "connection"];
 
-/// A handler of the cluster file.
+/// A handler defined in the cluster file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Handler {
@@ -26,33 +26,33 @@ pub struct Handler {
     /// The file with the secret that signs these requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
-    /// The proxy for these requests; none if empty. By default, the environment of the node names it.
+    /// The proxy for these requests, or empty for none. Defaults to the proxy in the node's environment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<String>,
-    /// Run by workers outside the nodes.
+    /// Whether the handler is run by workers outside the nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub external: bool,
-    /// Time limit of one execution; a job may set a shorter one.
+    /// The timeout for one attempt. A job may set a shorter timeout.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "super::units::ms")]
     pub timeout_ms: Option<u64>,
-    /// The user that runs the program: a name of `/etc/passwd`, or `UID:GID`. By default, the user of the node.
+    /// The user to run the program as: a name from `/etc/passwd`, or `UID:GID`. Defaults to the node's user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// By default, each attempt has an empty directory of its own.
+    /// The program's working directory. By default, each attempt gets its own empty directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub working_directory: Option<PathBuf>,
     #[serde(skip_serializing_if = "is_default")]
     pub limits: HandlerLimits,
-    /// More variables for the program.
+    /// Extra environment variables for the program.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, Text>,
-    /// More headers for the requests.
+    /// Extra headers for the requests.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, Text>,
 }
 
-/// The value of a variable or a header. A secret belongs in a file, because clients and backups have the cluster file.
+/// The value of a variable or header. Keep secrets in a separate file, since clients and backups have the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, deny_unknown_fields, expecting = "expected a text in quotes, or { file = \"/PATH\" }")]
 pub enum Text {
@@ -61,10 +61,10 @@ pub enum Text {
 }
 
 impl Text {
-    /// Reads a file anew each time, without a byte order mark and the end of its line.
+    /// Returns the value. A file is reread on every call, and its byte order mark and trailing newlines are removed.
     ///
     /// # Errors
-    /// Names the file.
+    /// The file cannot be read.
     pub fn read(&self) -> Result<String, String> {
         match self {
             Text::Given(text) => Ok(text.clone()),
@@ -140,7 +140,7 @@ impl Handler {
     }
 }
 
-/// The result has no part of the URL that may be secret.
+/// Returns what is wrong with a URL, without quoting any part that may be secret.
 fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<String> {
     let url: Uri = match text.parse() {
         Ok(url) => url,
@@ -172,7 +172,8 @@ fn url_mistake(text: &str, schemes: &[&str], may_have_user: bool) -> Option<Stri
     })
 }
 
-/// The resolver of the system also takes short forms such as `127.1`, whose last number fills the remaining bytes.
+/// Checks an IPv4 address. Like the system resolver, accepts short forms such as `127.1`, where the last number fills
+/// the remaining bytes.
 fn is_ipv4(host: &str) -> bool {
     let numbers: Result<Vec<u64>, _> = host.split('.').map(str::parse).collect();
     match numbers.as_deref() {

@@ -1,19 +1,19 @@
-//! Finds the line of a setting in a TOML file by its keys, whichever way its tables are written.
+//! Finds the line of a setting in a TOML file, regardless of the syntax used for its tables.
 
 use toml::{
     Spanned,
     de::{DeTable, DeValue},
 };
 
-/// The line of the setting with these keys, such as `["groups", "count"]`. In a list, a key is a position. `None` if the file does
-/// not have the setting.
+/// Returns the line of the setting at `keys`, such as `["groups", "count"]`, or `None` if it is not in the file. The
+/// key of a list item is its index.
 #[doc(hidden)]
 #[must_use]
 pub fn line_of_setting(text: &str, keys: &[&str]) -> Option<usize> {
     line_in(DeTable::parse(text).ok()?.get_ref(), text, keys)
 }
 
-/// As [`line_of_setting`], in a table that was parsed from the text.
+/// Like [`line_of_setting`], but takes the table already parsed from `text`.
 pub(super) fn line_in(table: &DeTable<'_>, text: &str, keys: &[&str]) -> Option<usize> {
     let (first, others) = keys.split_first()?;
     let mut value: &Spanned<DeValue<'_>> = table.get(*first)?;

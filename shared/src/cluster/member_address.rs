@@ -18,7 +18,7 @@ impl From<&NodeEntry> for MemberAddress {
 }
 
 impl MemberAddress {
-    /// Lists its addresses, each after the name of its setting. Optional ports that it lacks are left out.
+    /// Lists the member's addresses as (setting name, address), skipping optional ports that are not set.
     pub fn ports(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let required = [("peer", self.peer.as_str()), ("api", self.api.as_str())];
         let optional = [("etcd", self.etcd.as_str()), ("http", self.http.as_str())];

@@ -1,4 +1,4 @@
-//! Finds all mistakes in a cluster file, and not only the first.
+//! Finds all the errors in a cluster file, instead of stopping at the first.
 
 use std::path::Path;
 
@@ -7,23 +7,23 @@ use toml::de::{DeArray, DeTable, DeValue, Deserializer};
 
 use super::{ClusterFile, ClusterFileError, read};
 
-/// The entries of nodes and handlers do not depend on each other.
+/// The tables whose entries are independent, so that removing a bad entry does not affect the others.
 const ENTRIES: [&str; 2] = ["nodes", "handlers"];
 
 impl ClusterFile {
-    /// Reads a cluster file, and checks all of it.
+    /// Reads a cluster file and checks all of it.
     ///
     /// # Errors
-    /// Each mistake, in the order of the lines. A file that cannot be read is one without a line.
+    /// All errors, in line order. An unreadable file gives a single error without a line.
     pub fn check_all(path: &Path) -> Result<ClusterFile, Vec<ClusterFileError>> {
         let text = read(path).map_err(|error| vec![error])?;
         let (mut table, errors) = DeTable::parse_recoverable(&text);
         let mut mistakes: Vec<_> = errors.iter().map(|error| ClusterFileError::of_toml(path, &text, error)).collect();
         mistakes.dedup(); // One invisible character can cause several errors.
         if !mistakes.is_empty() {
-            return Err(mistakes); // What cannot be read would seem to be missing.
+            return Err(mistakes); // After a syntax error, the unparsed settings would be reported as missing.
         }
-        // What is wrong is removed, until the rest is a cluster file.
+        // Serde stops at the first error, so keep removing the offending setting until the rest deserializes.
         let mut is_whole = true;
         while let Err(error) = ClusterFile::deserialize(Deserializer::from(table.clone())) {
             mistakes.push(ClusterFileError::of_toml(path, &text, &error));
@@ -34,7 +34,7 @@ impl ClusterFile {
                 break;
             }
         }
-        // Without a setting for all nodes, more would seem to be wrong than is.
+        // Skip the remaining checks if we removed a cluster-wide setting, since they would report spurious errors.
         let file = ClusterFile::deserialize(Deserializer::from(table.clone())).ok().filter(|_| is_whole);
         if let Some(file) = file.filter(|file| mistakes.is_empty() || !file.nodes.is_empty()) {
             mistakes.extend(file.mistakes(path, &text, table.get_ref(), &[]));
@@ -47,7 +47,7 @@ impl ClusterFile {
     }
 }
 
-/// Removes what begins at this place of the file: a value, a setting or a whole table. Returns the name under which it was.
+/// Removes the value, setting or table at byte offset `place`. Returns the key in `table` that contained it.
 fn remove(table: &mut DeTable<'_>, place: usize) -> Option<String> {
     let mut entries = table.iter_mut();
     let (name, is_inside) = entries.find_map(|(name, value)| {

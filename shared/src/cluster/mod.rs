@@ -1,4 +1,4 @@
-//! The cluster file: one TOML file that serves every node, the command line and the console.
+//! The cluster file: a single TOML file that configures every node, the command line and the console.
 //!
 //! ```toml
 //! cluster_id = "demo-5"
@@ -40,17 +40,22 @@
 //! external = true              # run by your own workers, not by the nodes
 //! ```
 //!
-//! The nodes without `joins` are the first members of the cluster. Later changes of the members are in the log, and the file
-//! only says where nodes are. A node that is added later must have `joins = true`. When one of the first members is removed,
-//! all other nodes must get it too: a node with an empty log would otherwise take the rest of the file for the whole cluster.
+//! The nodes without `joins` are the cluster's initial members. Later membership changes are recorded in the log, and
+//! the file then only supplies addresses. A node that is added later must have `joins = true`. When an initial member
+//! is removed, all remaining nodes must get `joins = true` as well. Otherwise a node with an empty log would mistake
+//! the rest of the file for the whole cluster.
 //!
-//! The very first election needs all first members, because a node that cannot be asked may have the log of a cluster that
-//! the others have lost. If one of them cannot start, give it `joins = true` in the file of every node, and add it later. The
-//! election waits for such a node for ten election timeouts.
+//! The very first election needs all initial members, because an unreachable node might hold a log that the others have
+//! lost. If an initial member cannot start, give it `joins = true` in every node's file and add it later. The election
+//! then waits for that node for only ten election timeouts.
 //!
-//! Invariants: node ids and names are unique, no address is used twice, addresses are loopback unless there is TLS or two lines allow others (a name
-//! is checked when it is looked up), a handler has one of `command`, `url` and `external`, and an unknown key is an error (a misspelt limit that is silently ignored is
-//! worse than a refusal). Each error names the file and the line.
+//! Invariants:
+//! - Node ids, names and addresses are unique.
+//! - Addresses are loopback unless TLS is enabled or both `allow_remote` and `allow_plaintext` are set. A host name is
+//!   checked when it is resolved.
+//! - A handler has exactly one of `command`, `url` and `external`.
+//! - An unknown key is an error, because silently ignoring a misspelt limit is worse than refusing the file.
+//! - Every error names the file and the line.
 
 use std::{
     collections::BTreeMap,
@@ -88,34 +93,34 @@ pub use self::{
     },
 };
 
-/// The handlers that every node runs without a line in the cluster file.
+/// The handlers that every node provides without any configuration.
 pub const BUILT_IN_HANDLERS: [&str; 3] = ["echo", "fail", "sleep"];
 
-/// The handler of the jobs of `raftdeck bench`. Every cluster accepts them, and only the workers of the benchmark run them.
+/// The handler for `raftdeck bench` jobs. Every cluster accepts these jobs, but only the benchmark's workers run them.
 pub const BENCH_HANDLER: &str = "bench";
 
-/// Most members of one cluster: more would only make every write slower.
+/// Maximum number of members in a cluster. More would only slow down every write.
 pub const NODES_MAX: usize = 63;
 
-/// How an address that other machines can reach becomes valid.
+/// The hint in error messages that explains how to allow a non-loopback address.
 pub const ALLOWS_REMOTE: &str = "that needs [tls], or both allow_remote = true and allow_plaintext = true";
 
 /// A parsed and checked cluster file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClusterFile {
-    /// The name of the cluster. Nodes and data directories of a cluster with another name are refused.
+    /// The cluster's name. Nodes and data directories with a different name are refused.
     pub cluster_id: String,
     /// Allows faults to be injected over the api.
     #[serde(default)]
     pub enable_faults: bool,
-    /// Without TLS, allows addresses that other machines can reach, together with `allow_plaintext`.
+    /// Allows non-loopback addresses without TLS. Requires `allow_plaintext` as well.
     #[serde(default)]
     pub allow_remote: bool,
-    /// Confirms that the network of these addresses is trusted: any process that reaches a port can do everything.
+    /// Confirms that the network is trusted. Without TLS, any process that can reach a port has full access.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_plaintext: bool,
-    /// Without TLS, further names that the header `Host` may have, such as that of a proxy.
+    /// Additional names accepted in the `Host` header without TLS, such as a proxy's name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub http_hosts: Vec<String>,
     /// Encrypts all connections, and accepts only callers with a certificate or a token.
@@ -140,7 +145,7 @@ pub struct ClusterFile {
     #[serde(default)]
     pub executor: ExecutorSettings,
     pub nodes: Vec<NodeEntry>,
-    /// The handlers that jobs may name, beside the built-in ones.
+    /// The handlers that jobs may use, in addition to the built-in handlers.
     #[serde(default)]
     pub handlers: BTreeMap<String, Handler>,
 }
@@ -149,44 +154,44 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// One node.
+/// A node's entry in the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "RawNode")]
 pub struct NodeEntry {
     pub id: NodeId,
     pub name: String,
-    /// Where clients, workers and the console reach it.
+    /// The address for clients, workers and the console.
     pub api: Address,
-    /// Where the other nodes reach it.
+    /// The address for other nodes.
     pub peer: Address,
-    /// Where clients of etcd reach it, if they may.
+    /// The address for etcd clients, if enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd: Option<Address>,
-    /// Where programs reach its jobs over HTTP, if they may.
+    /// The address of the HTTP API for jobs, if enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http: Option<Address>,
-    /// Where it listens, if that is not `api`.
+    /// The address to bind, if different from `api`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen_api: Option<SocketAddr>,
-    /// Where it listens, if that is not `peer`.
+    /// The address to bind, if different from `peer`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen_peer: Option<SocketAddr>,
-    /// Where it listens, if that is not `etcd`.
+    /// The address to bind, if different from `etcd`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen_etcd: Option<SocketAddr>,
-    /// Where it listens, if that is not `http`.
+    /// The address to bind, if different from `http`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen_http: Option<SocketAddr>,
-    /// Where it serves metrics and health over HTTP, without TLS; nowhere by default.
+    /// The address that serves metrics and health checks over plain HTTP. Disabled by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics: Option<SocketAddr>,
-    /// Labels that jobs may need, each with the number of such jobs that the node runs at a time; 0 is no limit.
+    /// The labels that this node offers, each with the maximum number of concurrent jobs that need it (0 for no limit).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, u32>,
-    /// Nodes that may fail together, such as those of a rack, have the same zone. The replicas of a group are spread over zones.
+    /// The failure domain, such as a rack. A group's replicas are spread across zones.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub zone: String,
-    /// It is not one of the first members: it waits until the log makes it a member.
+    /// True if the node is not an initial member, and must wait to be added through the log.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub joins: bool,
 }
@@ -214,7 +219,7 @@ struct RawNode {
 }
 
 impl NodeEntry {
-    /// A first member that is named after its id.
+    /// Creates an initial member, named after its id.
     #[must_use]
     pub fn new(id: u64, api: impl Into<Address>, peer: impl Into<Address>) -> NodeEntry {
         let (name, api, peer) = (format!("n{id}"), api.into(), peer.into());
@@ -238,7 +243,7 @@ impl NodeEntry {
         }
     }
 
-    /// Where it is reached.
+    /// Returns the node's advertised addresses.
     pub fn addresses(&self) -> impl Iterator<Item = &Address> {
         [&self.api, &self.peer].into_iter().chain(&self.etcd).chain(&self.http)
     }
@@ -299,9 +304,9 @@ impl TryFrom<RawNode> for NodeEntry {
 /// An error in a cluster file, shown as `FILE:LINE: MESSAGE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterFileError {
-    /// The file. For a setting that is given elsewhere, its name.
+    /// The path of the file, or the name of the option or variable if the setting came from elsewhere.
     pub path: PathBuf,
-    /// The line, from 1; `None` if the error concerns the whole file.
+    /// The 1-based line number, or `None` if the error concerns the whole file.
     pub line: Option<usize>,
     pub message: String,
 }
@@ -312,14 +317,14 @@ impl ClusterFileError {
         ClusterFileError { path: path.to_owned(), line, message: crate::parse_errors::of_toml(text, error) }
     }
 
-    /// A mistake in the last line of a file that has `needle`. [`ClusterFileError::at_setting`] is more exact.
+    /// Creates an error at the last line that contains `needle`. [`ClusterFileError::at_setting`] is more precise.
     #[must_use]
     pub fn at(path: &Path, needle: &str, message: String) -> ClusterFileError {
         let line = read(path).ok().and_then(|text| Some(line_at(&text, text.rfind(needle)?)));
         ClusterFileError { path: path.to_owned(), line, message }
     }
 
-    /// A mistake in the setting or the table with these keys, such as `["handlers", "count"]`.
+    /// Creates an error at the setting or table with these keys, such as `["handlers", "count"]`.
     #[must_use]
     pub fn at_setting(path: &Path, keys: &[&str], message: String) -> ClusterFileError {
         let line = read(path).ok().and_then(|text| line_of_setting(&text, keys));
@@ -350,7 +355,7 @@ struct HandlersFile {
 }
 
 impl ClusterFile {
-    /// The names and IP addresses by which its nodes are reached.
+    /// Returns the host names and IP addresses under which the nodes are reached.
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {
         let own = self.nodes.iter().flat_map(NodeEntry::addresses).map(|address| address.host().to_owned());
@@ -360,15 +365,15 @@ impl ClusterFile {
     /// Reads and checks a cluster file.
     ///
     /// # Errors
-    /// One line with file, line and reason.
+    /// The file is unreadable or invalid. Only the first error is returned.
     pub fn load(path: &Path) -> Result<ClusterFile, ClusterFileError> {
         ClusterFile::load_with(path, "", &[])
     }
 
-    /// As [`ClusterFile::load`], with settings that are given to one node.
+    /// Like [`ClusterFile::load`], but applies the command-line and environment settings of `node`.
     ///
     /// # Errors
-    /// One line with the origin of the mistake, and the reason.
+    /// The file or one of the given settings is invalid. The error says which.
     pub fn load_with(path: &Path, node: &str, given: &[Given]) -> Result<ClusterFile, ClusterFileError> {
         let text = read(path)?;
         let mut file: ClusterFile = parse(path, &text)?;
@@ -383,10 +388,10 @@ impl ClusterFile {
         }
     }
 
-    /// Reads the handlers of a file of `[handlers.NAME]` tables.
+    /// Reads a file that contains only `[handlers.NAME]` tables.
     ///
     /// # Errors
-    /// One line with file, line and reason.
+    /// The file is unreadable or invalid.
     pub fn load_handlers(path: &Path) -> Result<BTreeMap<String, Handler>, ClusterFileError> {
         let text = read(path)?;
         let file: HandlersFile = parse(path, &text)?;
@@ -400,13 +405,13 @@ impl ClusterFile {
         Ok(file.handlers)
     }
 
-    /// Writes the file as TOML.
+    /// Serializes the file as TOML.
     #[must_use]
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("a cluster file has no value that TOML cannot hold")
     }
 
-    /// Reads the settings without checking their rules. Other crates call this, so that the parser is compiled once.
+    /// Parses the settings without validating them. Other crates call this so that the parser is compiled only once.
     #[doc(hidden)]
     pub fn from_toml_unchecked(text: &str) -> Result<ClusterFile, toml::de::Error> {
         toml::from_str(text)
@@ -425,24 +430,24 @@ impl ClusterFile {
         self.nodes.iter().find(|n| n.id == id)
     }
 
-    /// The first members of the cluster.
+    /// Returns the cluster's initial members.
     pub fn founders(&self) -> impl Iterator<Item = &NodeEntry> {
         self.nodes.iter().filter(|n| !n.joins)
     }
 
-    /// The name of a node, or its bare number if the file does not know it.
+    /// Returns a node's name, or its id if the node is not in the file.
     #[must_use]
     pub fn name_of(&self, id: NodeId) -> String {
         self.by_id(id).map_or_else(|| id.to_string(), |n| n.name.clone())
     }
 
-    /// Whether a job may name this handler.
+    /// Returns true if jobs may use this handler.
     #[must_use]
     pub fn knows_handler(&self, name: &str) -> bool {
         BUILT_IN_HANDLERS.contains(&name) || name == BENCH_HANDLER || self.handlers.contains_key(name)
     }
 
-    /// Whether the nodes may use addresses that other machines can reach.
+    /// Returns true if the nodes may use non-loopback addresses.
     #[must_use]
     pub fn is_remote_allowed(&self) -> bool {
         self.tls.is_some() || (self.allow_remote && self.allow_plaintext)
@@ -464,7 +469,7 @@ fn parse<T: serde::de::DeserializeOwned>(path: &Path, text: &str) -> Result<T, C
 /// Checks the name of a node, a handler or a cluster.
 ///
 /// # Errors
-/// Names `what`, the name and the limit.
+/// The name is empty, too long, or has invalid characters. The error refers to it as `what`.
 pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() || name.len() > 64 || !name.chars().all(plain) {

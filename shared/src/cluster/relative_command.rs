@@ -1,7 +1,7 @@
-//! Finds the program or the script of a handler beside the file that names it.
+//! Resolves a handler's program or script relative to the file that defines the handler.
 //!
-//! Without a `working_directory`, a program starts in an empty directory, where no relative path can name something to run.
-//! Other arguments stay as they are, because they may name files that the program creates there.
+//! Without a `working_directory`, a program starts in an empty directory, so a relative path to it could never work.
+//! Other arguments are left alone, because they may refer to files that the program creates in that directory.
 
 use std::{
     env,
@@ -10,13 +10,13 @@ use std::{
 
 use super::Handler;
 
-/// Programs whose first argument is a script, without the version that may end their names.
+/// Programs that take a script as their first argument, without any version suffix.
 const INTERPRETERS: [&str; 10] = ["sh", "bash", "dash", "zsh", "python", "node", "java", "ruby", "perl", "php"];
 
 const SCRIPT_EXTENSIONS: [&str; 11] = ["sh", "py", "js", "mjs", "cjs", "ts", "jar", "java", "rb", "pl", "php"];
 
 impl Handler {
-    /// Makes the paths of the program and of an interpreter's script absolute. `file` has defined this handler.
+    /// Makes the paths of the program and of an interpreter's script absolute. `file` is where the handler is defined.
     #[doc(hidden)]
     pub fn resolve_command(&mut self, file: &Path) {
         if self.working_directory.is_some() || self.command.is_empty() {
@@ -35,7 +35,7 @@ impl Handler {
         }
     }
 
-    /// The place of the script in a command such as `["python3", "-u", "report.py"]`.
+    /// Returns the index of the script in a command such as `["python3", "-u", "report.py"]`.
     #[doc(hidden)]
     #[must_use]
     pub fn script_place(&self) -> Option<usize> {
@@ -43,7 +43,7 @@ impl Handler {
         if !INTERPRETERS.contains(&program.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.')) {
             return None;
         }
-        // After another option, such as `-c`, the next argument may be no file.
+        // Only skip known options. After others, such as `-c`, the next argument may not be a file.
         let precedes_script =
             |word: &str| matches!(word, "-u" | "-jar") || word.starts_with("-X") || word.starts_with("-D");
         let (place, word) = self.command.iter().enumerate().skip(1).find(|(_, word)| !precedes_script(word))?;

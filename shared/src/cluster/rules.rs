@@ -1,4 +1,4 @@
-//! The rules of a cluster file that its types do not ensure. Each mistake names the setting at fault, which gives its line.
+//! Validates the cluster file beyond what its types enforce. Each error points to the line of the offending setting.
 
 use std::{collections::BTreeSet, path::Path};
 
@@ -10,16 +10,16 @@ use super::{
 };
 use crate::groups::GROUPS_MAX;
 
-/// Most queues under `[jobs.queues]`. Each costs one more pass over the finished jobs.
+/// Maximum number of queues under `[jobs.queues]`. Each queue costs another pass over the finished jobs.
 const QUEUE_RULES_MAX: usize = 64;
 
-/// With less memory, a node could not hold one bulk beside its program.
+/// The minimum memory budget. With less, a node could not hold one bulk submission in addition to its own code.
 const BUDGET_MB_MIN: u64 = 64;
 
-/// No attempt takes longer than a day.
+/// The maximum drain time. No attempt runs longer than a day.
 const DRAIN_MS_MAX: u64 = 86_400_000;
 
-/// Collects the mistakes of one file.
+/// Collects the errors in one file.
 struct Mistakes<'a> {
     path: &'a Path,
     text: &'a str,
@@ -29,7 +29,7 @@ struct Mistakes<'a> {
 }
 
 impl Mistakes<'_> {
-    /// Adds a mistake in a table. Of the `suspects` there, the first one that does not have its default is at fault.
+    /// Records an error in `table`, blaming the first of the `suspects` that was set explicitly.
     fn add(&mut self, table: &[&str], suspects: &[&str], message: String) {
         let settings = Vec::from_iter(suspects.iter().map(|key| [table, &[key]].concat()));
         if let Some(given) = settings.iter().find_map(|keys| self.given.iter().find(|given| given.is_at(keys))) {
@@ -42,7 +42,8 @@ impl Mistakes<'_> {
 }
 
 impl ClusterFile {
-    /// The rules that are broken, although the file can be read. `parsed` is the table from which this value was made.
+    /// Returns the rule violations in a file that parsed successfully. `parsed` is the table that `self` was built
+    /// from.
     pub(super) fn mistakes(
         &self,
         path: &Path,
@@ -59,7 +60,7 @@ impl ClusterFile {
         mistakes.found
     }
 
-    /// The first mistake in settings that come from no file.
+    /// Returns the first error in settings that did not come from a file.
     pub(super) fn mistake_in_settings(&self) -> Option<String> {
         let empty = DeTable::parse_recoverable("").0;
         let mut mistakes =
@@ -87,7 +88,7 @@ impl ClusterFile {
         }
     }
 
-    /// `addresses` are those of the nodes before this one.
+    /// Checks a node's addresses. `addresses` accumulates those of the nodes checked so far.
     fn check_addresses<'a>(
         &self,
         node: &'a NodeEntry,

@@ -1,4 +1,4 @@
-//! The settings of the cluster file that concern all nodes.
+//! The cluster file's settings that apply to all nodes.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// Intervals of the consensus protocol, by each node's own monotonic clock.
+/// Raft timing, as measured by each node's own monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Timing {
@@ -19,16 +19,16 @@ pub struct Timing {
     /// Interval of the leader's heartbeats.
     #[serde(deserialize_with = "super::units::ms")]
     pub heartbeat_ms: u64,
-    /// Shortest election timeout: a follower that hears no leader for a random time between this ...
+    /// Minimum election timeout. A follower that hears from no leader for a random timeout starts an election.
     #[serde(deserialize_with = "super::units::ms")]
     pub election_min_ms: u64,
-    /// ... and this becomes a candidate.
+    /// Maximum election timeout.
     #[serde(deserialize_with = "super::units::ms")]
     pub election_max_ms: u64,
-    /// Followers wait for their election timeout even if the leader's process has ended. Otherwise they ask for votes soon.
+    /// Makes followers wait out their election timeout even if they notice that the leader's process has exited.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub always_wait: bool,
-    /// Every message to another node takes so much longer, so that one can watch it travel. The default is 0.
+    /// An artificial delay for every message between nodes, so that you can watch it travel. The default is 0.
     #[serde(deserialize_with = "super::units::ms", skip_serializing_if = "is_zero")]
     pub message_delay_ms: u64,
 }
@@ -51,8 +51,9 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// Stretches a time limit that suits the default timing, by as much as the election timeout is longer. A cluster that always
-    /// waits is slow for a demonstration, not because of its network. Delayed messages add two round trips.
+    /// Scales a timeout that suits the default timing in proportion to this election timeout. With `always_wait` it is
+    /// not scaled, since such a cluster is slow for a demonstration and not because of its network. Two round trips of
+    /// message delay are added in either case.
     #[must_use]
     pub fn stretch(&self, limit: Duration) -> Duration {
         let default_ms = Timing::default().election_max_ms;
@@ -60,7 +61,8 @@ impl Timing {
         limit * ms as u32 / default_ms as u32 + Duration::from_millis(self.message_delay_ms.saturating_mul(4))
     }
 
-    /// Slow timers with fast messages, for the files of earlier releases. A demonstration uses [`Timing::slow_motion`].
+    /// Returns slow timers without a message delay, as in files from earlier releases. Demos use
+    /// [`Timing::slow_motion`].
     #[must_use]
     pub fn slow() -> Timing {
         Timing {
@@ -72,27 +74,27 @@ impl Timing {
         }
     }
 
-    /// The timers of [`Timing::slow`], and slow messages as well. A heartbeat is answered before the next one leaves.
+    /// Like [`Timing::slow`], but also delays messages. Each heartbeat is answered before the next is sent.
     #[must_use]
     pub fn slow_motion() -> Timing {
         Timing { heartbeat_ms: 900, message_delay_ms: 400, ..Timing::slow() }
     }
 
-    /// Whether messages are delayed for a demonstration.
+    /// Returns true if messages are delayed for a demonstration.
     #[must_use]
     pub fn is_slow_motion(&self) -> bool {
         self.message_delay_ms > 0
     }
 }
 
-/// How much of the log each node keeps behind its state database. A follower that lags by less gets entries, one that lags
-/// by more may get a snapshot. The log usually holds twice as much.
+/// How much of the log each node retains behind its state database. A follower within this range catches up from the
+/// log, while one that lags further may need a snapshot. The log usually holds twice this much.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LogSettings {
-    /// This many entries ...
+    /// The number of entries to retain.
     pub keep_entries: u64,
-    /// ... or bytes, whichever is less.
+    /// The number of bytes to retain. The smaller of the two limits applies.
     #[serde(deserialize_with = "super::units::bytes")]
     pub keep_bytes: usize,
 }
@@ -103,22 +105,22 @@ impl Default for LogSettings {
     }
 }
 
-/// How much disk space stays free, and how fast stored records are checked.
+/// How much disk space to keep free, and how fast to scrub stored records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DiskSettings {
-    /// A node with less free space is low on disk space, in megabytes. `None`: 2 % of the disk, but 200 to 1000 MB.
+    /// The low disk space threshold in megabytes. Defaults to 2 % of the disk, clamped to between 200 and 1000 MB.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "super::units::mb")]
     pub free_min_mb: Option<u64>,
-    /// The rate at which a node scrubs its stored records, in megabytes a second; 0 turns that off. `None`: 2.
+    /// The scrub rate in megabytes per second, or 0 to disable scrubbing. Defaults to 2.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "super::units::mb")]
     pub scrub_mb_per_s: Option<u64>,
 }
 
 impl DiskSettings {
-    /// The rate of scrubbing, with its default.
+    /// Returns the scrub rate, applying the default.
     #[must_use]
     pub fn scrub_bytes_per_s(&self) -> u64 {
         self.scrub_mb_per_s.unwrap_or(2).saturating_mul(crate::wire::MB)
@@ -129,7 +131,7 @@ impl DiskSettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct MemorySettings {
-    /// For jobs, keys, logs and caches together, in megabytes. `None`: the limit of its control group, or the memory of the machine.
+    /// The total for jobs, keys, logs and caches, in megabytes. Defaults to the cgroup's limit or the machine's memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "super::units::mb")]
     pub budget_mb: Option<u64>,
@@ -139,13 +141,14 @@ pub struct MemorySettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CpuSettings {
-    /// For groups and connections. `None`: half of the cores, at most 16. The others are for the threads that write to the disk.
+    /// The number of threads for groups and connections. Defaults to half of the cores, at most 16, which leaves the
+    /// rest for the threads that write to disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub threads: Option<std::num::NonZeroU8>,
 }
 
 impl CpuSettings {
-    /// The setting, or its default on this machine.
+    /// Returns the configured number of threads, or the default for this machine.
     #[must_use]
     pub fn threads(&self) -> usize {
         let usual = || std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).clamp(1, 16));
@@ -157,35 +160,38 @@ impl CpuSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct JobSettings {
-    /// If there are more finished jobs, those that finished first are deleted.
+    /// Maximum number of finished jobs. Beyond this, the jobs that finished first are deleted.
     pub keep_finished: u64,
-    /// What `keep_finished` counts for. `None`: the cluster, unless the data comes from release 0.2.0.
+    /// Whether `keep_finished` applies per cluster or per group. Defaults to the cluster, except for data from 0.2.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_finished_per: Option<RetentionScope>,
     /// A finished job is deleted after this time.
     #[serde(deserialize_with = "super::units::days")]
     pub keep_finished_days: u32,
-    /// The disk space of each node for finished jobs. Beyond it, the oldest completed jobs are deleted first, and then failed ones.
-    /// `None`: a share of the disks that covers only completed jobs of queues without their own retention, or no limit for data from before release 0.6.0.
+    /// The disk space that each node may use for finished jobs. Beyond this, the oldest completed jobs are deleted
+    /// first, then failed jobs.
+    ///
+    /// The default is a share of the disks, and covers only completed jobs in queues without their own retention. Data
+    /// from before release 0.6.0 has no limit by default.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "super::units::mb")]
     pub keep_finished_mb: Option<u64>,
-    /// Queues whose finished jobs are counted and kept apart from all others.
+    /// Queues with their own retention. Their finished jobs are counted separately.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub queues: BTreeMap<String, QueueSettings>,
 }
 
-/// What [`JobSettings::keep_finished`] counts for, if there are several groups.
+/// What [`JobSettings::keep_finished`] applies to in a cluster with several groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum RetentionScope {
-    /// All groups together keep that many finished jobs.
+    /// The limit applies to all groups together.
     Cluster,
-    /// Each group keeps that many.
+    /// The limit applies to each group.
     Group,
 }
 
-/// How long the finished jobs of one queue are kept. A missing value is that of [`JobSettings`].
+/// The retention of one queue's finished jobs. Unset values are inherited from [`JobSettings`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QueueSettings {
@@ -211,12 +217,12 @@ impl Default for JobSettings {
 #[serde(deny_unknown_fields, default)]
 pub struct GroupSettings {
     pub count: usize,
-    /// The voters of each group, if there are several groups. A single group has all nodes as voters.
+    /// The number of voters per group, if there are several groups. With a single group, all nodes are voters.
     pub replicas: usize,
-    /// The replicas of a node that is silent for so long move to other nodes.
+    /// How long a node may be silent before its replicas are moved to other nodes.
     #[serde(deserialize_with = "super::units::seconds")]
     pub replace_after_s: u32,
-    /// Refuses a session that names no group. The libraries of release 0.2.0 learn the number of groups from that refusal.
+    /// Refuses sessions that name no group. The 0.2.0 client libraries rely on that refusal to learn the group count.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sessions_need_group: bool,
 }
@@ -227,47 +233,49 @@ impl Default for GroupSettings {
     }
 }
 
-/// Settings of the coordination store.
+/// Settings of the key-value store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct KeySettings {
-    /// So many changes can still be read and watched; when there are twice as many, the older ones are compacted.
+    /// How many changes remain available for reads and watches. Older changes are compacted once there are twice as
+    /// many.
     pub keep_changes: u64,
-    /// A token of etcd's Auth service expires when it was not used for so long.
+    /// How long an etcd auth token may go unused before it expires.
     #[serde(deserialize_with = "super::units::seconds")]
     pub token_ttl_s: u32,
-    /// Instead of `keep_changes`: changes can be read and watched for this long. 0 is off.
+    /// How long changes remain available for reads and watches. Replaces `keep_changes`, unless it is 0.
     #[serde(deserialize_with = "super::units::seconds")]
     pub keep_for_s: u32,
-    /// With so many keys and changes, new ones are refused. The memory budget may allow less.
+    /// The maximum size of the keys and their history, beyond which writes are refused. The memory budget may allow
+    /// less.
     #[serde(deserialize_with = "super::units::mb")]
     pub store_mb: u64,
-    /// The part of `store_mb`, and of the memory for keys, that Celery's results may take.
+    /// The percentage of `store_mb`, and of the memory for keys, that Celery results may use.
     pub celery_percent: u32,
     #[serde(deserialize_with = "super::units::bytes")]
     pub request_bytes_max: usize,
     #[serde(deserialize_with = "super::units::bytes")]
     pub reply_bytes_max: usize,
-    /// Most comparisons, or operations of a branch, in a transaction.
+    /// Maximum number of comparisons in a transaction, and of operations in each branch.
     pub txn_operations_max: usize,
-    /// Most open calls of a connection to the port for clients of etcd.
+    /// Maximum number of concurrent calls per connection to the etcd port.
     pub streams_max: u32,
-    /// Most connections to that port that have calls. The limit of open files may allow less.
+    /// Maximum number of etcd connections with calls in progress. The open file limit may allow fewer.
     pub connections_max: usize,
-    /// A silent connection to that port gets a ping after this time ...
+    /// How long an etcd connection may be silent before we ping it.
     #[serde(deserialize_with = "super::units::seconds")]
     pub ping_every_s: u32,
-    /// ... and is closed unless it answers within this one.
+    /// How long we wait for the answer to that ping before closing the connection.
     #[serde(deserialize_with = "super::units::seconds")]
     pub ping_within_s: u32,
-    /// A watch that asks for it gets a progress notification at this interval.
+    /// The interval between progress notifications, for watches that request them.
     #[serde(deserialize_with = "super::units::seconds")]
     pub progress_every_s: u32,
-    /// A login takes two to the power of this many rounds.
+    /// The bcrypt cost of a login: the base-2 logarithm of the number of rounds.
     pub bcrypt_cost: u32,
 }
 
-/// The limits are etcd's.
+/// The default limits match etcd's.
 impl Default for KeySettings {
     fn default() -> Self {
         KeySettings {
@@ -295,7 +303,7 @@ impl KeySettings {
         self.store_mb.saturating_mul(1_000_000)
     }
 
-    /// Each setting with a range: its name, its value, and the least and the greatest one.
+    /// Returns (name, value, minimum, maximum) for each setting with a valid range.
     pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 11] {
         let maximum = u64::from(u32::MAX);
         [
@@ -319,15 +327,15 @@ impl KeySettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ExecutorSettings {
-    /// Most jobs that one node runs at the same time; 0 runs none.
+    /// Maximum number of concurrent jobs per node. With 0, the node runs no jobs.
     pub concurrency: u32,
-    /// Length of the node's leases: the jobs of a node that fails return after this time.
+    /// The lease length. If the node fails, its jobs return to their queues after this time.
     #[serde(deserialize_with = "super::units::ms")]
     pub lease_ms: u64,
-    /// When the node stops, running jobs have this time to finish. The others are given back.
+    /// How long running jobs may take to finish when the node stops, before they are returned to their queues.
     #[serde(deserialize_with = "super::units::ms")]
     pub drain_ms: u64,
-    /// Most bytes of a program's output that become the job's result: the last ones.
+    /// How many bytes from the end of a program's output are kept as the job's result.
     #[serde(deserialize_with = "super::units::bytes")]
     pub output_bytes_max: usize,
 }
@@ -338,7 +346,7 @@ impl Default for ExecutorSettings {
     }
 }
 
-/// Resource limits of each process of a handler. A missing limit is that of the node's own process.
+/// Resource limits for each process of a handler. Unset limits are inherited from the node's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HandlerLimits {
@@ -347,30 +355,30 @@ pub struct HandlerLimits {
     pub memory_mb: Option<NonZeroU32>,
     #[serde(default, deserialize_with = "super::units::seconds")]
     pub cpu_seconds: Option<NonZeroU32>,
-    /// Size of each file that it writes.
+    /// The size of each file that the process writes.
     #[serde(default, deserialize_with = "super::units::mb")]
     pub file_mb: Option<NonZeroU32>,
     pub open_files: Option<NonZeroU32>,
-    /// Processes and threads of its user, together with all others of that user.
+    /// The total number of processes and threads of the handler's user, including those of other programs.
     pub processes: Option<NonZeroU32>,
 }
 
-/// Where the certificates are. The names of the files are in [`crate::certificate`].
+/// Where the certificates are. See [`crate::certificate`] for the file names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TlsSettings {
-    /// Their folder, relative to that of the cluster file.
+    /// The certificate directory, relative to the cluster file's directory.
     pub certificates: PathBuf,
-    /// A file in that folder, with authorities whose certificates may use all keys at the port for clients of etcd.
+    /// A file in that directory with additional authorities. Their certificates may access all keys on the etcd port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub etcd_authorities: Option<PathBuf>,
-    /// Whether that port also speaks TLS 1.2.
+    /// Whether the etcd port also accepts TLS 1.2.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub etcd_allow_1_2: bool,
 }
 
 impl TlsSettings {
-    /// The folder of the certificates for the cluster file at `path`.
+    /// Returns the certificate directory for the cluster file at `path`.
     #[must_use]
     pub fn folder(&self, path: &Path) -> PathBuf {
         path.parent().unwrap_or(Path::new("")).join(&self.certificates)

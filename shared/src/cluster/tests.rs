@@ -153,7 +153,7 @@ fn all_mistakes_are_found_at_once() {
     let text = GOOD.replace("[handlers.count]", "[handlers.count]\nlimit = 1\n[handlers.other]");
     assert_eq!(check(&text.replace("7202\"", "7202")).len(), 1, "what cannot be read hides the rest");
     assert_eq!(check(&text).len(), 2, "it has no command either");
-    // Without [tls], the address seems to be wrong, too.
+    // If the broken [tls] table were just ignored, the address would wrongly be reported too.
     let text = GOOD.replace("127.0.0.1:7102", "10.0.0.1:7102") + "[tls]\ncertificate = \"c\"\n";
     let found = check(&text);
     assert!(!found.is_empty() && found.iter().all(|line| !line.contains("loopback")), "{found:?}");
@@ -195,7 +195,7 @@ fn settings_that_are_given_elsewhere_have_the_names_of_the_file() {
     ] {
         assert_eq!(load(option, value).unwrap_err(), error);
     }
-    // Every setting of the file has an option, but for those that all nodes must share.
+    // Every setting in the file has an option, except for those that all nodes must share.
     let all = ClusterFile {
         tls: Some(TlsSettings { certificates: "c".into(), ..TlsSettings::default() }),
         disk: DiskSettings { free_min_mb: Some(1), scrub_mb_per_s: Some(1) },

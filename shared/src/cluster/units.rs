@@ -1,4 +1,5 @@
-//! Reads a setting whose name ends in its unit: as a number of that unit, or as a text with any unit, such as `"1h30m"` or `"2 GB"`.
+//! Deserializes settings whose names end in a unit. The value is either a number in that unit, or a string with any
+//! unit, such as `"1h30m"` or `"2 GB"`.
 
 use std::{fmt, num::NonZeroU32};
 
@@ -8,7 +9,7 @@ use serde::{
     de::{Error, Visitor},
 };
 
-/// The type of a setting.
+/// A numeric type that a setting can have.
 pub(super) trait Amount: Sized {
     fn of(amount: u64) -> Option<Self>;
 }
@@ -40,7 +41,7 @@ impl<T: Amount> Amount for Option<T> {
 #[derive(Clone, Copy)]
 struct Unit {
     name: &'static str,
-    /// In microseconds, or in bytes.
+    /// The size of the unit, in microseconds or bytes.
     length: u64,
     is_time: bool,
 }
@@ -68,7 +69,8 @@ impl Visitor<'_> for Unit {
         } else {
             size::parse(text)
         };
-        // Less than a megabyte matters to no limit, and `2 GiB` is an ordinary one.
+        // Durations must be whole units, but sizes are rounded down. `2 GiB` is not a whole number of megabytes, and
+        // the remainder does not matter for any limit.
         let whole =
             parsed.filter(|parsed: &u64| parsed.is_multiple_of(self.length) || !self.is_time && *parsed > self.length);
         whole

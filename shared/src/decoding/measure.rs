@@ -15,17 +15,17 @@ use super::{
 };
 use crate::{calls::failure, wire};
 
-/// Maximum memory of a decoded request, without its texts and payloads. The largest valid bulk takes a third of it.
+/// Maximum memory for a decoded request, not counting strings and payloads. The largest valid bulk needs a third of it.
 const DECODED_BYTES_MAX: usize = 32 << 20;
 
-/// A message of a peer may take so many times its size in addition. The smallest log entries stay below that, and a follower that
-/// refused them would never catch up.
+/// A peer's message gets an extra allowance of this many times its encoded size. That is enough even for a batch of the
+/// smallest log entries, which a follower must accept or it would never catch up.
 const PEER_FACTOR: usize = 16;
 
-/// Maximum depth of messages within messages. It is that of prost.
+/// Maximum nesting depth of messages, the same as in prost.
 const DEPTH_MAX: usize = 100;
 
-/// The numbers of `calls` and `refused` in both kinds of frames.
+/// The field numbers of `calls` and `refused`, which are the same in both kinds of frame.
 const CALLS_FIELD: u32 = 1;
 const REFUSED_FIELD: u32 = 70;
 
@@ -40,14 +40,14 @@ pub(crate) fn decode<T: Message + Default>(encoded: Bytes) -> Result<T, Status> 
     T::decode(within_limits(type_name::<T>(), encoded)?).map_err(malformed)
 }
 
-/// Returns what may be decoded of a message of this generated type.
+/// Checks a message of the named generated type, and returns the bytes that are safe to decode.
 fn within_limits(type_name: &str, mut encoded: Bytes) -> Result<Bytes, Status> {
     if let Some(shape) = SCHEMA.request(type_name) {
         let extra_bytes = if shape.name == "PeerFrame" { PEER_FACTOR * encoded.len() } else { 0 };
         match check(shape, &encoded, DECODED_BYTES_MAX + extra_bytes) {
             Err(_) if matches!(&*shape.name, "CallFrame" | "ForwardFrame") => {
                 encoded = without_large_calls(shape, &encoded)?.into();
-                // The calls that remain are within the limit. This bounds the other fields.
+                // The remaining calls are within the limit, but we still need to bound the other fields.
                 check(shape, &encoded, 2 * DECODED_BYTES_MAX)?;
             }
             checked => drop(checked?),
@@ -56,7 +56,7 @@ fn within_limits(type_name: &str, mut encoded: Bytes) -> Result<Bytes, Status> {
     Ok(encoded)
 }
 
-/// Replaces the calls that are too large with their refusals, so that the other calls of the stream are not lost with them.
+/// Replaces oversized calls with refusals, so that they do not take down the other calls on the stream.
 fn without_large_calls(frame: &Shape, mut encoded: &[u8]) -> Result<Vec<u8>, Status> {
     check_list("calls", count_calls(encoded)?).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
     let mut kept = Vec::new();
@@ -77,7 +77,7 @@ fn without_large_calls(frame: &Shape, mut encoded: &[u8]) -> Result<Vec<u8>, Sta
         };
         let call = CallNumber::decode(field.value).map_err(malformed)?;
         let outcome = Some(wire::answer::Outcome::Failure(failure(&refusal)));
-        // The call keeps its place, by which a forwarded one has its origin.
+        // Keep an empty call in its position, because forwarded calls are matched to their origins by index.
         encoding::message::encode(CALLS_FIELD, &call, &mut kept);
         encoding::message::encode(REFUSED_FIELD, &wire::Answer { number: call.number, outcome }, &mut kept);
     }
@@ -92,20 +92,21 @@ fn count_calls(mut frame: &[u8]) -> Result<usize, Status> {
     Ok(calls)
 }
 
-/// Returns the memory that a message would take, if that is within the limit.
+/// Returns the memory that a message would take when decoded, or an error if that exceeds `bytes_max`.
 fn check(shape: &Shape, encoded: &[u8], bytes_max: usize) -> Result<usize, Status> {
     let bytes = measure(shape, encoded, 0, &mut Vec::new())?;
     if bytes <= bytes_max {
         return Ok(bytes);
     }
     Err(Status::invalid_argument(match &*shape.name {
-        // Clients of etcd know this error by its text.
+        // etcd clients recognise this error by its text.
         "TxnRequest" => "etcdserver: too many operations in txn request".to_owned(),
         _ => format!("the lists of the request take {bytes} bytes of memory, the limit is {bytes_max}"),
     }))
 }
 
-/// `counts` is a stack with the number of items in each field of the enclosing messages. It saves an allocation for each message.
+/// Estimates a message's decoded size and checks its list lengths. `counts` is a stack of the item counts per field of
+/// the enclosing messages, which saves an allocation per message.
 fn measure(shape: &Shape, mut encoded: &[u8], depth: usize, counts: &mut Vec<usize>) -> Result<usize, Status> {
     if depth > DEPTH_MAX {
         return Err(Status::invalid_argument(format!("the request has more than {DEPTH_MAX} levels, the limit")));
@@ -122,7 +123,7 @@ fn measure(shape: &Shape, mut encoded: &[u8], depth: usize, counts: &mut Vec<usi
         let (items, item_bytes) = match shape.fields[place].content {
             Content::Message(inner) => (1, measure(&SCHEMA.messages[inner], value, depth + 1, counts)?),
             Content::Texts => (1, FIELD_BYTES),
-            // Each number ends with a byte whose highest bit is clear.
+            // Count the varints. Each ends with a byte whose highest bit is clear.
             Content::Numbers => (value.iter().filter(|byte| **byte < 0x80).count(), size_of::<u64>()),
         };
         counts[first + place] += items;
@@ -137,7 +138,7 @@ fn measure(shape: &Shape, mut encoded: &[u8], depth: usize, counts: &mut Vec<usi
 /// A field on the wire.
 struct Encoded<'a> {
     number: u32,
-    /// With its number and its length.
+    /// The whole field, including its number and length.
     whole: &'a [u8],
     value: &'a [u8],
 }

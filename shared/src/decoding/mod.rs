@@ -1,7 +1,8 @@
-//! The limits that apply before a request is decoded.
+//! Limits that are enforced before a request is decoded.
 //!
-//! Two bytes on the wire can become hundreds in memory, so the size of a request does not bound its cost. A large request is first
-//! measured where it lies. That follows the descriptors, so a new list is bounded without a line here.
+//! Two bytes on the wire can become hundreds in memory, so a request's size does not bound its cost. We therefore
+//! measure a large request in its encoded form first. The measurement is driven by the protobuf descriptors, so new
+//! list fields are covered automatically.
 
 mod measure;
 mod schema;
@@ -17,13 +18,13 @@ use raftdeck_types::{
 pub(crate) use self::measure::{decode, malformed};
 use crate::calls::CALLS_MAX;
 
-/// A request up to this size takes at most a few megabytes, whatever it holds.
+/// Requests up to this size are not measured, since they take at most a few megabytes when decoded.
 pub const UNCHECKED_BYTES_MAX: usize = 8 << 10;
 
-/// A list up to this length is decoded. Its operation then checks the exact limit, and can say more about the place.
+/// Lists up to this length are decoded. The operation then checks the exact limit and can give a more specific error.
 const UNCHECKED_ITEMS_MAX: usize = CALLS_MAX;
 
-/// Checks the length of a list by the name of its field, which is the same in protobuf and in JSON.
+/// Checks the length of a list, given its field name. The names are the same in protobuf and JSON.
 ///
 /// # Errors
 /// The list is too long to be decoded.

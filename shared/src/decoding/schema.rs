@@ -1,4 +1,4 @@
-//! What the descriptors say about the cost of each message.
+//! Derives the memory cost of each message type from the protobuf descriptors.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -10,22 +10,22 @@ use prost_types::{
 
 use crate::wire::DESCRIPTORS;
 
-/// The memory of a field, about: that of a `String` or a `Vec`.
+/// The approximate memory per field: the size of a `String` or `Vec`.
 pub(super) const FIELD_BYTES: usize = 24;
 
 pub(super) static SCHEMA: LazyLock<Schema> = LazyLock::new(Schema::read);
 
 pub(super) struct Schema {
     pub(super) messages: Vec<Shape>,
-    /// The places of the messages that servers receive, by their full names.
+    /// Maps the full name of each request type to its index in `messages`.
     requests: HashMap<String, usize>,
 }
 
 pub(super) struct Shape {
     pub(super) name: String,
-    /// The memory of an empty message of this type.
+    /// The memory taken by an empty message of this type.
     pub(super) bytes: usize,
-    /// The lists and the messages in it. Other fields take no more than they do on the wire.
+    /// The list and message fields. Other fields take no more memory than they do on the wire.
     pub(super) fields: Vec<Field>,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Field {
 
 #[derive(Clone, Copy)]
 pub(super) enum Content {
-    /// The place of its type in [`Schema::messages`].
+    /// Holds the index of the field's type in [`Schema::messages`].
     Message(usize),
     Texts,
     Numbers,
@@ -59,7 +59,8 @@ impl Schema {
         }
     }
 
-    /// Finds a generated type; `None` if it is only ever a reply. Names are compared in lower case, because prost changes `KV` to `Kv`.
+    /// Looks up a generated type, or returns `None` if it is not a request. Ignores case, since prost turns `KV` into
+    /// `Kv`.
     pub(super) fn request(&self, type_name: &str) -> Option<&Shape> {
         let mut path = type_name.rsplit("::");
         let name = path.next()?.to_lowercase();

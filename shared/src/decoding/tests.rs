@@ -5,7 +5,7 @@ use tonic::Code;
 use super::*;
 use crate::{etcd::etcdserverpb as etcd, wire::*};
 
-/// The error for a message whose lists have `times` their length.
+/// Returns the decoding error for a message with its lists repeated `times` times.
 fn refusal<T: Message + Default>(message: &T, times: usize) -> String {
     decode::<T>(message.encode_to_vec().repeat(times).into()).err().expect("a refusal").message().to_owned()
 }

@@ -1,7 +1,7 @@
-//! Which Raft group holds a queue or a job. Nodes and clients must agree on this, so it cannot change.
+//! Maps queues and jobs to Raft groups. Nodes and clients must agree on this mapping, so it can never change.
 //!
-//! A cluster with one group keeps everything there. With more, group 1 has the placement table, the users and the keys of etcd
-//! clients, and the other groups have the queues.
+//! A single-group cluster keeps everything in that group. Otherwise group 1 holds the placement table, the users and
+//! the etcd clients' keys, and the other groups hold the queues.
 
 mod scope;
 
@@ -9,28 +9,29 @@ pub(crate) use self::scope::of_bulk;
 pub use self::scope::{GroupSet, Scope};
 use crate::ids::{GroupId, JobId};
 
-/// The header that selects the group of a call. Without it, the node passes a call about jobs to the groups that it concerns.
+/// The header that selects a call's group. Without it, the node forwards a job call to the groups concerned.
 pub const GROUP_HEADER: &str = "raftdeck-group";
 
-/// The header by which a client says that it finds the groups itself. A node then redirects or refuses instead of passing a call on.
+/// The header by which a client says that it does its own routing. A node then redirects or refuses calls instead of
+/// forwarding them.
 pub const ROUTES_HEADER: &str = "raftdeck-routes";
 
-/// The header by which a client asks for a session in all groups, also where `groups.sessions_need_group` is set.
+/// The header by which a client asks for a session that spans all groups, even if `groups.sessions_need_group` is set.
 pub const FORWARD_HEADER: &str = "raftdeck-forward";
 
-/// The header in which a node that refuses or redirects a call names the number of groups, if there are several.
+/// The header in which a refusal or redirect reports the number of groups, if there are several.
 pub const GROUPS_HEADER: &str = "raftdeck-groups";
 
-/// The header in which a redirect names the epoch of the group. It grows when the group moves.
+/// The header in which a redirect reports the group's epoch. The epoch increases when the group moves.
 pub const EPOCH_HEADER: &str = "raftdeck-epoch";
 
-/// A name is hashed to a slot, and the slots are dealt to the groups in turn.
+/// The number of hash slots. Names hash to slots, and slots are assigned to groups round-robin.
 const SLOTS: u32 = 4096;
 
-/// Most groups of a cluster.
+/// Maximum number of groups in a cluster.
 pub const GROUPS_MAX: usize = 64;
 
-/// Returns the number after which the job ids of a group begin.
+/// Returns the offset from which a group's job ids count up.
 #[must_use]
 pub fn job_id_offset(group: GroupId) -> u64 {
     if group == GroupId::FIRST { 0 } else { group.0 * JobId::PER_GROUP }
@@ -47,7 +48,7 @@ pub fn group_of_queue(queue: &str, count: usize) -> GroupId {
     group_of_partition(queue, 0, count)
 }
 
-/// The partitions of a queue are in consecutive groups.
+/// Returns the group of a partition. A queue's partitions are in consecutive groups.
 fn group_of_partition(queue: &str, partition: usize, count: usize) -> GroupId {
     if count <= 1 {
         return GroupId::FIRST;
@@ -56,7 +57,7 @@ fn group_of_partition(queue: &str, partition: usize, count: usize) -> GroupId {
     GroupId(2 + ((slot(base) + partition) % (count - 1)) as u64)
 }
 
-/// Hashes the tag of a name with the CRC-32 of zlib, which every language has.
+/// Hashes a name's tag to a slot. We use zlib's CRC-32 because it is available in every language.
 fn slot(name: &str) -> usize {
     (crc32fast::hash(raftdeck_types::tag(name).as_bytes()) % SLOTS) as usize
 }

@@ -1,4 +1,4 @@
-//! The groups that a request concerns. A client sends it there, and a node refuses it elsewhere.
+//! Works out which groups a request concerns. Clients send the request there, and nodes refuse it anywhere else.
 
 use std::fmt;
 
@@ -7,24 +7,24 @@ use raftdeck_types::{partitions, tag};
 use super::{GROUPS_MAX, group_of_job, group_of_partition, group_of_queue, slot};
 use crate::{ids::GroupId, plain::shown, wire};
 
-/// Some groups of a cluster. Everywhere in this file, `count` is the number of all its groups.
+/// A set of groups. In all methods, `count` is the total number of groups in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupSet(u64);
 
 impl GroupSet {
-    /// The groups that hold queues, and group 1.
+    /// Returns all groups, including group 1.
     #[must_use]
     pub fn all_with_first(count: usize) -> GroupSet {
         GroupId::all(count).collect()
     }
 
-    /// The groups that hold queues.
+    /// Returns the groups that hold queues.
     #[must_use]
     pub fn all(count: usize) -> GroupSet {
         GroupId::all(count).skip(usize::from(count > 1)).collect()
     }
 
-    /// The groups of all partitions of a queue. An empty name stands for all queues.
+    /// Returns the groups that hold a queue's partitions. An empty name means all queues.
     #[must_use]
     pub fn of_queue(queue: &str, count: usize) -> GroupSet {
         if queue.is_empty() {
@@ -33,7 +33,7 @@ impl GroupSet {
         (0..partitions(queue).1.min(count)).map(|partition| group_of_partition(queue, partition, count)).collect()
     }
 
-    /// As [`GroupSet::of_queue`]. An empty list stands for all queues.
+    /// Like [`GroupSet::of_queue`], for several queues. An empty list means all queues.
     #[must_use]
     pub fn of_queues(queues: &[String], count: usize) -> GroupSet {
         if queues.is_empty() {
@@ -42,7 +42,7 @@ impl GroupSet {
         queues.iter().flat_map(|queue| GroupSet::of_queue(queue, count).iter()).collect()
     }
 
-    /// The group of a job. For an id beyond all groups, group 1 answers that there is no such job.
+    /// Returns a job's group. An id outside all groups maps to group 1, which reports that the job does not exist.
     #[must_use]
     pub fn of_job(id: u64, count: usize) -> GroupSet {
         Some(group_of_job(id)).filter(|group| group.position() < count).unwrap_or(GroupId::FIRST).into()
@@ -63,7 +63,7 @@ impl GroupSet {
         self.0.is_power_of_two().then(|| GroupId(u64::from(self.0.trailing_zeros()) + 1))
     }
 
-    /// Returns all groups, and begins with another one in each turn.
+    /// Iterates over the groups, rotated by `turn`.
     pub fn in_turn(self, turn: usize) -> impl Iterator<Item = GroupId> {
         let count = self.0.count_ones() as usize;
         self.iter().cycle().skip(turn % count.max(1)).take(count)
@@ -83,7 +83,7 @@ impl FromIterator<GroupId> for GroupSet {
     }
 }
 
-/// Such as `group 2` or `groups 2, 5`.
+/// Formats as `group 2` or `groups 2, 5`.
 impl fmt::Display for GroupSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ids = Vec::from_iter(self.iter().map(|group| group.0.to_string()));
@@ -91,18 +91,18 @@ impl fmt::Display for GroupSet {
     }
 }
 
-/// Where a request belongs. No set is empty.
+/// The groups that must execute a request. The set is never empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Any one of these groups executes it.
+    /// Any one of these groups can execute the request.
     Any(GroupSet),
-    /// Each of these groups executes it for its own jobs.
+    /// Every one of these groups executes the request for its own jobs.
     Each(GroupSet),
-    /// It lists jobs of several groups, and each group must get only its own.
+    /// The request lists jobs from several groups, and must be split so that each group gets only its own.
     Split(GroupSet),
 }
 
-/// The groups that can take all these jobs.
+/// Returns the groups that can accept all of these jobs.
 pub(crate) fn of_bulk(jobs: &[wire::NewJob], count: usize) -> Result<GroupSet, String> {
     jobs.iter().try_fold(GroupSet::all(count), |before, job| {
         let own = GroupSet::of_new_job(job, count)?;
@@ -116,19 +116,19 @@ pub(crate) fn of_bulk(jobs: &[wire::NewJob], count: usize) -> Result<GroupSet, S
 }
 
 impl GroupSet {
-    /// The groups that can take a job.
+    /// Returns the groups that can accept a job.
     ///
     /// # Errors
-    /// Its names belong to different partitions.
+    /// The job's key, unique key and batches do not all have the same tag, so they may map to different partitions.
     pub fn of_new_job(job: &wire::NewJob, count: usize) -> Result<GroupSet, String> {
         let partitions = partitions(&job.queue).1;
         if partitions == 1 {
             return Ok(group_of_queue(&job.queue, count).into());
         }
-        // The job must meet all other jobs that have one of these names.
+        // The job must land in the same partition as all other jobs that share one of these names.
         let names = [&job.key, &job.batch].into_iter().chain(job.unique.iter().map(|unique| &unique.key));
         let mut names = names.chain(job.after.iter().map(|after| &after.batch)).filter(|name| !name.is_empty());
-        // A repeated request has the same names, so it also meets its idempotency key.
+        // A retried request has the same names, so it also reaches the partition that knows its idempotency key.
         let first = names.next().unwrap_or(&job.idempotency_key);
         if let Some(other) = names.find(|other| tag(other) != tag(first)) {
             return Err(format!(

@@ -1,4 +1,4 @@
-//! The values that the columns of an operation can have.
+//! The values used in the table of operations.
 
 use crate::{
     groups::{GroupSet, Scope, group_of_queue, of_bulk},
@@ -23,18 +23,19 @@ pub mod roles {
 #[derive(Clone, Copy, Debug)]
 pub struct Permission {
     pub roles: &'static [Role],
-    /// Whether a user who is limited to some queues may call it for those.
+    /// Whether a user who is restricted to certain queues may call the operation for those queues.
     pub by_queue: bool,
 }
 
 /// The queues that a request uses.
 #[derive(Clone, Copy, Debug)]
 pub enum Queues<'a> {
-    /// It names none. A job lease stems from a claim that was checked, and the leader reads the jobs that are to be deleted.
+    /// No queue is named. A lease comes from a claim that was already checked, and for a deletion the leader checks the
+    /// jobs themselves.
     None,
-    /// An empty name stands for all queues.
+    /// One queue. An empty name means all queues.
     Named(&'a str),
-    /// An empty list stands for the queues of the caller.
+    /// Several queues. An empty list means the caller's queues.
     Listed(&'a [String]),
     OfNewJobs(&'a [wire::NewJob]),
     /// The queue of the job with this id, which the leader reads first.
@@ -76,7 +77,7 @@ pub(super) fn leases(leases: impl IntoIterator<Item = Option<wire::LeaseRef>>, c
     jobs(leases.into_iter().map(|lease| lease.unwrap_or_default().job), count)
 }
 
-/// The queue whose limits a request sets.
+/// Returns the queue whose limits a request sets.
 pub(super) fn limited(request: &wire::SetLimitsRequest) -> &str {
     request.limits.as_ref().map_or("", |limits| &limits.queue)
 }

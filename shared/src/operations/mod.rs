@@ -1,7 +1,7 @@
-//! The operations on jobs, each in one declaration: its messages, who may call it, and where it goes.
+//! The table of job operations, which declares each operation's messages, permissions and routing.
 //!
-//! An operation travels as a request of its own or as a call on a stream (`Jobs.Calls`). The client, the node and the test
-//! servers all take their operations from the table below, so a new one is one row here.
+//! An operation is sent either as a separate request or as a call on the `Jobs.Calls` stream. The client, the node and
+//! the test servers are all generated from this table, so adding an operation means adding one row.
 
 mod columns;
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Scope {
-    /// The groups that a request concerns, of `count` groups in all.
+    /// Returns the groups that a request concerns, in a cluster with `count` groups.
     ///
     /// # Errors
     /// No group can execute the request, and it cannot be split.
@@ -22,21 +22,21 @@ impl Scope {
     }
 }
 
-/// A request that changes jobs. As a call of a session it takes effect once, however often it is sent.
+/// A request that changes jobs. When sent in a session, it takes effect only once however often it is resent.
 pub trait OperationRequest: Clone + Send {
-    /// The reply.
+    /// The type of the reply.
     type Reply: Send;
 
-    /// The field that names the session and the call.
+    /// Returns the field that holds the session id and sequence number.
     fn session(&mut self) -> &mut Option<wire::SessionCall>;
 
-    /// The request as a call on a stream.
+    /// Wraps the request as a call on a stream.
     fn into_call(self) -> call::Request;
 
-    /// The reply as an answer on a stream.
+    /// Wraps a reply as an answer on a stream.
     fn into_outcome(reply: Self::Reply) -> Outcome;
 
-    /// The reply out of an answer on a stream; `None` if it answers another operation.
+    /// Extracts the reply from an answer on a stream, or returns `None` if the answer is for another operation.
     fn reply(outcome: Outcome) -> Option<Self::Reply>;
 }
 
@@ -64,28 +64,29 @@ macro_rules! implement {
     };
 }
 
-// Only on the stream, and only between nodes.
+// Used only between nodes, and only on the stream.
 implement!(Keys(KeysRequest) -> KeysReply);
 
-/// The columns of an operation, for one request.
+/// Gives access to an operation's row in the table.
 pub trait Declared: OperationRequest {
-    /// The path of its RPC.
+    /// The path of the operation's RPC.
     const PATH: &str;
 
-    /// The queues that the request uses.
+    /// Returns the queues that the request uses.
     fn queues(&self) -> Queues<'_>;
 
-    /// What the audit log records of it; `None` if it is the daily work of clients.
+    /// Returns the audit log record for the request, or `None` for routine client operations.
     fn audit(&self) -> Option<Audit>;
 }
 
-/// `$d` is a dollar sign, for the macro that this one defines. `$r` is the request and `$n` the number of groups.
+/// `$d` is a dollar sign, needed to define the nested macro. `$r` is the request and `$n` is the number of groups.
 macro_rules! declare {
     ($d:tt |$r:ident, $n:ident| $($method:ident: $variant:ident($request:ident) -> $reply:ident {
         roles: $roles:ident, by_queue: $by_queue:literal, queues: $queues:expr, groups: $groups:expr, $(audit: $audit:expr,)?
     })*) => {
-        /// Expands the macro `$each` with the list of operations: `method: Variant(Request) -> Reply;`. `method` is the name of
-        /// the RPC, `Variant` the name in `Call.request` and `Answer.outcome`, the others are messages of [`wire`].
+        /// Invokes the macro `$each` with the list of operations, each as `method: Variant(Request) -> Reply;`.
+        /// `method` is the RPC's name, `Variant` is its name in `Call.request` and `Answer.outcome`, and the rest are
+        /// [`wire`] messages.
         #[macro_export]
         macro_rules! operations {
             ($d each:ident) => {
@@ -154,11 +155,12 @@ macro_rules! declare {
     };
 }
 
-// roles:  who may call it.
-// by_queue: whether a user who is limited to some queues may call it.
-// queues: what such a user must have.
-// groups: where it is executed. `client::parts` splits a request for several groups, and merges their replies.
-// audit:  its entry in the audit log, if it has one.
+// The columns:
+// - roles: who may call the operation.
+// - by_queue: whether a user who is restricted to certain queues may call it.
+// - queues: the queues that such a user needs access to.
+// - groups: where it is executed. `client::parts` splits a request across groups and merges the replies.
+// - audit: its audit log entry, if any.
 declare! { $ |r, n|
     submit: Submit(SubmitRequest) -> SubmitReply {
         roles: SUBMITTERS, by_queue: true, queues: Queues::OfNewJobs(r.job.as_slice()),

@@ -1,4 +1,4 @@
-//! Linux, through `/proc` and `/sys`.
+//! The Linux implementation, based on `/proc` and `/sys`.
 
 use std::{
     env, fs, io,
@@ -9,28 +9,28 @@ use std::{
 
 use rustix::param::clock_ticks_per_second;
 
-/// `prlimit` of util-linux sets the limits of another program.
+/// Whether util-linux's `prlimit` is available to set another program's limits.
 pub const HAS_PRLIMIT: bool = true;
 
-/// A process begins with a limit of 1,024 open files, which is enough for the console.
+/// Whether the default open file limit is too low. Linux allows 1,024, which is enough for the console.
 pub const HAS_FEW_OPEN_FILES: bool = false;
 
-/// Only the hard limit bounds the limit of open files.
+/// A cap on the open file limit, other than the hard limit. Linux has none.
 pub(super) const OPEN_FILES_MAX: Option<u64> = None;
 
 fn read(pid: u32, file: &str) -> Option<String> {
-    // In a namespace, `/proc` may know this process by another number.
+    // In a PID namespace, `/proc` may list this process under a different number.
     let pid = if pid == process::id() { "self".to_owned() } else { pid.to_string() };
     fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
 }
 
-/// A field of `/proc/PID/stat`, by its number in the manual.
+/// Returns a field of `/proc/PID/stat`, numbered as in the man page.
 fn field(stat: &str, number: usize) -> Option<&str> {
-    // The second field is the program's name in parentheses and may contain anything, so fields are counted from its end.
+    // The second field is the program name in parentheses and may contain anything, so count from its end.
     stat.rsplit_once(')')?.1.split_whitespace().nth(number - 3)
 }
 
-/// When a process was started, in clock ticks since the boot, unless it has ended. Pid files hold this text.
+/// Returns a process's start time in clock ticks since boot, or `None` if it has exited. Pid files store this text.
 #[must_use]
 pub fn started(pid: u32) -> Option<String> {
     started_in(&read(pid, "stat")?).map(str::to_owned)
@@ -38,12 +38,13 @@ pub fn started(pid: u32) -> Option<String> {
 
 fn started_in(stat: &str) -> Option<&str> {
     let [state, threads, started] = [3, 20, 22].map(|number| field(stat, number));
-    // The state is that of the main thread. Another one may still be in an fsync, and keeps all ports and locks until then.
+    // The state only covers the main thread. Another thread may still be in an fsync, which keeps the process's ports
+    // and locks held.
     let has_ended = matches!(state?, "Z" | "X") && matches!(threads?, "0" | "1");
     started.filter(|_| !has_ended)
 }
 
-/// Whether this process ignores SIGHUP, as under `nohup`.
+/// Returns whether this process ignores SIGHUP, as under `nohup`.
 #[must_use]
 pub fn ignores_hangup() -> Option<bool> {
     let ignored: u64 = field(&read(process::id(), "stat")?, 33)?.parse().ok()?;
@@ -51,13 +52,13 @@ pub fn ignores_hangup() -> Option<bool> {
     Some(ignored & 1 == 1)
 }
 
-/// The name of the program of a process: its first 15 bytes.
+/// Returns the first 15 bytes of a process's program name.
 #[must_use]
 pub fn program(pid: u32) -> Option<String> {
     read(pid, "comm").map(|name| name.trim().to_owned())
 }
 
-/// The files that a process has open, with the paths that they have or had. Only those whose name is wanted are looked at.
+/// Lists a process's open files whose names pass `is_wanted`. Deleted files are listed under their former paths.
 #[must_use]
 pub fn files_of(pid: u32, is_wanted: impl Fn(&str) -> bool) -> Vec<(PathBuf, fs::Metadata)> {
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
@@ -72,14 +73,14 @@ pub fn files_of(pid: u32, is_wanted: impl Fn(&str) -> bool) -> Vec<(PathBuf, fs:
     descriptors.filter_map(file_of).collect()
 }
 
-/// Each process with its parent.
+/// Lists all processes as (pid, parent pid).
 pub(super) fn parents() -> Vec<(u32, u32)> {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let pids = processes.filter_map(|process| process.file_name().to_str()?.parse().ok());
     pids.filter_map(|pid| Some((pid, field(&read(pid, "stat")?, 4)?.parse().ok()?))).collect()
 }
 
-/// User and system time since the start of a process.
+/// Returns the user and system time that a process has used.
 #[must_use]
 pub fn cpu_seconds(pid: u32) -> Option<f64> {
     Some(ticks_in(&read(pid, "stat")?)? as f64 / clock_ticks_per_second() as f64)
@@ -89,7 +90,7 @@ fn ticks_in(stat: &str) -> Option<u64> {
     [14, 15].into_iter().map(|number| field(stat, number)?.parse::<u64>().ok()).sum()
 }
 
-/// The resident memory of a process.
+/// Returns a process's resident memory.
 #[must_use]
 pub fn resident_bytes(pid: u32) -> Option<u64> {
     bytes_in(&read(pid, "status")?, "VmRSS:")
@@ -101,14 +102,14 @@ fn bytes_in(text: &str, name: &str) -> Option<u64> {
     Some(kib.trim().parse::<u64>().ok()? << 10)
 }
 
-/// How many files and connections this process has open.
+/// Returns how many files and connections this process has open.
 #[must_use]
 pub fn open_files() -> Option<usize> {
     fs::read_dir("/proc/self/fd").ok().map(Iterator::count)
 }
 
-/// How much memory this process may use: the smallest of the memory of the machine, the limits of the control groups of this
-/// process, and its limit on address space.
+/// Returns how much memory this process may use: the smallest of the machine's memory, the process's cgroup limits, and
+/// its address space limit.
 #[must_use]
 pub fn memory_limit_bytes() -> Option<u64> {
     limit_under(Path::new("/"))
@@ -120,7 +121,7 @@ fn limit_under(root: &Path) -> Option<u64> {
     let (info, limits, groups) = (read("proc/meminfo"), read("proc/self/limits"), read("proc/self/cgroup"));
     let address_space =
         limits.lines().find_map(|line| line.strip_prefix("Max address space")?.split_whitespace().next());
-    // A group is limited by those above it, too. In a container, only the mounted part of the path exists.
+    // A cgroup is also limited by its ancestors. In a container, only the mounted part of the path exists.
     let group = groups.lines().filter_map(|line| {
         let (_, group) = line.split_once(':')?;
         let (controllers, path) = group.split_once(':')?;
@@ -138,18 +139,18 @@ fn limit_under(root: &Path) -> Option<u64> {
     group.chain(bytes_in(&info, "MemTotal:")).chain(address_space.and_then(number)).min()
 }
 
-/// Makes a process, and those that it starts, the first that the kernel kills when memory runs out, if that is allowed.
+/// Makes a process and its future children the OOM killer's first choice, if we have permission.
 pub fn kill_first_for_memory(pid: u32) {
     let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
 }
 
-/// The name of this machine.
+/// Returns this machine's name.
 #[must_use]
 pub fn host_name() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())
 }
 
-/// Lines for a bug report: kernel, system, cores, memory and load.
+/// Returns lines for a bug report: kernel, system, cores, memory and load.
 #[must_use]
 pub fn describe() -> [String; 5] {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
@@ -163,7 +164,7 @@ pub fn describe() -> [String; 5] {
     ]
 }
 
-/// Whether a path is known to be on a file system in memory, where an fsync costs nothing.
+/// Returns true if a path is known to be on an in-memory file system, where fsync is free.
 #[must_use]
 pub fn is_in_memory(path: &Path) -> bool {
     let Ok(mounts) = fs::read_to_string("/proc/self/mounts") else { return false };
@@ -175,13 +176,13 @@ pub fn is_in_memory(path: &Path) -> bool {
     nearest.is_some_and(|(_, kind)| matches!(kind, "tmpfs" | "ramfs"))
 }
 
-/// A folder for temporary files that every user can enter.
+/// Returns a temporary directory that every user can enter.
 #[must_use]
 pub fn public_temp_dir() -> PathBuf {
     env::temp_dir()
 }
 
-/// The address of a socket that has no path.
+/// Returns an address in the abstract socket namespace.
 ///
 /// # Errors
 /// The name is too long.

@@ -1,6 +1,7 @@
-//! What depends on the operating system. It is for the programs of Raftdeck, and no part of the client's API.
+//! Code that depends on the operating system. Used by Raftdeck's own programs; not part of the public API.
 //!
-//! `linux.rs` and `macos.rs` have the same names, and the same tests apply to both. A figure that the system does not tell is `None`.
+//! `linux.rs` and `macos.rs` provide the same items and pass the same tests. A value that the system cannot provide is
+//! `None`.
 
 #[cfg_attr(target_os = "linux", path = "linux.rs")]
 #[cfg_attr(target_os = "macos", path = "macos.rs")]
@@ -18,7 +19,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use self::os::*;
 
-/// Names a file that the owner of a temporary node keeps locked. The node ends when the lock is released.
+/// The environment variable that names a file locked by a temporary node's owner. The node exits when it is unlocked.
 pub const OWNER_LOCK_VARIABLE: &str = "RAFTDECK_OWNER_LOCK";
 
 /// Calls a function on another thread as soon as no process holds an exclusive lock on a file, or the file is gone.
@@ -42,16 +43,16 @@ pub fn with_descendants(pids: impl IntoIterator<Item = u32>) -> Vec<u32> {
     found
 }
 
-/// Returns the parent of this process, the parent of that, and so on.
+/// Returns this process's ancestors, starting with its parent.
 #[must_use]
 pub fn ancestors() -> Vec<u32> {
     let parents = parents();
     let parent_of = |pid: &u32| parents.iter().find(|(child, _)| child == pid).map(|(_, parent)| *parent);
-    // Pids may be reused while the list is read, so it could have a circle.
+    // Bound the walk. Pids may be reused while we read the list, which could create a cycle.
     std::iter::successors(parent_of(&std::process::id()), parent_of).take(parents.len()).collect()
 }
 
-/// Returns the control sequence that sets the title of this process's terminal. A window of tmux or screen needs a second one.
+/// Returns the escape sequence that sets the terminal's title, plus a second sequence for a tmux or screen window.
 #[must_use]
 pub fn title_sequence(title: &str) -> String {
     let window = if env::var_os("TMUX").is_some() {
@@ -65,13 +66,13 @@ pub fn title_sequence(title: &str) -> String {
     format!("\x1b]2;{title}\x07{window}")
 }
 
-/// How many files and connections this process may have open. `None` if there is no limit.
+/// Returns how many files and connections this process may have open, or `None` if there is no limit.
 #[must_use]
 pub fn open_files_limit() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
-/// Lets this process, and those that it starts, open as many files as the system allows.
+/// Raises the open file limit of this process and its future children as far as the system allows.
 ///
 /// # Errors
 /// The system refuses; the limit has not changed.

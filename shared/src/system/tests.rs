@@ -1,4 +1,4 @@
-//! What must hold on every system.
+//! Tests that must pass on every operating system.
 
 use std::{
     fs::File,
@@ -10,7 +10,7 @@ use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
 
 use super::*;
 
-/// A script whose `cat` ends with the child's stdin, also if the test fails.
+/// Starts a script. Its `cat` exits when stdin closes, so nothing is left running even if the test fails.
 fn shell(script: &str) -> Child {
     Command::new("sh").args(["-c", script]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap()
 }

@@ -1,4 +1,4 @@
-//! Pauses between failed requests to the cluster. They grow, and only the first failure of a kind is logged.
+//! Exponential backoff between failed requests to the cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tracing::{info, warn};
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// The failures in a row of one task. They are logged when their kind changes, and when they are over.
+/// Tracks a task's consecutive failures. Logs only when the kind of failure changes, and when the task recovers.
 pub(super) struct Backoff {
     task: &'static str,
     pause: Duration,
@@ -25,7 +25,7 @@ enum Kind {
 }
 
 impl Backoff {
-    /// `task` begins the lines in the log: "claiming jobs".
+    /// `task` is the prefix for log lines, such as "claiming jobs".
     pub(super) fn new(task: &'static str) -> Backoff {
         Backoff { task, pause: PAUSE_MIN, failing: None }
     }

@@ -1,4 +1,4 @@
-//! The handlers of a worker, which may change while it runs.
+//! A worker's set of handlers, which can change while the worker runs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,7 +8,7 @@ use super::{Job, Outcome};
 
 type Handler = Arc<dyn Fn(Job) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
-/// Handlers by their names. It is for the programs of Raftdeck, and no part of the client's API.
+/// Handlers by name. Used by Raftdeck's own programs; not part of the public API.
 #[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct Handlers {
@@ -17,7 +17,7 @@ pub struct Handlers {
 }
 
 impl Handlers {
-    /// With these, a worker neither claims nor registers.
+    /// Returns an empty set that makes the worker stop claiming and registering.
     #[must_use]
     pub fn paused() -> Handlers {
         Handlers { by_name: BTreeMap::new(), is_paused: true }

@@ -25,13 +25,13 @@ use crate::{
     wire,
 };
 
-/// Interval at which progress and log lines are sent. Each report is an entry in the log of the cluster.
+/// How often progress and log lines are sent. Each report costs an entry in the Raft log.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
-/// Time limit of a step's report: it may wait for an election.
+/// The timeout for reporting a step, long enough to wait for an election.
 const STEP_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A job that runs. It has the fields of [`wire::ClaimedJob`], such as `payload`. Clones share everything.
+/// A running job. Dereferences to [`wire::ClaimedJob`] for fields such as `payload`. Clones refer to the same job.
 ///
 /// # Examples
 ///
@@ -59,7 +59,7 @@ struct Shared {
     unsent: Mutex<Progress>,
 }
 
-// Released handlers may use their job inside `catch_unwind`.
+// Existing handlers may use their job inside `catch_unwind`, so check that it stays unwind safe.
 const _: fn(&Job) -> &dyn std::panic::UnwindSafe = |job| job;
 
 impl Deref for Job {
@@ -79,11 +79,12 @@ impl Job {
         &self.0.lease
     }
 
-    /// Returns the result that an earlier attempt has recorded for a step. Otherwise runs `work` and records its result.
+    /// Runs `work` as a named step and records its result. If an earlier attempt recorded the step, returns that result
+    /// instead.
     ///
     /// # Errors
-    /// `work` has failed, or the cluster has not recorded the step. The next attempt may then run it again. A step that can
-    /// never be recorded, such as for its name, discards the job instead.
+    /// `work` failed, or the cluster did not record the step. The next attempt may then run the step again. If the step
+    /// can never be recorded, for example because its name is invalid, the error discards the job.
     pub async fn step(&self, name: &str, work: impl Future<Output = Outcome>) -> Outcome {
         if let Some(step) = self.steps.iter().find(|step| step.name == name) {
             return Ok(step.value.clone());
@@ -99,23 +100,23 @@ impl Job {
         }
     }
 
-    /// Records a step with the next report, without waiting for it.
+    /// Records a step in the next periodic report, without waiting for that report.
     pub fn finish_step(&self, name: &str, value: Bytes) {
         self.add(Progress { steps: [(name.into(), value)].into(), ..Progress::default() });
     }
 
-    /// Says how far the job is.
+    /// Reports the job's progress.
     pub fn progress(&self, done: u64, total: u64) {
         self.add(Progress { done: done.min(total), total, ..Progress::default() });
     }
 
-    /// Adds a line to the log of the job, of which the cluster keeps the end.
+    /// Appends a line to the job's log. The cluster keeps only the most recent lines.
     pub fn log(&self, line: &str) {
         let line = line[..line.floor_char_boundary(LOG_LINE_BYTES_MAX)].to_owned();
         self.add(Progress { log: vec![line], ..Progress::default() });
     }
 
-    /// Waits until the job has to stop, or until its time limit has passed: its own or `timeout_ms`, whichever is shorter.
+    /// Waits until the job must stop or times out. The timeout is the shorter of the job's own and `timeout_ms`.
     pub async fn interrupted(&self, timeout_ms: Option<u64>) -> JobError {
         let own_ms = Some(self.timeout_ms).filter(|ms| *ms > 0);
         let limit = own_ms.into_iter().chain(timeout_ms).min().map_or(Duration::MAX, Duration::from_millis);
@@ -126,7 +127,7 @@ impl Job {
         }
     }
 
-    /// The time that an interrupted handler may take to clean up.
+    /// Returns how long an interrupted handler may take to clean up.
     #[must_use]
     pub fn grace(&self) -> Duration {
         self.lease().grace(self.lease().stop_reason())
@@ -160,13 +161,14 @@ impl Job {
 
     fn add(&self, progress: Progress) {
         let mut unsent = self.0.unsent.lock().expect("no holder panics");
-        // With more steps, the cluster refuses the report anyway.
+        // Bound the buffer. The cluster would refuse a report with more steps anyway.
         if unsent.steps.len() <= STEPS_MAX {
             unsent.add(progress);
         }
     }
 
-    /// Waits out an outage for as long as the job may run, because the next attempt would repeat the step.
+    /// Reports a step, retrying through an outage for as long as the job may run. If we gave up, the next attempt would
+    /// repeat the step.
     async fn send_step(&self, progress: &Progress) -> Result<(), ClientError> {
         loop {
             match self.send(progress, STEP_REPORT_TIMEOUT).await {

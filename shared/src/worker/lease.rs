@@ -1,14 +1,14 @@
-//! The leases that this worker holds: when they end, when they are renewed, and when a job has to stop.
+//! Tracks and renews the worker's leases, and tells a job when it must stop.
 //!
-//! The loop that renews leases and the tasks that run jobs share the table [`Leases`]. A task sees only its own lease:
-//! it waits for [`Lease::stopped`] beside its work, and the lease is renewed until the task drops its [`Renewal`].
+//! The renewal loop and the job tasks share the [`Leases`] table. A task sees only its own lease, and waits for
+//! [`Lease::stopped`] while it works. The lease is renewed until the task drops its [`Renewal`].
 //!
 //! # Invariants
 //!
-//! - A lease ends at the moment its claim or renewal was sent, plus the length that was granted. The cluster counts
-//!   from when it *received* that request, so a lease never lasts longer here than it does for the cluster.
-//! - A job whose lease cannot be renewed stops before the deadline, early enough to kill its program.
-//! - All leases of a group are renewed together, as soon as one of them has used a third of its length.
+//! - We measure a lease from the moment we *sent* the claim or renewal. The cluster measures from when it *received*
+//!   the request, so a lease never lasts longer here than in the cluster.
+//! - A job whose lease cannot be renewed is stopped early enough to kill its program before the deadline.
+//! - All leases in a group are renewed together, as soon as any of them is a third of the way through.
 
 use std::{
     collections::BTreeMap,
@@ -33,27 +33,26 @@ use crate::{
     wire,
 };
 
-/// Longest time between the signals TERM and KILL to a program that has to stop.
+/// Maximum time between SIGTERM and SIGKILL for a program that must stop.
 pub(super) const GRACE: Duration = Duration::from_secs(1);
 
-/// Longest time reserved for ending a job before its deadline; for a short lease, a quarter of it.
+/// Maximum time reserved for stopping a job before its lease expires. A short lease reserves a quarter of its length.
 const MARGIN_MAX: Duration = Duration::from_secs(2);
 
-/// The reason why a job has to stop.
+/// Why a job must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     Cancelled,
     Shutdown,
     /// The cluster refused to renew the lease: the job may already run elsewhere.
     Lost,
-    /// The cluster does not answer and the lease is about to end: the job may soon run elsewhere.
+    /// The cluster is not answering and the lease is about to expire, so the job may soon run elsewhere.
     Unrenewed,
 }
 
-/// A job and the token of its claim, which may have leased other jobs too.
+/// A job and its claim's token. The token alone is not unique, because one claim can lease several jobs.
 type LeaseId = (JobId, LeaseToken);
 
-/// The state of a lease.
 #[derive(Clone, Copy, Debug)]
 struct LeaseState {
     /// When the claim or the last successful renewal was sent.
@@ -67,12 +66,12 @@ impl LeaseState {
         self.sent + self.length
     }
 
-    /// When the job has to stop unless the lease is renewed.
+    /// Returns when the job must stop if the lease has not been renewed.
     fn stop_at(&self) -> Instant {
         self.deadline() - (self.length / 4).min(MARGIN_MAX)
     }
 
-    /// When the lease is to be renewed.
+    /// Returns when the lease is due for renewal.
     fn renew_at(&self) -> Instant {
         self.sent + self.length / 3
     }
@@ -80,17 +79,16 @@ impl LeaseState {
 
 /// All leases that this worker holds in one group.
 pub(super) struct Leases {
-    /// The length that renewals ask for.
+    /// The lease length to request in renewals.
     length: Duration,
     held: Mutex<BTreeMap<LeaseId, watch::Sender<LeaseState>>>,
-    /// Wakes the renewing loop for a new lease.
+    /// Wakes the renewal loop when a lease is added.
     added: Notify,
-    /// The number of leases in all groups, for the status of the node.
+    /// The number of leases across all groups, shown in the node's status.
     count: Arc<AtomicU64>,
 }
 
 impl Leases {
-    /// `length` is what renewals ask for; `count` is kept at the number of leases.
     pub(super) fn new(length: Duration, count: Arc<AtomicU64>) -> Leases {
         Leases { length, held: Mutex::default(), added: Notify::new(), count }
     }
@@ -117,7 +115,7 @@ impl Leases {
         }
     }
 
-    /// Renews leases, again and again.
+    /// Renews the leases whenever one is due.
     pub(super) async fn renew_forever(&self, client: &Client) -> Infallible {
         let mut backoff = Backoff::new("renewing leases");
         loop {
@@ -166,7 +164,7 @@ impl Leases {
         }
     }
 
-    /// The leases that can be renewed.
+    /// Returns the leases that have not been lost.
     fn live(&self) -> Vec<(LeaseId, LeaseState)> {
         let held = self.lock();
         let all = held.iter().map(|(id, state)| (*id, *state.borrow()));
@@ -192,21 +190,21 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// The reason why the job has to stop, if it has to.
+    /// Returns why the job must stop, or `None` if it may continue.
     pub(super) fn stop_reason(&self) -> Option<Stop> {
         let state = *self.state.borrow();
         state.stop.or_else(|| (Instant::now() >= state.stop_at()).then_some(Stop::Unrenewed))
     }
 
-    /// Waits for one renewal if half of the lease is already used.
+    /// Waits for a renewal if half of the lease has already been used.
     ///
-    /// A claim that was repeated during a failover can arrive with its lease used up here, although the cluster has only
-    /// just granted it. To give that job up would cost it an attempt.
+    /// If a claim was retried during a failover, its lease can look used up to us although the cluster has only just
+    /// granted it. Giving up on the job would cost it an attempt.
     pub(super) async fn wait_until_fresh(&self) {
         let mut state = self.state.clone();
         let length = state.borrow().length;
         let fresh = state.wait_for(|state| state.stop.is_some() || state.sent.elapsed() < length / 2);
-        // Without a renewal, the job gets what is left of its lease.
+        // If no renewal arrives, the job runs with what is left of its lease.
         drop(timeout(length / 3, fresh).await);
     }
 
@@ -225,8 +223,8 @@ impl Lease {
         }
     }
 
-    /// The time that a program gets to end after TERM: none if its job may already run elsewhere, and never more than
-    /// half of the rest of the lease.
+    /// Returns how long a program gets to exit after SIGTERM. This is zero if the job may already be running elsewhere,
+    /// and never more than half of the remaining lease.
     pub(super) fn grace(&self, stop: Option<Stop>) -> Duration {
         match stop {
             Some(Stop::Lost) => Duration::ZERO,
@@ -241,7 +239,7 @@ impl Lease {
     }
 }
 
-/// A lease is renewed until this is dropped.
+/// A guard that keeps a lease renewed until it is dropped.
 pub(super) struct Renewal {
     id: LeaseId,
     leases: Arc<Leases>,

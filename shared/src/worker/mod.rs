@@ -1,10 +1,10 @@
-//! A worker: claims jobs, renews their leases, runs a handler for each, and reports how it ended.
+//! A worker claims jobs, renews their leases, runs a handler for each job, and reports the outcome.
 //!
-//! `shared/examples/worker.rs` is a complete one. The executor of a node is such a worker, too.
+//! See `shared/examples/worker.rs` for a complete example. A node's built-in executor is also a worker.
 //!
-//! One loop claims jobs whenever there is room, another renews their leases, and each job is a task of its own. All calls share
-//! one stream to the leader, and each claim asks for one job per free slot. With several Raft groups, each group has both loops,
-//! so that one without a quorum does not stop the others. They share the `slots`.
+//! One loop claims a job for each free slot, another loop renews the leases, and each job runs in its own task. All
+//! calls share one stream to the leader. With several Raft groups, each group gets its own pair of loops, so that a
+//! group without a quorum does not stall the others. The groups share the worker's `slots`.
 //!
 //! ```text
 //! claim --> hold lease --> run the handler --> stop renewing the lease --> ack | fail | release | nothing
@@ -14,10 +14,11 @@
 //!
 //! # Invariants
 //!
-//! - At most `concurrency` jobs are held, counted from before their claim until their handler has ended (see `Slot::free_after`).
-//! - A handler runs only while the cluster cannot have leased its job to another worker (`lease`).
-//! - A job whose lease was lost is never settled. Other jobs are settled (acked, failed or released) with their token,
-//!   with retries until the lease ends.
+//! - The worker holds at most `concurrency` jobs, counted from before the claim until the handler returns (see
+//!   `Slot::free_after`).
+//! - A handler runs only while the cluster cannot have leased its job to another worker (see `lease`).
+//! - A job whose lease was lost is never settled. Any other job is settled (acked, failed or released) with its token,
+//!   with retries until the lease expires.
 //! - A shutdown never releases a job with `max_attempts = 1` whose handler has started. Such a job fails instead.
 
 mod backoff;
@@ -68,42 +69,43 @@ pub use self::{
     outcome::{JobError, Outcome},
 };
 
-/// Longest wait of one claim for jobs.
+/// Maximum time that one claim waits for jobs.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Pause after a claim that returned no jobs before its wait was over.
+/// Pause after a claim that returned early without any jobs.
 const CLAIM_PAUSE: Duration = Duration::from_millis(100);
 
-/// Time for settling jobs when the worker stops and their programs have ended.
+/// How long a stopping worker may take to settle its jobs after their programs have exited.
 const SETTLE_AT_STOP_MAX: Duration = Duration::from_secs(2);
 
-/// Interval at which a worker registers again.
+/// How often a worker renews its registration.
 const REGISTER_EVERY: Duration = Duration::from_secs(30);
 
-/// Time for a worker that stops to say so.
+/// The timeout for telling the cluster that the worker is stopping.
 const LAST_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of a worker.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The queues that it takes jobs from; all if empty.
+    /// The queues to take jobs from. Empty means all queues.
     pub queues: Vec<String>,
-    /// Whether it serves its queues in turn, so that a backlog in one does not delay the others.
+    /// Whether to serve the queues in turn, so that a backlog in one queue does not delay the others.
     pub round_robin: bool,
-    /// Most jobs at a time.
+    /// Maximum number of concurrent jobs.
     pub concurrency: u32,
-    /// Labels that jobs may need, each with the number of such jobs that it runs at a time; 0 is no limit.
+    /// The labels that this worker offers, each with the maximum number of concurrent jobs that need it (0 for no
+    /// limit).
     pub labels: BTreeMap<String, u32>,
-    /// If the worker dies, its jobs run again after this time.
+    /// The lease length. If the worker dies, its jobs run again after this time.
     pub lease_ms: u64,
-    /// How long running jobs may take to finish at a shutdown. Then they are given back.
+    /// How long running jobs may take to finish during a shutdown before they are returned to their queues.
     pub drain: Duration,
-    /// Whether it starts jobs one by one whose leases have expired repeatedly, in case one of them crashes its worker.
-    /// It is off by default, because a lease also expires in a deployment or a partition.
+    /// Whether to start jobs one at a time if their leases have expired repeatedly, in case one of them crashes its
+    /// worker. Off by default, because leases also expire during deployments and network partitions.
     pub isolate: bool,
-    /// Whether it tells the cluster its handlers and labels.
+    /// Whether to register the worker's handlers and labels with the cluster.
     pub registers: bool,
-    /// The worker keeps this at the number of its running jobs.
+    /// A gauge that the worker keeps at the number of running jobs.
     pub running: Arc<AtomicU64>,
 }
 
@@ -124,7 +126,7 @@ impl Default for Options {
     }
 }
 
-/// Runs jobs with the handlers that it is given.
+/// Claims jobs and runs them with your handlers.
 ///
 /// # Examples
 ///
@@ -157,7 +159,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Creates a worker without handlers. Each worker of a cluster needs a name of its own.
+    /// Creates a worker without handlers. The name must be unique among the cluster's workers.
     pub fn new(name: impl Into<String>, client: impl Into<Arc<Client>>, options: Options) -> Worker {
         let (name, client) = (name.into(), client.into());
         Worker {
@@ -171,14 +173,14 @@ impl Worker {
         }
     }
 
-    /// Lets the time for giving jobs back at a shutdown follow the timing of a cluster.
+    /// Scales the time allowed for returning jobs at shutdown to the cluster's timing.
     #[must_use]
     pub fn for_timing(self, timing: &Timing) -> Worker {
         Worker { settle_at_stop_max: timing.stretch(SETTLE_AT_STOP_MAX), ..self }
     }
 
-    /// Makes the worker write nothing to the log until there is a job, because an audience watches that log. The worker then needs
-    /// the number of groups, which it would otherwise learn by opening a session.
+    /// Keeps the worker from writing to the Raft log until there is a job, because an audience is watching that log.
+    /// The caller must pass the number of groups, which the worker would otherwise learn by opening a session.
     #[doc(hidden)]
     #[must_use]
     pub fn in_slow_motion(self, groups: usize) -> Worker {
@@ -195,14 +197,15 @@ impl Worker {
         self
     }
 
-    /// Uses these handlers, and follows their changes. A running job keeps the handler that it has started with.
+    /// Uses these handlers and follows changes to them. A running job keeps the handler that it started with.
     #[doc(hidden)]
     #[must_use]
     pub fn following(self, handlers: watch::Sender<Handlers>) -> Worker {
         Worker { handlers, ..self }
     }
 
-    /// Adds a handler that waits for [`Job::interrupted`] itself, and then returns within [`Job::grace`].
+    /// Adds a handler that does its own cleanup. It must wait for [`Job::interrupted`], and then return within
+    /// [`Job::grace`].
     #[must_use]
     pub fn handle_with_cleanup<F>(self, name: &str, handler: impl Fn(Job) -> F + Send + Sync + 'static) -> Worker
     where
@@ -212,8 +215,9 @@ impl Worker {
         self
     }
 
-    /// Runs jobs until `shutdown` is ready, lets the running ones finish, and gives back those that take too long. A started
-    /// job with `max_attempts = 1` fails instead. While the cluster cannot be reached, the worker keeps trying.
+    /// Runs jobs until `shutdown` completes, then lets the running jobs finish. Jobs that take longer than
+    /// [`Options::drain`] are returned to their queues, except that a started job with `max_attempts = 1` fails. The
+    /// worker keeps retrying while the cluster is unreachable.
     ///
     /// # Errors
     /// The cluster has refused the registration, for example because a name is invalid.
@@ -221,16 +225,18 @@ impl Worker {
         self.run_until(shutdown, std::future::pending::<()>()).await
     }
 
-    /// As [`Worker::run`]. When `hurry` is ready after the shutdown, the running jobs are stopped at once, and given back.
+    /// Like [`Worker::run`], but if `hurry` completes during the shutdown, stops and returns the running jobs
+    /// immediately.
     ///
     /// # Errors
-    /// As [`Worker::run`].
+    /// See [`Worker::run`].
     pub async fn run_until(self, shutdown: impl Future, hurry: impl Future) -> Result<(), ClientError> {
         let mut shutdown = pin!(shutdown);
         let count = tokio::select! {
             count = self.group_count() => count?,
             () = shutdown.as_mut().map(drop) => return Ok(()),
         };
+        // Give each group its own leases, renewal loop and job tasks.
         let length = Duration::from_millis(self.options.lease_ms);
         let groups = GroupSet::of_queues(&self.options.queues, count);
         let slots = Slots::new(&self.options, groups.only().is_none());
@@ -251,15 +257,16 @@ impl Worker {
             }
             let registered = tokio::select! {
                 biased;
-                // They end only after the stop.
+                // The group loops only end after `stop` is sent.
                 Some(()) = served.next() => Ok(()),
                 registered = self.stay_registered(count, shutdown) => registered,
             };
             stop.send_replace(true);
+            // Drain: let the running jobs finish, then stop those that remain.
             let deadline = async {
                 let _ = timeout(self.options.drain, hurry).await;
                 leases.iter().for_each(|(_, leases)| leases.stop_all(Stop::Shutdown));
-                // A job is given back once its program and the last claim have ended.
+                // A job can only be returned after its program has exited and the last claim has ended.
                 sleep(GRACE).await;
                 for claims in &claims {
                     claims.wait_for_the_last().await;
@@ -329,10 +336,10 @@ impl Worker {
         }
     }
 
-    /// Shows a worker that drains as stopping in the list of workers.
+    /// Marks a draining worker as stopping in the cluster's worker list.
     async fn register_as_stopping(&self, groups: usize) {
         if !self.options.drain.is_zero() {
-            // A failure does no harm, because the registration expires too.
+            // Ignore failures, because the registration will expire anyway.
             let groups = GroupSet::all(groups);
             futures_util::future::join_all(Vec::from_iter(
                 groups.iter().map(|group| self.register(self.client.of(group), true)),
@@ -351,7 +358,7 @@ impl Worker {
         client.call(request, if stopping { LAST_REGISTRATION_TIMEOUT } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
 
-    /// Claims jobs of one group until the stop, and then waits for them to end.
+    /// Claims jobs from one group until the worker stops, then waits for those jobs to end.
     async fn serve_group(
         &self,
         client: &Client,
@@ -371,8 +378,8 @@ impl Worker {
         while jobs.join_next().await.is_some() {}
     }
 
-    /// Claims as many jobs of one group as there is room for, again and again, and starts a task for each. The jobs of a claim that
-    /// was in flight at the stop are given back.
+    /// Repeatedly claims jobs from one group for the free slots, and spawns a task for each job. If a claim is in
+    /// flight when the worker stops, its jobs are returned to their queues.
     async fn claim_until_stop(
         &self,
         client: &Client,
@@ -381,8 +388,10 @@ impl Worker {
     ) {
         let stopping = &claims.stopping;
         let mut backoff = Backoff::new("claiming jobs");
-        // The index at which the group had no more jobs; `None` while it may have some.
+        // The log index at which the group last had no jobs, or `None` if it may have some.
         let mut empty_at = Some(0);
+        // If groups share the slots, a long poll would tie up slots that another group could use. So wait for a job
+        // first, without a slot, and then claim without waiting.
         let awaits_jobs = slots.are_shared || self.slow_motion_groups.is_some();
         loop {
             let mut handlers = self.handlers.subscribe();
@@ -424,7 +433,8 @@ impl Worker {
                     for job in reply.jobs {
                         let is_withdrawn = has_changed(&handlers) && self.handlers.borrow().get(&job.handler).is_none();
                         let stop = (is_withdrawn || *stopping.borrow()).then_some(Stop::Shutdown);
-                        // There is a slot for each job, unless the cluster sent more than were claimed; those return when their leases end.
+                        // Every job has a slot unless the cluster sent more than we claimed. Such extra jobs return to
+                        // their queues when their leases expire.
                         if let Some(slot) = slots.assign(&mut free, &job) {
                             jobs.spawn(self.run_job(leases.hold(&job, sent, stop), job, slot, claims.clone()));
                         }
@@ -439,7 +449,7 @@ impl Worker {
         }
     }
 
-    /// Waits, without a slot, until a group has a job for this worker.
+    /// Waits, without holding a slot, until the group has a job for this worker.
     async fn await_jobs(&self, client: &Client, mut after_index: u64, backoff: &mut Backoff) {
         let claim = wire::ClaimRequest { wait_ms: AWAIT_MAX.as_millis() as u64, ..self.claim_request(1) };
         loop {
@@ -460,7 +470,7 @@ impl Worker {
             handlers: self.handlers.borrow().names(),
             max_jobs: u32::try_from(room).unwrap_or(u32::MAX).min(CLAIM_JOBS_MAX),
             lease_ms: self.options.lease_ms,
-            // The lease counts from when the claim was sent, so a long wait would leave nothing of it.
+            // We measure the lease from when the claim was sent, so a long wait would use it up.
             wait_ms: (CLAIM_WAIT_MAX.as_millis() as u64).min(self.options.lease_ms / 3),
             session: None,
             round_robin: self.options.round_robin,
@@ -503,10 +513,11 @@ impl Worker {
             };
             let end = async {
                 job.report().await;
+                // A job returned without a delay could be leased again by our own last claim.
                 if matches!(outcome, Err(JobError::Stopped(Stop::Shutdown) | JobError::Snooze(Duration::ZERO))) {
                     claims.wait_for_the_last().await;
                 }
-                // Without renewals, a cluster that does not answer cannot keep the slot busy forever.
+                // Stop renewing, so that an unresponsive cluster cannot keep the slot busy for ever.
                 drop(renewal);
                 settle(&client, &job, outcome, job.lease().deadline()).await;
                 drop(suspect);
@@ -516,7 +527,7 @@ impl Worker {
     }
 }
 
-/// How far the claims of one group are in a shutdown.
+/// The shutdown state of one group's claim loop.
 #[derive(Clone)]
 struct Claims {
     stopping: watch::Receiver<bool>,
@@ -528,7 +539,8 @@ impl Claims {
         Claims { stopping, have_ended: watch::Sender::new(false) }
     }
 
-    /// If the worker stops, waits for its last claim. That claim could lease a job again that is given back earlier.
+    /// During a shutdown, waits for the last claim to end. That claim could otherwise pick up a job that we have
+    /// returned.
     async fn wait_for_the_last(&self) {
         if *self.stopping.borrow() {
             drop(self.have_ended.subscribe().wait_for(|have_ended| *have_ended).await);
@@ -550,7 +562,7 @@ fn has_changed(handlers: &watch::Receiver<Handlers>) -> bool {
     handlers.has_changed().unwrap_or(false)
 }
 
-/// Makes a claim whose wait ends when the worker stops or its handlers change.
+/// Makes a claim, cutting its wait short if the worker stops or its handlers change.
 async fn claim(
     client: &Client,
     request: wire::ClaimRequest,
@@ -578,7 +590,7 @@ async fn unless<T>(stopping: &watch::Receiver<bool>, work: impl Future<Output = 
     }
 }
 
-/// Whether the cluster would refuse the worker again.
+/// Returns true for a refusal that retrying would not fix.
 fn is_final(error: &ClientError) -> bool {
     matches!(
         error,

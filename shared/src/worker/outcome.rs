@@ -1,4 +1,4 @@
-//! How an attempt at a job ends.
+//! The outcome of an attempt at a job.
 
 use std::{fmt, time::Duration};
 
@@ -6,23 +6,23 @@ use bytes::Bytes;
 
 use super::lease::Stop;
 
-/// The result of a job, or why it has none.
+/// What a handler returns: the job's result, or the reason why there is none.
 pub type Outcome = Result<Bytes, JobError>;
 
-/// Why an attempt has no result. `?` turns any error into [`JobError::Retry`].
+/// Why an attempt produced no result. `?` converts any error into [`JobError::Retry`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum JobError {
     /// The attempt has failed; the job is retried after its backoff.
     Retry(String),
     /// The attempt has failed; the job is retried after this time.
     RetryAfter(String, Duration),
-    /// Another attempt is of no use.
+    /// The attempt has failed, and the job must not be retried.
     Discard(String),
     /// The job runs again after this time, and the attempt does not count.
     Snooze(Duration),
-    /// The attempt has reached this time limit.
+    /// The attempt exceeded this timeout.
     TimedOut(Duration),
-    /// The job had to stop.
+    /// The worker had to stop the job.
     Stopped(Stop),
 }
 

@@ -1,8 +1,8 @@
 //! Reports to the cluster how a job ended.
 //!
-//! The report is repeated until the cluster replies or the lease ends. That is safe: a token allows one settlement, and the
-//! cluster answers a repeated report as it answered the first. A report beyond the limits would be refused again and again,
-//! in each further attempt at the job too. Such a job therefore fails without a retry, with the refusal as its error.
+//! The report is retried until the cluster replies or the lease expires. This is safe, because a token allows only one
+//! settlement and the cluster gives a duplicate the same answer. A report that exceeds a limit would be refused on
+//! every attempt at the job, so we fail the job without a retry and record the refusal as its error.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ enum Report {
     },
 }
 
-/// Acks or fails a job under its token, unless its lease was lost.
+/// Acks, fails or releases a job using its lease token. Does nothing if the lease was lost.
 pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Outcome, until: Instant) {
     let lease = wire::LeaseRef { job: job.id, token: job.token };
     let failure = |error: String| wire::Failure {
@@ -51,7 +51,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
         Err(JobError::Discard(error)) => Report::Fail(wire::Failure { non_retryable: true, ..failure(error) }),
         Err(JobError::Snooze(delay)) => Report::Release { delay_ms: ms(delay) },
         Err(JobError::TimedOut(limit)) => Report::Fail(failure(format!("timed out after {} ms", limit.as_millis()))),
-        // Without a retry; the cluster knows about the cancellation and records the job as cancelled.
+        // The cluster already knows about the cancellation, and records this failure as a cancelled job.
         Err(JobError::Stopped(Stop::Cancelled)) => {
             Report::Fail(wire::Failure { non_retryable: true, ..failure("cancelled".into()) })
         }
@@ -92,7 +92,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
                 is_replaced = true;
                 report = Report::Fail(wire::Failure { non_retryable: true, ..failure(message) });
             }
-            // The leader runs an older release.
+            // The leader is too old to support releases, so fail the job with an immediate retry instead.
             Err(ClientError::Refused { code: Code::Unimplemented, .. }) if matches!(report, Report::Release { .. }) => {
                 let stopping = failure("node is stopping".into());
                 report = Report::Fail(wire::Failure { retry_after_ms: Some(0), ..stopping });

@@ -1,4 +1,4 @@
-//! The room of a worker for jobs, which the claims in all groups share.
+//! The slots that limit a worker's concurrency. The claims in all groups share them.
 
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
@@ -11,26 +11,26 @@ use tokio::{
 use super::Options;
 use crate::wire::ClaimedJob;
 
-/// How long a job that has ended keeps a shared slot while its group does not answer.
+/// How long a finished job keeps a shared slot while its group is not answering.
 const SETTLING_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Slots {
     /// Whether jobs come from several groups.
     pub(super) are_shared: bool,
     free: Arc<Semaphore>,
-    /// Room for as many jobs again that have ended, and wait for the answer to that.
+    /// Permits for finished jobs whose settlement is still in flight. There are as many as there are slots.
     settling: Arc<Semaphore>,
     claim_max: usize,
-    /// The capacities of labels. A group counts only its own jobs against them.
+    /// The capacity of each label. We enforce it here because a group only counts its own jobs.
     labels: BTreeMap<String, Arc<Semaphore>>,
 }
 
-/// The room for one job.
+/// The slot of one job.
 pub(super) struct Slot {
     is_shared: bool,
     _permit: OwnedSemaphorePermit,
     settling: Arc<Semaphore>,
-    /// By name, so that no two jobs wait for each other.
+    /// Sorted by label name, so that jobs acquire them in the same order and cannot deadlock.
     labels: Vec<Arc<Semaphore>>,
 }
 
@@ -42,13 +42,14 @@ impl Slots {
             are_shared,
             free: room(options.concurrency),
             settling: room(options.concurrency),
-            // A claim in a group that has just lost its quorum holds its slots for seconds.
+            // Give a claim at most half of any shared slots. If its group has just lost quorum, it holds them for
+            // seconds.
             claim_max: options.concurrency.div_ceil(if are_shared { 2 } else { 1 }) as usize,
             labels: limited.map(|(name, capacity)| (name.clone(), room(*capacity))).collect(),
         }
     }
 
-    /// Waits until a slot is free, then takes the slots for one claim. The groups take turns.
+    /// Waits for a free slot, then takes as many as one claim may use. Groups are served in turn.
     pub(super) async fn take(&self) -> OwnedSemaphorePermit {
         let mut slots = Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed");
         while slots.num_permits() < self.claim_max
@@ -59,7 +60,7 @@ impl Slots {
         slots
     }
 
-    /// Gives a job one of the slots of its claim.
+    /// Assigns a job one of the slots taken for its claim.
     pub(super) fn assign(&self, taken: &mut OwnedSemaphorePermit, job: &ClaimedJob) -> Option<Slot> {
         let labels = self.labels.iter().filter(|(name, _)| job.needs.contains(name)).map(|(_, room)| Arc::clone(room));
         Some(Slot {
@@ -72,7 +73,7 @@ impl Slots {
 }
 
 impl Slot {
-    /// Waits until each label of the job has room for it.
+    /// Waits until each label that the job needs has spare capacity.
     pub(super) async fn labels(&self) -> Vec<SemaphorePermit<'_>> {
         let mut permits = Vec::new();
         for label in &self.labels {
@@ -81,8 +82,9 @@ impl Slot {
         permits
     }
 
-    /// Frees the slot as soon as the job begins to settle, so that the next claim shares its round. If too many ends have no answer yet, it
-    /// waits for this one's, unless that takes long and other groups may need the slot.
+    /// Runs `settling` and frees the slot. Normally the slot is freed right away, so that the next claim can share a
+    /// Raft round with the settlement. If too many settlements are in flight, the slot is kept until this one
+    /// completes, but a shared slot for no longer than `SETTLING_MAX`.
     pub(super) async fn free_after(self, settling: impl Future<Output = ()>) {
         let mut settling = pin!(settling);
         if let Ok(_room) = Arc::clone(&self.settling).try_acquire_owned() {

@@ -1,9 +1,10 @@
-//! With [`Options::isolate`](super::Options::isolate), starts the jobs that may have killed a worker one by one, so that the guilty
-//! one uses up only its own attempts.
+//! Implements [`Options::isolate`](super::Options::isolate). Jobs that may have crashed a worker are started one at a
+//! time, so that the culprit uses up only its own attempts.
 //!
-//! A job is a suspect if its last attempt ended with a lost lease. Mostly a machine has failed, so suspects still run side by side.
-//! One that has lost two workers in a row, or has no further attempt, starts without any other suspect. After two losses, it also starts
-//! without jobs in their last attempt, which a crash would discard. The Python package has the same rule in `isolation.py`.
+//! A job is a suspect if its previous attempt lost its lease. The usual cause is a machine failure, so suspects
+//! normally still run concurrently. But a suspect does not run with other suspects if it has lost two workers in a row
+//! or is on its last attempt. After two losses, it also does not run with any job on its last attempt, which a crash
+//! would discard. The Python package implements the same rule in `isolation.py`.
 
 use std::{
     sync::{Arc, Mutex, Weak},
@@ -13,12 +14,12 @@ use std::{
 use super::{Job, JobError};
 use crate::wire::ClaimedJob;
 
-/// After this time, a job keeps no other one waiting.
+/// A job stops excluding other jobs once it has run this long.
 const ALONE_FOR: Duration = Duration::from_secs(10);
 
 const SNOOZE_MIN: Duration = Duration::from_secs(1);
 
-/// Its value is the last attempt in which the job had to wait.
+/// The step that records the last attempt in which the job had to wait.
 const WAITED_STEP: &str = "raftdeck-isolated";
 
 pub(super) struct Record {
@@ -43,14 +44,14 @@ pub(super) struct Suspects {
 }
 
 impl Suspects {
-    /// Returns what the job holds until it is settled, or the outcome with which it is given back.
+    /// Admits a job and returns a guard to hold until it is settled. If the job must wait, returns a snooze instead.
     pub(super) fn admit(&self, job: &ClaimedJob, now: Instant) -> Result<Arc<Record>, JobError> {
         let own =
             Record { losses: job.lost_attempts, is_last_attempt: job.attempt >= job.max_attempts, admitted_at: now };
         let mut running = self.running.lock().expect("no holder panics");
         running.retain(|other| other.upgrade().is_some_and(|other| now - other.admitted_at < ALONE_FOR));
         if let Some(other) = running.iter().filter_map(Weak::upgrade).find(|other| own.excludes(other)) {
-            // Each snooze is an event in the short history of the job, so they grow longer.
+            // Each snooze adds an event to the job's short history, so make them progressively longer.
             let age = now - other.admitted_at;
             return Err(JobError::Snooze(age.min(ALONE_FOR.saturating_sub(age)).max(SNOOZE_MIN)));
         }
@@ -60,7 +61,7 @@ impl Suspects {
     }
 }
 
-/// Says in the log of a job why it waits, once in an attempt.
+/// Writes to the job's log why it is waiting, once per attempt.
 pub(super) fn explain(job: &Job) {
     let attempt = job.attempt.to_string();
     if !job.steps.iter().any(|step| step.name == WAITED_STEP && step.value == attempt) {

@@ -1,9 +1,9 @@
-//! Makes one connection to a node.
+//! Opens a single connection to a node.
 //!
 //! Invariants:
-//! - the addresses of a name are tried side by side, each a moment after the one before, and the first that works is used;
-//! - the time limit counts for each address and each step, not for the lookup. It grows with the round trip that was measured;
-//! - while a name server is slow, the last known addresses are tried, too.
+//! - A name's addresses are tried concurrently with staggered starts, and the first that works is used.
+//! - The timeout applies to each address and step, but not to the DNS lookup. It grows with the measured round trip.
+//! - While DNS is slow, the last known addresses are tried as well.
 
 use std::{
     collections::VecDeque,
@@ -32,25 +32,25 @@ use crate::{
     wire::ProblemCause,
 };
 
-/// The head start of an address before the next one (RFC 8305), and of a lookup before the last known addresses.
+/// How long to wait before trying the next address (RFC 8305), or the last known addresses if the lookup is slow.
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// The round trips that a handshake or a first call may take beyond the time limit.
+/// The number of round trips added to the timeout of a handshake or a first call.
 const ROUND_TRIPS: u32 = 4;
 
-/// How often a load balancer is asked for a connection until it leads to the wanted node.
+/// How many times we connect through a load balancer in the hope of reaching the right node.
 const BALANCER_TRIES: usize = 16;
 
-/// How a connection is made.
+/// Options for opening a connection.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Dial {
-    /// With TLS, only this node is accepted. Without, the caller must check it.
+    /// The expected node. With TLS, no other node is accepted. Without TLS, the caller must check this itself.
     pub node: Option<NodeId>,
     pub is_remote_allowed: bool,
-    /// Time for an answer in each step.
+    /// The timeout for each step of connecting.
     pub within: Duration,
-    /// A connection is tested after so much silence, and closed after as much again.
+    /// The connection is pinged after being silent this long, and closed if the ping goes unanswered for as long again.
     pub silent_max: Duration,
 }
 
@@ -71,7 +71,7 @@ impl Dial {
         Dial { node: Some(node), is_remote_allowed, ..self }
     }
 
-    /// The time for a step on a connection with this round trip.
+    /// Returns the timeout for one step on a connection with the given round-trip time.
     #[must_use]
     pub fn limit(&self, round_trip: Duration) -> Duration {
         self.within + ROUND_TRIPS * round_trip
@@ -94,7 +94,7 @@ pub(super) struct Dialer {
     pub(super) port: u16,
     pub(super) dial: Dial,
     pub(super) tls: Option<Arc<ClientConfig>>,
-    /// A host that may lead to the node if its own name does not.
+    /// A host that may forward to the node, as a fallback for the node's own name.
     pub(super) forwarded_by: Option<Arc<str>>,
 }
 
@@ -103,7 +103,7 @@ pub(super) struct Dialer {
 enum Source {
     Lookup,
     LastKnown,
-    /// It belongs to another name, and may lead to any node. With only one such address, that may be a load balancer.
+    /// An address of the `forwarded_by` host, which may lead to any node. A sole address may be a load balancer.
     Forwarded {
         is_only: bool,
     },
@@ -118,6 +118,7 @@ impl Dialer {
         let (mut waiting, mut seen, mut tries) = (VecDeque::new(), Vec::new(), FuturesUnordered::new());
         let (mut next_at, mut failures, mut current) = (Instant::now(), Vec::new(), Vec::new());
         while is_looking || awaits_others || !waiting.is_empty() || !tries.is_empty() {
+            // Start on the next address if nothing is being tried, or if the previous address has had its head start.
             if (tries.is_empty() || next_at <= Instant::now())
                 && let Some((address, source)) = waiting.pop_front()
             {
@@ -149,7 +150,8 @@ impl Dialer {
                             let detail = format!("{} cannot be looked up: {why}", self.host);
                             failures.push((None, NotConnected::new(ProblemCause::UnknownName, detail)));
                             if !std::mem::replace(&mut has_others, true) {
-                                // The last address may belong to another cluster by now, so the node must be checked.
+                                // The last known address may now belong to another cluster, so use it only if we can
+                                // check which node answers.
                                 others.set(self.other_addresses(self.dial.node.is_some()).fuse());
                                 awaits_others = true;
                             }
@@ -196,7 +198,7 @@ impl Dialer {
         }
     }
 
-    /// Of several failures, that of an address which the name has now says most.
+    /// Picks the failure to report, preferring those at the addresses that the name currently resolves to.
     fn most_telling(&self, failures: Vec<(Source, NotConnected)>) -> NotConnected {
         let (own, others): (Vec<_>, Vec<_>) = failures.into_iter().partition(|(source, _)| *source == Source::Lookup);
         let worst = |failures: Vec<(Source, NotConnected)>| failures.into_iter().max_by_key(|(_, why)| why.rank());
@@ -261,7 +263,8 @@ impl Dialer {
         if let Some(node) = self.dial.node.filter(|node| identity.owner != Owner::Node(*node)) {
             return Err(NotConnected::insecure(ProblemCause::OtherCluster, format!("{identity} answers, not {node}")));
         }
-        // The node looks at the certificate of this end only now. It speaks first, and so says whether it accepts it.
+        // The node checks our certificate only after our side of the handshake is done. The node also sends first, so
+        // waiting for data tells us whether it accepted the certificate.
         match poll_fn(|cx| Pin::new(&mut stream).poll_fill_buf(cx).map_ok(|bytes| !bytes.is_empty())).await {
             Ok(true) => Ok(Box::new(stream)),
             Ok(false) => Err(NotConnected::insecure(ProblemCause::Certificate, "the node closed the connection")),

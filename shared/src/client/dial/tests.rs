@@ -11,13 +11,13 @@ use super::*;
 #[derive(Clone)]
 struct Record {
     addresses: Vec<SocketAddr>,
-    /// The name server answers only when the test waits at this barrier too.
+    /// If set, the lookup blocks until the test also reaches this barrier.
     barrier: Option<Arc<Barrier>>,
 }
 
 static RECORDS: Mutex<BTreeMap<&str, Record>> = Mutex::new(BTreeMap::new());
 
-/// The name server of these tests.
+/// A fake name server for these tests.
 pub(in crate::client) fn resolve(host: &str) -> Option<Result<Vec<SocketAddr>, String>> {
     let Record { addresses, barrier } = RECORDS.lock().unwrap().get(host)?.clone();
     if let Some(barrier) = barrier {
@@ -36,7 +36,7 @@ fn publish_behind_barrier(host: &'static str, addresses: &[SocketAddr]) -> Arc<B
     barrier
 }
 
-/// For tests that are not about the time limit.
+/// Options with a long timeout, for tests that are not about timeouts.
 fn patient() -> Dial {
     Dial::within(2 * TIMEOUT)
 }
@@ -89,7 +89,7 @@ async fn a_node_is_found_at_its_last_address_when_its_name_is_gone() {
     assert_eq!(failure.cause, ProblemCause::UnknownName, "{failure}");
 }
 
-/// A listener with a full backlog drops packets, as a machine without power does.
+/// A listener with a full backlog drops packets, which simulates a machine that is powered off.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_silent_address_does_not_keep_the_next_one_waiting() {
