@@ -1,12 +1,12 @@
-//! One Raft group on one node: everything that it decides, and how it is stored. The server and the simulator both run it.
+//! The logic and storage of one Raft group on one node. The server and the simulator both run this crate.
 //!
-//! - [`scheduler`]: what happens when, without clock or I/O. Start here;
-//! - [`group`]: the replica, which is the consensus core and the state machines in one value;
-//! - [`storage`]: its log, its state database and their copies, by blocking calls;
-//! - [`codec`]: its messages and observations on the wire;
-//! - [`config`]: which settings and handlers are in effect;
-//! - [`status`], [`key_summary`]: what it reports about itself;
-//! - [`first_table`]: where the groups of a new cluster begin.
+//! - [`scheduler`]: decides what to do next, without a clock or I/O. Start here;
+//! - [`group`]: the replica, which combines the consensus core and the state machines;
+//! - [`storage`]: blocking access to the log, the state database, snapshots and backups;
+//! - [`codec`]: converts messages and observations to and from their wire types;
+//! - [`config`]: determines which settings and handlers are in effect;
+//! - [`status`], [`key_summary`]: the status that a replica reports;
+//! - [`first_table`]: the initial placement of groups in a new cluster.
 
 pub mod codec;
 pub mod config;

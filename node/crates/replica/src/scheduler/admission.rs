@@ -1,12 +1,12 @@
-//! The requests that the replica has not seen yet. A request waits for one of three reasons:
+//! Queues requests until they are passed to the replica. A request waits for one of three reasons:
 //!
-//! - *batching*: most of the cost of an operation is that of its round, with its messages, flushes and wake-ups. So while an
-//!   entry of this leader is not committed, operations wait to share the next one. A full batch does not wait, and none waits
-//!   beyond the next tick, so distant or slow members do not limit the rate;
-//! - *a new leader*: a client that is told the new leader asks it at once, and one that is told of none must try node after node;
-//! - *backpressure*: the request adds data, and the state database is behind or much of the log is not committed yet.
+//! - *Batching.* Most of an operation's cost is the round of messages, flushes and wake-ups. While the leader has an
+//!   uncommitted entry, new operations therefore wait and share the next entry. A full batch does not wait, and no
+//!   batch waits beyond the next tick, so distant or slow members do not limit throughput.
+//! - *No leader.* If we can name the new leader, the client goes straight there. Otherwise it has to try each node.
+//! - *Backpressure.* Requests that add data wait while the state database is behind or much of the log is uncommitted.
 //!
-//! If its caller has left meanwhile, a request is dropped if it would wait for jobs or add data. Results and renewals are not.
+//! If the caller disconnects meanwhile, we drop long polls and requests that add data, but keep results and renewals.
 
 use raftdeck_state_machine::Operation as _;
 
@@ -16,10 +16,10 @@ use super::{
 };
 use crate::group::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES, Input, Op, Refused, Ticket};
 
-/// Maximum of the requests that have not been looked at, and of those that are parked.
+/// Maximum number of new requests in the queue. The same limit applies separately to parked requests.
 const WAITING_MAX: usize = 4096;
 
-/// A follower is sent no more at a time, so further uncommitted data would only delay renewals.
+/// Maximum data in flight to a follower. More uncommitted data than this would only delay renewals.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Default)]
@@ -27,13 +27,13 @@ pub(super) struct Admission {
     /// The operations for the next entry.
     batch: Vec<(Ticket, Proposal<Op>)>,
     batch_bytes: usize,
-    /// Operations that have met a closed gate. They are looked at again when the gates change.
+    /// Operations blocked by a closed gate. They are retried when the gates change.
     parked: Vec<(Ticket, Proposal<Op>)>,
     parked_bytes: usize,
     /// The gates as of the last run.
     gates: Gates,
     controls: Vec<(Ticket, Control)>,
-    /// Since when this node knows no leader, or hands leadership over.
+    /// When this node lost track of the leader or started to transfer leadership.
     leaderless_since_ms: Option<u64>,
 }
 
@@ -66,7 +66,7 @@ impl Admission {
         )))
     }
 
-    /// Gives the replica the requests that need wait no longer, the oldest first.
+    /// Passes the requests that are ready to the replica, oldest first.
     pub(super) fn admit(
         &mut self,
         cx: &mut Context,
@@ -74,7 +74,7 @@ impl Admission {
         holds_new_data: bool,
         is_gone: &mut impl FnMut(Ticket) -> bool,
     ) {
-        // A renewal that came in time must not follow the tick that ends its lease.
+        // Requests go before the tick, so that a renewal that arrived in time beats the tick that expires its lease.
         let first_tick = cx.inputs.iter().position(|input| matches!(input, Input::Tick)).unwrap_or(cx.inputs.len());
         let from_tick = cx.inputs.len() - first_tick;
         let gates = self.gates_now(cx, holds_new_data);
@@ -112,7 +112,7 @@ impl Admission {
         }
     }
 
-    /// Operations beyond the limits pass if the log has room for them.
+    /// Returns whether `op` must wait at a gate. If too much is parked already, `op` passes, provided the log has room.
     fn must_park(&self, cx: &Context, op: &Op) -> bool {
         let bytes_max = cx.settings.budget.held_bytes();
         let is_held = self.gates.holds_new_data && op.adds_data() && self.parked_bytes < bytes_max;
@@ -132,13 +132,13 @@ impl Admission {
         Gates { awaits_leader, holds_new_data: holds_new_data || is_log_crowded(cx, 0) }
     }
 
-    /// The replica has had a round.
+    /// Records whether the group has a leader. Called after each round of the replica.
     pub(super) fn note_leader(&mut self, cx: &Context) {
         let is_leaderless = cx.raft().leader().is_none() || cx.raft().hands_over();
         self.leaderless_since_ms = is_leaderless.then(|| self.leaderless_since_ms.unwrap_or(cx.now_ms));
     }
 
-    /// Whether [`Admission::admit`] has something to look at.
+    /// Returns whether [`Admission::admit`] has work to do.
     pub(super) fn has_due(&self, cx: &Context, holds_new_data: bool) -> bool {
         let gates = self.gates_now(cx, holds_new_data);
         self.is_batch_due(cx)
@@ -161,18 +161,19 @@ fn is_log_crowded(cx: &Context, coming_bytes: usize) -> bool {
     cx.leads() && cx.raft().uncommitted_bytes() + coming_bytes > new_data_bytes_max(cx)
 }
 
-/// New data must leave room among the uncommitted entries for renewals and results.
+/// Returns the limit on uncommitted bytes for requests that add data. It leaves room for renewals and results.
 fn new_data_bytes_max(cx: &Context) -> usize {
     (cx.settings.raft.uncommitted_bytes_max / 2).min(IN_FLIGHT_BYTES_MAX)
 }
 
-/// With `precedes_tick`, the replica sees the request before a tick that has already passed.
+/// Queues an operation for the replica. `precedes_tick` means that it is ordered before a tick that has already passed.
 fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>, precedes_tick: bool) {
     cx.inputs.push(match proposal.wait {
         None => Input::Request(ticket, proposal.into_call()),
         Some(wait) => {
             let mut ticks = wait.as_millis().div_ceil(cx.settings.tick_ms.into());
-            // That tick must not shorten the wait. The shortest wait stays as it is, because it means that the client is stopping.
+            // Don't let that tick shorten the wait. A wait of one tick is left alone: it signals that the client is
+            // stopping.
             if precedes_tick && ticks > 1 {
                 ticks += 1;
             }

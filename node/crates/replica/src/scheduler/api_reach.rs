@@ -1,16 +1,17 @@
-//! Finds out whether the other nodes cannot reach this leader's api port. Raft runs on the peer port, so no election replaces it.
+//! Detects that the other nodes cannot reach this leader's api port. Raft uses the peer port, so no election would
+//! replace such a leader.
 
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{Membership, NodeId};
 
-/// A follower counts once it has complained for this long. By then, `forwards_fail` has been reported.
+/// How long a follower must keep complaining before it counts. By then, `forwards_fail` has been reported.
 const PERSISTENT_MS: u64 = 30_000;
 
-/// Complaints that are further apart have nothing to do with each other.
+/// Complaints further apart than this are treated as unrelated.
 const APART_MS: u64 = 15_000;
 
-/// Nobody tries the port of a follower, so a node may lead again after this time.
+/// How long this node avoids leadership. We need a timeout because nobody probes a follower's api port.
 const UNREACHABLE_FOR_MS: u64 = 300_000;
 
 #[derive(Debug, Default)]
@@ -30,7 +31,7 @@ impl ApiReach {
         now_ms < self.unreachable_until_ms
     }
 
-    /// A follower could not forward a request to this node.
+    /// Records that `peer` could not forward a request to this node.
     pub(super) fn complaint_received(&mut self, peer: NodeId, members: &Membership, now_ms: u64) {
         self.complaints.retain(|_, earlier| now_ms - earlier.last_ms < APART_MS);
         self.complaints.entry(peer).or_insert(Complaints { first_ms: now_ms, last_ms: now_ms }).last_ms = now_ms;

@@ -1,4 +1,4 @@
-//! Reads old entries from `log.db` for followers that are behind, in turns with the writes of the log.
+//! Reads old entries from `log.db` for lagging followers. The reads alternate with log writes.
 
 use std::collections::VecDeque;
 
@@ -7,12 +7,12 @@ use raftdeck_raft::{Body, Entry, Envelope, Index};
 use super::context::Context;
 use crate::{group::Input, storage::tasks::LogTask};
 
-/// Maximum of the appends that wait. The core sends one again that is dropped.
+/// Maximum number of queued appends. The core resends any that we drop.
 const WAITING_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct ArchiveReads {
-    /// Appends without their entries, each with the last of these.
+    /// Appends whose entries have yet to be read, each with the index of its last entry.
     waiting: VecDeque<(Envelope, Index)>,
     in_flight: Option<(Envelope, Index)>,
     was_last_task: bool,
@@ -21,7 +21,7 @@ pub(super) struct ArchiveReads {
 impl ArchiveReads {
     pub(super) fn add(&mut self, appends: Vec<(Envelope, Index)>) {
         for (envelope, last) in appends {
-            // An append that is sent again replaces those behind it.
+            // A resent append supersedes the queued appends to that follower that end at the same index or later.
             self.waiting.retain(|(other, other_last)| other.to != envelope.to || *other_last < last);
             self.waiting.push_back((envelope, last));
         }

@@ -7,8 +7,8 @@
 //! | pages of the state databases | 1/32 |
 //! | jobs and keys | 7/16 of the rest |
 //!
-//! Jobs and keys get less than half of the rest because a replica holds two states while it installs a snapshot, and because a
-//! full group may pass its limit by a sixteenth. `group::memory` enforces the limit.
+//! Jobs and keys get less than half of the rest for two reasons: a replica holds two states while it installs a
+//! snapshot, and a full group may exceed its limit by a sixteenth. `group::memory` enforces the limit.
 
 use raftdeck_placement::Table;
 use raftdeck_raft::{GroupId, NodeId};
@@ -27,14 +27,14 @@ const HELD_BYTES_MAX: u64 = 64 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     pub bytes: u64,
-    /// For the jobs and keys of all groups.
+    /// Memory for the jobs and keys of all groups.
     pub state_bytes: u64,
-    /// What all logs keep.
+    /// Memory for the entries that all logs keep after compaction.
     log_bytes: u64,
-    /// The most that the store of keys may take.
+    /// Maximum size of the key-value store.
     store_bytes: u64,
     groups: u64,
-    /// The replicas that a node has when they are spread evenly.
+    /// The number of replicas per node when they are spread evenly.
     pub replicas: u64,
 }
 
@@ -51,8 +51,8 @@ impl Budget {
         }
     }
 
-    /// The part of a group in the `state_bytes` of any node. Every node has group 1 with the keys, beside its share of the others,
-    /// or the `held` ones if those are more.
+    /// Returns a group's share of a node's `state_bytes`. Every node has group 1, which holds the keys. The remainder
+    /// is divided by the average number of other replicas per node, or by `held` if the node holds more than that.
     pub fn share(&self, group: GroupId, state_bytes: u64, held: usize) -> u64 {
         let keys = (state_bytes / 4).min(self.store_bytes + self.store_bytes / 4);
         match self.groups {
@@ -62,8 +62,8 @@ impl Budget {
         }
     }
 
-    /// The limit of a group in the memory of a member, as the node `own` sees it. The limit is smaller while that member holds more
-    /// replicas. `others` has what the other groups with queues take on `own`.
+    /// Returns a group's memory limit on `member`, as seen from the node `own`. The more replicas the member holds, the
+    /// smaller the limit. `others` lists the memory that the other groups with queues use on `own`.
     pub(super) fn limit_by_table(
         &self,
         table: &Table,
@@ -81,12 +81,13 @@ impl Budget {
         with_loans(share, others.iter().map(|(other, bytes)| (*bytes, members.is_some() && settled(*other) == members)))
     }
 
-    /// The replicas with jobs that a node has when they are spread evenly. Of several groups, the first has none.
+    /// Returns the number of replicas with jobs per node when they are spread evenly. With several groups, group 1 has
+    /// no jobs.
     pub fn replicas_with_jobs(&self) -> u64 {
         self.replicas.min(self.groups - 1).max(1)
     }
 
-    /// What the log of one replica keeps.
+    /// Returns how many bytes one replica's log keeps.
     pub fn log_bytes(&self) -> usize {
         (self.log_bytes / self.replicas) as usize
     }
@@ -96,7 +97,7 @@ impl Budget {
         2 * self.log_bytes()
     }
 
-    /// The same for all replicas of a node together.
+    /// Returns the total size of a node's logs at which they are compacted.
     pub fn all_logs_bytes_max(&self) -> u64 {
         2 * self.log_bytes
     }
@@ -105,7 +106,7 @@ impl Budget {
         (self.bytes / 32 / self.replicas).max(UNCOMMITTED_BYTES_MIN) as usize
     }
 
-    /// The requests that backpressure may hold for one replica. They count among the messages.
+    /// Returns how many bytes of requests backpressure may hold for one replica. They count as messages in the budget.
     pub(super) fn held_bytes(&self) -> usize {
         (self.bytes / 8 / self.replicas).clamp(HELD_BYTES_MIN, HELD_BYTES_MAX) as usize
     }
@@ -115,10 +116,11 @@ impl Budget {
     }
 }
 
-/// The limit of a group with queues: its share, and what the others leave of theirs. Each keeps a quarter for itself.
+/// Returns the limit of a group with queues: its own share plus what it can borrow from the unused shares of other
+/// groups. Every group keeps a quarter of its share for itself.
 ///
-/// `others` has what each takes, and whether it lends. Only groups with the same members do, because then every leader sees all that is
-/// borrowed.
+/// `others` lists each other group's memory use and whether it lends. Only groups with the same members lend to each
+/// other, because only then can every leader see all the loans.
 fn with_loans(share: u64, others: impl Iterator<Item = (u64, bool)>) -> u64 {
     let kept = share / 4;
     let (shares, taken) = others.fold((share, 0), |(shares, taken), (bytes, lends)| {

@@ -12,20 +12,20 @@ use crate::{
     storage::{DatabaseSize, tasks::Task},
 };
 
-/// What the host is to do.
+/// The work that the host must carry out after a run.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct Output {
-    /// To be begun now. The end of each is reported to [`Scheduler::finished`](super::Scheduler::finished).
+    /// Tasks to start now. The host reports each completion to [`Scheduler::finished`](super::Scheduler::finished).
     pub tasks: Vec<Task>,
     pub send: Vec<Envelope>,
     pub responses: Vec<(Ticket, Response)>,
     pub events: Vec<Event>,
-    /// The state as of this entry differs from that of a majority. The tasks that follow replace it.
+    /// Set if our state at this index differs from the majority's. The following tasks replace the state.
     pub diverged: Option<Index>,
-    /// The replica is a new one. The outcome of each request that has no response by now is unknown.
+    /// True if the replica has been replaced. All requests that are still unanswered have an unknown outcome.
     pub is_renewed: bool,
-    /// A state that was replaced. To free a large one takes longer than a run may.
+    /// A replaced state for the host to drop. Freeing a large state would make the run take too long.
     pub garbage: Option<Box<Machine>>,
 }
 
@@ -36,12 +36,12 @@ pub(super) struct Context {
     pub(super) now_ms: u64,
     /// The free space as of the last tick.
     pub(super) disk: DiskSpace,
-    /// The state database has everything up to this entry.
+    /// The index of the last entry that the state database reflects.
     pub(super) persisted: Index,
-    /// As of the last write.
+    /// The size of the state database after the last write.
     pub(super) state_size: DatabaseSize,
     pub(super) retention_rules: Arc<JobSettings>,
-    /// For the next round of the replica.
+    /// Inputs for the replica's next round.
     pub(super) inputs: Vec<Input>,
     pub(super) output: Output,
 }
@@ -53,7 +53,7 @@ impl Context {
             Arc::new(settings.config.as_ref().map(|config| config.retention_of(&machine)).unwrap_or_default());
         let mut replica = Replica::new(settings.group, settings.raft.clone(), found, machine, settings.compaction);
         replica.set_guard(settings.guard.clone());
-        // In a demonstration, the audience is waiting for the followers to commit.
+        // Demonstrations don't delay commits, because the audience is waiting to see the followers commit.
         if settings.pacing.batches && !settings.raft.always_wait {
             replica.let_commits_of_jobs_wait();
         }
@@ -71,7 +71,7 @@ impl Context {
         }
     }
 
-    /// The context of the replica that takes the place of this one.
+    /// Creates the context for the replica that replaces this one.
     pub(super) fn successor(&mut self, found: Restart, machine: Machine) -> Context {
         let mut settings = self.settings.clone();
         // A replica that has lost its entries must not bootstrap its group again.
@@ -92,12 +92,12 @@ impl Context {
         self.raft().role() == RoleKind::Leader
     }
 
-    /// Whether it leads, and has applied all that earlier leaders have committed.
+    /// Returns whether this node leads and has applied everything that earlier leaders committed.
     pub(super) fn leads_with_all_entries(&self) -> bool {
         self.leads() && self.replica.has_applied_own_term()
     }
 
-    /// Whether this is one of several groups, and only exchanges heartbeats or has no replica here.
+    /// Returns whether this is one of several groups, and either only exchanges heartbeats or has no replica here.
     pub(super) fn is_idle_among_groups(&self) -> bool {
         let raft = self.raft();
         let needs_no_election = || self.leads() || raft.in_touch() || !raft.membership().contains(raft.id());
@@ -117,7 +117,7 @@ impl Context {
         self.disk.free_bytes.saturating_sub(self.disk.limit_bytes)
     }
 
-    /// The longest election timeout. It is several round trips.
+    /// Returns the longest election timeout, which covers several round trips.
     pub(super) fn election_ms(&self) -> u64 {
         u64::from(self.settings.raft.election_ticks_max) * self.settings.tick_ms
     }
@@ -134,7 +134,7 @@ impl Context {
             return;
         }
         let raft = self.replica.raft();
-        // These messages do not wait for the disk, and only the term of a leader is certainly there.
+        // These messages are sent without waiting for the disk, and only a leader's term is sure to be durable.
         let term = if self.leads() { raft.term() } else { Term(0) };
         let body = Body::Repair(message.encode());
         self.output.send.push(Envelope {

@@ -1,11 +1,12 @@
-//! Finds out whether this node is *distant*: its links to a majority are slow, and those of another voter are fast.
+//! Detects that this node is *distant*: its links to a majority are slow, while another voter's links are fast.
 //!
-//! A leader behind a slow link is still heard, so no election replaces it, but each commit waits for that link. It cannot tell
-//! by itself whether the others are any nearer to each other. So when its commits are slow, it pings the voters and has them
-//! ping each other. A distant node goes on with that after it has handed over, to learn when it may lead again.
+//! Followers still hear a leader behind a slow link, so no election replaces it, yet every commit waits for that link.
+//! The leader cannot tell by itself whether the other nodes are closer to each other. When its commits are slow, it
+//! pings the voters and asks them to ping each other. A distant node keeps pinging after it has handed over, to learn
+//! when it may lead again.
 //!
 //! Invariants:
-//! - a group with fast commits and no distant node begins no pings;
+//! - a group with fast commits and no distant node starts no pings;
 //! - if all links are equally slow, or only disks are, no node is distant.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -20,26 +21,26 @@ const SLOW_COMMITS_MIN: u64 = 2;
 
 const PING_EVERY_MS: u64 = 500;
 
-/// How long pings go on after the last reason for them.
+/// How long we keep pinging after the last sign of a slow link.
 const PING_FOR_MS: u64 = 10_000;
 
 /// The round trip to a peer is the median of this many samples.
 const SAMPLES: usize = 5;
 
-/// A node is distant after this many rounds of pings in a row have said so. When all links change at once, the voters notice that
-/// in different rounds.
+/// How many consecutive ping rounds must agree before a node counts as distant. One is not enough: when all links
+/// change at once, the voters notice in different rounds.
 const DISTANT_ROUNDS_MIN: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Distance {
-    /// The entry whose commit this leader is timing, and since when.
+    /// The entry whose commit latency we are measuring, and the start time.
     timed: Option<(Index, u64)>,
     /// The end of the log at the previous run.
     last: Index,
     slow_commits: u64,
     /// Until when this node pings because it suspects its own links.
     suspects_until_ms: u64,
-    /// Until when it pings because a peer has asked for a comparison.
+    /// Until when this node pings because a peer asked for a comparison.
     helps_until_ms: u64,
     next_ping_ms: u64,
     peers: BTreeMap<NodeId, Peer>,
@@ -58,7 +59,7 @@ impl Distance {
         self.distant_rounds >= DISTANT_ROUNDS_MIN
     }
 
-    /// Whether a peer has answered enough pings, and says that its links to a majority are fast.
+    /// Returns whether `peer` has answered enough pings and reports fast links to a majority.
     pub(super) fn is_near_majority(&self, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.is_near_majority && peer.round_trip_ms(SAMPLES).is_some())
     }
@@ -71,11 +72,11 @@ impl Distance {
         self.next_ping_ms = cx.now_ms + PING_EVERY_MS;
         self.peers.retain(|_, peer| cx.now_ms - peer.answered_ms <= PING_EVERY_MS + 2 * cx.election_ms());
 
-        // The gap between the two limits keeps leadership from moving back and forth over a link that is close to one of them.
+        // Use two limits (hysteresis), so that a link close to one limit does not move leadership back and forth.
         let limit_ms = if self.is_distant() { fast_ms(cx) } else { slow_ms(cx) };
         let suspects = cx.now_ms < self.suspects_until_ms;
         let has_nearer_voter = cx.raft().membership().voters.iter().any(|voter| self.is_near_majority(*voter));
-        // A voter that has just come back has few samples. That is no reason to give up the lead, nor enough to claim it again.
+        // A voter that has just come back has few samples. That must neither cost us the lead nor let us reclaim it.
         let samples_min = if self.is_distant() { SAMPLES } else { 1 };
         let seems_distant = suspects && has_nearer_voter && !self.reaches_majority(cx, limit_ms, samples_min);
         self.distant_rounds = if seems_distant { self.distant_rounds + 1 } else { 0 };
@@ -125,7 +126,7 @@ impl Distance {
                 self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
             }
         }
-        // Only a new entry is timed. An older one may commit right after its predecessor, however long both have taken.
+        // Only time a new entry. An older entry may commit right after its predecessor even if both were slow.
         if last > previous_last.max(commit) {
             self.timed.get_or_insert((last, cx.now_ms));
         }
@@ -150,12 +151,12 @@ fn election_min_ms(cx: &Context) -> u64 {
     u64::from(cx.settings.raft.election_ticks_min) * cx.settings.tick_ms
 }
 
-/// The longest round trip that the timing is meant for.
+/// Returns the longest round trip that the timing settings are designed for.
 fn fast_ms(cx: &Context) -> u64 {
     round_trip::expected_ms(election_min_ms(cx))
 }
 
-/// A round trip or a commit that takes longer than this is slow.
+/// Returns the duration above which a round trip or a commit counts as slow.
 fn slow_ms(cx: &Context) -> u64 {
     round_trip::too_far_ms(election_min_ms(cx))
 }

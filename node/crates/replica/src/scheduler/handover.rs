@@ -1,4 +1,5 @@
-//! Keeps leadership from nodes whose own disk, state or links fail them. The core acts on it, see [`Raft::may_lead`](raftdeck_raft::Raft::may_lead).
+//! Moves leadership away from nodes with a failing disk, a corrupt state or slow links. We mark such nodes as unfit,
+//! and the core acts on that: see [`Raft::may_lead`](raftdeck_raft::Raft::may_lead).
 
 use std::collections::BTreeMap;
 
@@ -8,10 +9,10 @@ use tracing::warn;
 use super::{api_reach::ApiReach, context::Context, distance::Distance, message::Message};
 use crate::group::{Input, Ticket};
 
-/// The pause between two transfers. The next leader may fail too, and the group takes no writes during a transfer.
+/// Minimum pause between transfers. The next leader may be unfit too, and a transfer blocks writes.
 const PAUSE_MS: u64 = 10_000;
 
-/// A task on the state database that takes longer than this hangs.
+/// A task on the state database counts as hanging after this long.
 const HANGING_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
@@ -20,11 +21,11 @@ pub(super) struct Handover {
     pub(super) api_reach: ApiReach,
     not_before_ms: u64,
     tried: Option<NodeId>,
-    /// For how long the task on the state database has run. Ticks leave out the time for which the process was stopped.
+    /// How long the current state database task has run. We count ticks to exclude time when the process was suspended.
     task_ticks: u64,
-    /// The peers that have said that they are unfit, and until when that counts.
+    /// The peers that reported themselves unfit, and when each report expires.
     unfit_peers: BTreeMap<NodeId, u64>,
-    /// The leader that this node has last said it to, and when.
+    /// The leader that we last told that we are unfit, and when.
     told: Option<(NodeId, u64)>,
 }
 
@@ -47,7 +48,8 @@ impl Handover {
         self.unfit_peers.insert(peer, cx.now_ms + 2 * cx.election_ms());
     }
 
-    /// `unfitness` says why this node should not lead, if so.
+    /// Tells the core which nodes are unfit. If this node is unfit, `unfitness` gives the reason, and we either step
+    /// aside or tell the leader.
     pub(super) fn follow(&mut self, cx: &mut Context, unfitness: Option<&str>) {
         self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now_ms);
         let own = unfitness.map(|_| cx.raft().id());
@@ -64,7 +66,8 @@ impl Handover {
         }
     }
 
-    /// Transfers leadership, if this node leads. The voters that have all committed entries take turns in the order of their ids.
+    /// Transfers leadership if this node leads. Successive calls try the voters that have all committed entries, in
+    /// order of id.
     pub(super) fn step_aside(&mut self, cx: &mut Context, why: &str) {
         if cx.now_ms < self.not_before_ms {
             return;

@@ -1,31 +1,31 @@
-//! The messages between the schedulers of a group. Like those of Raft, they may be lost, late or duplicated.
+//! Messages between the schedulers of a group. Like Raft messages, they may be lost, delayed or duplicated.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::Record;
 
-/// The place of a variant is its number on the wire, so new ones go to the end.
+/// A variant's position is its number on the wire, so add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Message {
-    /// The sender's copy of this record is corrupt. A peer without a good one does not answer.
+    /// Asks for a copy of a record that is corrupt at the sender. A peer without a good copy does not answer.
     CopyWanted(Record),
     Copy(Record, Bytes),
-    /// A follower asks whether it may give up its replica. The time is by its own clock.
+    /// A follower asks whether it may discard its replica. `asked_ms` is on the follower's clock.
     ResyncWanted {
         asked_ms: u64,
     },
     ResyncGranted {
         asked_ms: u64,
     },
-    /// A follower should not lead. It repeats this for as long as that lasts.
+    /// A follower reports that it should not lead. It repeats the message for as long as it is unfit.
     Unfit,
-    /// The sender measures the round trip by its own clock. If it wants a comparison, the receiver pings the voters too.
+    /// Measures the round trip on the sender's clock. With `wants_comparison`, the receiver pings the voters too.
     Ping {
         sent_ms: u64,
         wants_comparison: bool,
     },
-    /// The answer to a ping also says whether the links from its sender to a majority are fast.
+    /// Answers a ping, and says whether the responder has fast links to a majority.
     Pong {
         sent_ms: u64,
         is_near_majority: bool,
@@ -35,7 +35,7 @@ pub(super) enum Message {
     Size {
         snapshot_bytes: u64,
     },
-    /// A follower hears its leader, but has not reached that node's api port.
+    /// A follower hears its leader, but could not reach the leader's api port.
     ForwardFailed,
 }
 
@@ -44,7 +44,7 @@ impl Message {
         raftdeck_state_machine::encode(self, 64).into()
     }
 
-    /// `None` for a message of a newer release.
+    /// Decodes a message. Returns `None` for a message from a newer release.
     pub(super) fn decode(bytes: &[u8]) -> Option<Message> {
         raftdeck_state_machine::decode(bytes).ok()
     }

@@ -1,7 +1,7 @@
-//! The scheduler of one group on one node: it decides what happens when, around the [`Replica`].
+//! The scheduler drives the [`Replica`] of one group on one node, and decides when each piece of work runs.
 //!
-//! It is a plain value without a clock, a disk or a network. Its *host* is the driver of the server, or the simulator. A host
-//! tells it what has happened, calls [`Scheduler::run`], and performs the [`Output`]:
+//! The scheduler has no clock and does no I/O. Its *host*, either the server's driver or the simulator, reports what
+//! has happened, calls [`Scheduler::run`], and carries out the [`Output`]:
 //!
 //! ```text
 //! request, input, tick, finished ──> run ──> tasks for the disk, messages, responses, events
@@ -16,20 +16,21 @@
 //! | `retention` | which settings enter the log, and when finished jobs are deleted |
 //! | `sending`, `thawing`, `receiving` | snapshots and backups, and what is kept for them |
 //! | `archive_reads` | when old entries are read for a follower |
-//! | `space` | what may take the last disk space |
+//! | `space` | which writes stop when the disk is almost full |
 //! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
-//! | `resync`, `replacement` | whether a replica may be given up, and the order of the steps that replace it |
+//! | `resync`, `replacement` | whether a replica may be discarded, and the steps that replace it |
 //! | `handover` | when a leader with a bad disk or slow links lets another node lead |
 //! | `distance` | whether another voter has much faster links to a majority |
 //! | `sleep` | how long the host may sleep if nothing happens |
-//! | `budget` | the share of this group in the memory of each node |
+//! | `budget` | this group's share of each node's memory |
 //!
 //! Invariants:
-//! - at most one task of each kind is in flight. Writes of the log that wait meanwhile become one transaction;
-//! - the state database is not written between the end of a snapshot's transfer and its installation, nor after a write of it
-//!   has failed: in both cases, the changes in memory no longer continue it;
-//! - a replica that is being replaced handles no input, and the first step begins only when the disk is idle;
-//! - what is kept for a follower or a backup has a bound. At the bound that party is given up, and no client is refused.
+//! - at most one task of each kind is in flight. Log writes that queue up meanwhile are batched into one transaction;
+//! - the state database is not written between the end of a snapshot transfer and the installation, or after a failed
+//!   write. In both cases, the changes in memory no longer follow on from the database;
+//! - a replica that is being replaced handles no input, and the replacement starts only when the disk is idle;
+//! - the data retained for a follower or a backup is bounded. At the bound, we give up on the follower or backup
+//!   instead of refusing clients.
 
 mod admission;
 mod api_reach;
@@ -95,17 +96,17 @@ use crate::{
     },
 };
 
-/// See the head of this file.
+/// Drives one replica and schedules its disk tasks. See the module documentation.
 #[derive(Debug)]
 pub struct Scheduler {
     cx: Context,
-    /// The time at which the replica was made. Its own clock begins there.
+    /// When the replica was created. The replica's own clock counts from this time.
     replica_since_ms: u64,
-    /// The last round may have left jobs for claims that wait.
+    /// True if the last round may have left jobs for waiting claims.
     may_wake: bool,
     has_ticked: bool,
     in_flight: InFlight,
-    /// Writes of the log that wait for the one in flight.
+    /// Log writes queued behind the write in flight.
     log_writes: Vec<Write>,
     /// The memory that each node has for the jobs and keys of all its replicas.
     node_memory: BTreeMap<NodeId, u64>,
@@ -122,7 +123,7 @@ pub struct Scheduler {
     grants: Grants,
     handover: Handover,
     reconciler: Reconciler,
-    /// Why the replica is to be replaced, until that can begin.
+    /// Why the replica must be replaced. Set until the replacement can start.
     to_replace: Option<Reason>,
     replacement: Option<Replacement>,
 }
@@ -135,28 +136,30 @@ struct InFlight {
     file: bool,
 }
 
-/// The state of the storage of a replica, for its operator.
+/// The health of a replica's storage, as reported to operators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// Records for which no peer has sent a good copy yet.
     pub corrupt_records: usize,
-    /// Records that were rewritten from such a copy.
+    /// Records that were rewritten from a peer's copy.
     pub repaired_records: u64,
     /// The state database is corrupt beyond single records.
     pub is_corrupt: bool,
-    /// It stores no entries for now: it needs a snapshot, or disk space.
+    /// The replica cannot store entries until it gets a snapshot or more disk space.
     pub is_held_up: bool,
-    /// The size of a snapshot that this follower needs, and has no room for.
+    /// The size of a snapshot that this follower needs but has no room for.
     pub lacks_room_for: Option<u64>,
-    /// A follower of this leader that answers, and has not stored the snapshot that it was offered.
+    /// A follower of this leader that responds, but has failed to store the snapshot we offered it.
     pub stuck_follower: Option<NodeId>,
-    /// The jobs that `keep_finished_mb` has recently deleted although they did not complete, or have their own retention.
+    /// The number of jobs that `keep_finished_mb` recently deleted although they had not completed or had their own
+    /// retention.
     pub jobs_deleted_early: u64,
 }
 
-/// What the host tells the scheduler. None of this has an effect before the next [`Scheduler::run`].
+/// Inputs from the host. They take effect in the next [`Scheduler::run`].
 impl Scheduler {
-    /// Begins with what was found on the disk. The times that the host passes count from now, by a monotonic clock.
+    /// Creates a scheduler from the state found on disk. The host must pass times from a monotonic clock that starts at
+    /// zero now.
     #[must_use]
     pub fn new(settings: Settings, found: Restart, machine: Machine, disk: DiskSpace) -> Scheduler {
         let mut scheduler = Scheduler::with_context(Context::new(settings, found, machine, disk));
@@ -191,10 +194,10 @@ impl Scheduler {
         }
     }
 
-    /// Takes a request. Its response has the same ticket.
+    /// Queues a request. The response will carry the same ticket.
     ///
     /// # Errors
-    /// The request is refused at once, and gets no other response.
+    /// Returns an error if the request is refused immediately. No further response follows.
     pub fn request(&mut self, ticket: Ticket, request: Request) -> Result<(), Refused> {
         match request {
             Request::Op(proposal) => self.admission.add_operation(ticket, proposal),
@@ -211,7 +214,7 @@ impl Scheduler {
         }
     }
 
-    /// Takes a message of a peer, or another event of the network or of a clock.
+    /// Queues a message from a peer, or another network or clock event.
     pub fn input(&mut self, input: Input) {
         // To its peers, a replica that is being replaced is down.
         if self.replacement.is_some() && matches!(input, Input::Message(_) | Input::Clock(..)) {
@@ -228,7 +231,7 @@ impl Scheduler {
                     self.sending.has_answered(envelope.from);
                 }
                 Body::SnapshotOffer(meta) => self.receiving.note_origin(meta.id(), envelope.origin),
-                // Its snapshot is gone, and it can store one now.
+                // The follower can store a snapshot now, but the one we made for it is gone.
                 Body::SnapshotWanted { .. } if !self.sending.is_frozen() => self.sending.has_answered(envelope.from),
                 _ => {}
             }
@@ -236,7 +239,8 @@ impl Scheduler {
         self.cx.inputs.push(input);
     }
 
-    /// One or more ticks have passed. `unix_ms` is the wall clock. With `has_slept`, the process has not run for an election timeout.
+    /// Reports that `count` ticks have passed. `unix_ms` is the wall clock. `has_slept` means that the process was
+    /// suspended for an election timeout.
     pub fn tick(&mut self, count: u64, has_slept: bool, unix_ms: u64, disk: DiskSpace) {
         self.cx.disk = disk;
         if self.replacement.is_some() {
@@ -248,19 +252,19 @@ impl Scheduler {
         let readings = [Input::Clock(node, unix_ms), Input::DiskSpace(node, disk.is_low().then_some(disk))];
         let skipped = (count > 1).then(|| Input::SkippedTicks(count - 1));
         let ticks = has_slept.then_some(Input::Slept).into_iter().chain(readings).chain(skipped).chain([Input::Tick]);
-        // The ticks have passed before the other inputs arrived.
+        // The ticks go first, because they passed before the other inputs arrived.
         self.cx.inputs.splice(..0, ticks);
     }
 
-    /// The host has not reached the api port of this leader.
+    /// Tells `leader` that the host could not reach its api port.
     pub fn forward_failed(&mut self, leader: NodeId) {
         self.cx.send(leader, &Message::ForwardFailed);
     }
 
-    /// A peer has connected. `state_bytes` is its memory for jobs and keys; 0 if it does not say.
+    /// Reports that a peer has connected. `state_bytes` is the peer's memory for jobs and keys, or 0 if unknown.
     pub fn hello(&mut self, peer: NodeId, format: LogFormat, state_bytes: u64) {
         self.cx.replica.peer_reads(peer, format);
-        // A node from before a recovery must learn of it before its first election timeout.
+        // A peer that missed a recovery must learn of it before the peer's first election timeout.
         if self.cx.raft().was_recovered() {
             self.cx.inputs.push(Input::Connected(peer));
         }
@@ -270,20 +274,20 @@ impl Scheduler {
         }
     }
 
-    /// The handlers or the limits of keys have changed.
+    /// Updates the declared handlers and the limits of the key-value store.
     pub fn set_guard(&mut self, guard: Guard) {
         self.cx.replica.set_guard(guard.clone());
         self.cx.settings.guard = guard;
     }
 
-    /// A file, the settings in the log of group 1 or the report of a peer has changed.
+    /// Updates the configuration after a change to a file, to the settings in group 1's log, or to a peer's report.
     pub fn set_config(&mut self, config: ConfigSources) {
         self.cx.settings.config = Some(config);
         self.retention.config_changed();
     }
 
-    /// A task has ended. After one on the state database, the host must call [`Scheduler::run`] before anyone reads the replica:
-    /// the database may be another one by now.
+    /// Reports that a task has finished. After a task on the state database, the host must call [`Scheduler::run`]
+    /// before anyone reads the replica, because the database may have been replaced.
     pub fn finished(&mut self, now_ms: u64, done: Done) {
         self.cx.now_ms = now_ms;
         let in_flight = match done {
@@ -304,8 +308,8 @@ impl Scheduler {
         }
     }
 
-    /// With several groups, takes a step towards the placement table. The host calls this about ten times a second, between two
-    /// runs. `others` has the memory that each other group with queues takes on this node.
+    /// Moves this group one step towards the placement table. With several groups, the host calls this between runs,
+    /// about ten times a second. `others` lists the memory that each other group with queues uses on this node.
     pub fn follow_table(&mut self, now_ms: u64, table: &Table, standing: &Standing, others: &[(GroupId, u64)]) {
         if self.is_replacing() || !self.cx.inputs.is_empty() {
             return;
@@ -327,12 +331,13 @@ impl Scheduler {
         }
     }
 
-    /// Keeps values of keys that were read for a client, in the place of older ones.
+    /// Caches key values that were read for a client, evicting older values.
     pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
         self.cx.replica.keep_values(values);
     }
 
-    /// A leader of release 0.4.0 or earlier answers a request for a snapshot with its first entry, if it still has that.
+    /// Returns whether `peer` is a leader of release 0.4.0 or earlier and we need a snapshot from it. Such a leader
+    /// answers a snapshot request with its first log entry, if it still has that entry.
     fn gets_no_snapshot_from(&self, peer: NodeId) -> bool {
         let raft = self.cx.raft();
         raft.lacks_state()
@@ -348,7 +353,7 @@ impl Scheduler {
     }
 
     fn hear(&mut self, envelope: &Envelope, bytes: &[u8]) {
-        // Ids and indexes mean the same only in logs with the same origin.
+        // Ids and indexes are only comparable between logs with the same origin.
         if envelope.origin != self.cx.raft().origin() {
             return;
         }
@@ -358,7 +363,7 @@ impl Scheduler {
             Message::CopyWanted(record) => self.repairs.copy_wanted(peer, record),
             Message::Copy(record, copy) => self.repairs.copy_received(peer, record, copy),
             Message::ResyncWanted { asked_ms } => {
-                // A leader with corruption of its own could not resync the follower, and may need that follower's copies.
+                // If our own state is corrupt, we cannot resync the follower, and we may need the follower's copies.
                 if !self.resync.is_corrupt() && self.repairs.is_empty() {
                     self.grants.wanted(&mut self.cx, &mut self.sending, peer, asked_ms);
                 }
@@ -370,12 +375,12 @@ impl Scheduler {
                 self.handover.distance.pong_received(&self.cx, peer, sent_ms, is_near_majority);
             }
             Message::SizeWanted => {
-                // The size is known from the first write on.
+                // The size is unknown (0) until the first write.
                 if let snapshot_bytes @ 1.. = self.cx.state_size.used_bytes {
                     self.cx.send(peer, &Message::Size { snapshot_bytes });
                 }
             }
-            // A database that is still shrinking may make the room by itself.
+            // Our database is still shrinking, which may free enough space without a snapshot.
             Message::Size { .. } if self.state_writes.is_shrinking => {}
             Message::Size { snapshot_bytes } => self.floor.compare_sizes(&mut self.cx, snapshot_bytes),
             Message::ForwardFailed => {
@@ -432,7 +437,7 @@ impl Scheduler {
         let cx = &mut self.cx;
         match done {
             FileDone::Sealed(sealed) => self.sending.sealed(cx, sealed),
-            // A file that was thawed meanwhile only looks corrupt.
+            // If the file was thawed during the seal, the error does not mean that it is corrupt.
             FileDone::NotSealed { .. } if !self.sending.is_sealing() => {}
             FileDone::NotSealed { error, corrupt } => {
                 let is_structural = corrupt.is_empty() && error.is_corruption();
@@ -454,7 +459,8 @@ impl Scheduler {
         }
     }
 
-    /// Takes the smallest step that can end it: one record from a peer, then the own log, and only then a resync.
+    /// Starts the cheapest repair that can work: fetch one record from a peer, rebuild from our own log, or, as a last
+    /// resort, resync.
     fn found_corruption(&mut self, error: StorageError, access: Access) {
         match (error, access) {
             (StorageError::CorruptRecord(record, _), Access::Load) => self.repairs.add_blocking(&mut self.cx, record),
@@ -469,7 +475,7 @@ impl Scheduler {
         }
     }
 
-    /// The state database is another file now.
+    /// Resets everything that referred to the old state database, after the file has been replaced.
     fn forget_database(&mut self) {
         self.sending.forget_database(&mut self.cx);
         self.repairs.forget_database(&mut self.cx);
@@ -478,7 +484,7 @@ impl Scheduler {
     }
 }
 
-/// What the host may ask.
+/// Queries for the host.
 impl Scheduler {
     /// Whether the host must call [`Scheduler::run`] again without waiting for an event.
     #[must_use]
@@ -497,19 +503,19 @@ impl Scheduler {
         &self.cx.replica
     }
 
-    /// The state database has everything up to this entry.
+    /// Returns the index of the last entry that the state database reflects.
     #[must_use]
     pub fn persisted(&self) -> Index {
         self.cx.persisted
     }
 
-    /// The rules by which this replica would choose expired jobs as a leader.
+    /// Returns the retention rules that this replica would use as leader to find expired jobs.
     #[must_use]
     pub fn retention_rules(&self) -> &JobSettings {
         &self.cx.retention_rules
     }
 
-    /// What the replica will handle in the next run, beside requests.
+    /// Returns the inputs queued for the next run, not including requests.
     #[must_use]
     pub fn inputs(&self) -> &[Input] {
         &self.cx.inputs

@@ -1,4 +1,4 @@
-//! A follower receives a snapshot: it stores the chunks, verifies the whole, and puts it in the place of its state database.
+//! Receives a snapshot on a follower: stores the chunks, verifies the file, and installs it as the state database.
 
 use std::collections::VecDeque;
 
@@ -15,10 +15,10 @@ use crate::{
     },
 };
 
-/// A transfer that has stood still for so many election timeouts lets another group have its turn.
+/// How long a transfer may stall before another group gets its turn, in election timeouts.
 const STALLED_TIMEOUTS: u64 = 4;
 
-/// The free space is measured anew within this time.
+/// The host measures the free disk space at least this often.
 const MEASURED_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct Receiving {
     tasks: VecDeque<FileTask>,
     installation: Option<Installation>,
     transfer: Option<Transfer>,
-    /// The last offer, with the origin of its leader. A replica without its state does not know its own.
+    /// The last snapshot offered, and the leader's origin. A replica that lost its state does not know its own origin.
     offer: Option<(SnapshotId, Origin)>,
 }
 
@@ -40,14 +40,14 @@ enum Installation {
 struct Transfer {
     meta: SnapshotMeta,
     stored: u64,
-    /// The size of the state database that it will replace.
+    /// The size of the state database that the snapshot will replace.
     state_bytes: u64,
-    /// When the core was let ask for the next chunk; `None` while it waits for that.
+    /// When we let the core request the next chunk. `None` while the core waits for our permission.
     asked_ms: Option<u64>,
     permit: Option<Permit>,
-    /// Since when the rest does not fit on the disk.
+    /// Since when the rest of the snapshot has not fitted on the disk.
     short_since_ms: Option<u64>,
-    /// Whether it has tried to get the space of a file that was set aside.
+    /// Whether we have tried to free space by deleting a file that was set aside.
     has_sought_room: bool,
 }
 
@@ -56,7 +56,7 @@ impl Transfer {
         self.meta.bytes - self.stored
     }
 
-    /// Lets the next chunk come if all the rest has room, and no other group is taking that room.
+    /// Lets the core request the next chunk, if the rest of the snapshot fits and no other group is using that space.
     fn admit(&mut self, cx: &mut Context) {
         let Some(permit) = self.permit.take().or_else(|| Permit::take(cx, self.meta.bytes)) else { return };
         if self.missing_bytes() == 0 || cx.disk.has_room_for(self.missing_bytes()) {
@@ -77,7 +77,7 @@ impl Receiving {
     }
 
     pub(super) fn offered(&mut self, meta: SnapshotMeta) {
-        // What waits belongs to an earlier snapshot. On a disk that hangs, it would pile up.
+        // Queued tasks belong to an earlier snapshot. They would pile up if the disk hangs.
         self.tasks.clear();
         self.transfer = None;
         self.tasks.push_back(FileTask::Begin(meta));
@@ -97,7 +97,7 @@ impl Receiving {
         self.tasks.pop_front()
     }
 
-    /// `stored` bytes of the snapshot are there from an earlier transfer.
+    /// Starts the transfer. The first `stored` bytes are already on disk from an earlier attempt.
     pub(super) fn begun(&mut self, cx: &mut Context, meta: SnapshotMeta, stored: u64, state_bytes: u64) {
         if stored > 0 {
             info!("receiving the snapshot as of {}: continues at byte {stored}", meta.start.index);
@@ -125,7 +125,7 @@ impl Receiving {
 
     pub(super) fn supervise(&mut self, cx: &mut Context) {
         let (Some(transfer), None) = (&mut self.transfer, &self.installation) else { return };
-        // Another leader may still have had the entries.
+        // We no longer need the snapshot if we have caught up, for example from another leader that had the entries.
         if cx.raft().commit() >= transfer.meta.start.index && !cx.raft().lacks_state() {
             cx.replica.raft_mut().snapshot_refused(transfer.meta.id());
             self.tasks = [FileTask::Discard].into();
@@ -142,7 +142,7 @@ impl Receiving {
         }
     }
 
-    /// A file that was set aside goes before the state does.
+    /// Tries to make room by deleting a file that was set aside. We prefer that to deleting the state.
     fn seek_room(&mut self, cx: &Context) {
         let (Some(transfer), Some((offered, origin))) = (&mut self.transfer, self.offer) else { return };
         if offered != transfer.meta.id() || transfer.has_sought_room {
@@ -155,7 +155,7 @@ impl Receiving {
         self.tasks.push_back(FileTask::MakeRoom { origin, snapshot: offered.index, lacking_bytes });
     }
 
-    /// The free space must be measured anew.
+    /// Restarts the wait for space, so that the host can measure the free space again.
     pub(super) fn room_made(&mut self, cx: &Context) {
         if let Some(Transfer { short_since_ms: Some(since_ms), .. }) = &mut self.transfer {
             *since_ms = cx.now_ms;
@@ -173,7 +173,7 @@ impl Receiving {
 
     pub(super) fn next_state_task(&mut self, cx: &Context) -> Option<StateTask> {
         let Some(Installation::Verified { is_set_aside, .. }) = &mut self.installation else { return None };
-        // The group was recovered without this replica, which may have entries that no other has.
+        // The group was recovered without this replica, so it may hold the only copy of some entries. Keep a copy.
         if cx.raft().is_superseded() && !std::mem::replace(is_set_aside, true) {
             return Some(copy_aside(cx));
         }
@@ -204,7 +204,7 @@ impl Receiving {
         self.transfer.is_some()
     }
 
-    /// Whether the snapshot fits only in the place of the state, and that may be dropped.
+    /// Returns whether the snapshot only fits if we delete our state first, and deleting the state is safe.
     pub(super) fn needs_own_space(&self, cx: &Context) -> bool {
         let Some(transfer) = &self.transfer else { return false };
         let raft = cx.raft();
@@ -218,7 +218,7 @@ impl Receiving {
     }
 }
 
-/// The task that keeps a copy of the replica for its operator.
+/// Returns the task that sets aside a copy of the replica for the operator.
 pub(super) fn copy_aside(cx: &Context) -> StateTask {
     let last = cx.raft().log().last().0;
     warn!("this replica is replaced; its data up to entry {last} is set aside: see `raftdeck recover --set-aside`");

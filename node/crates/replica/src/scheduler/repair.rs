@@ -1,8 +1,8 @@
-//! Asks the peers for records that are corrupt here, and answers their requests. [`repair`](crate::storage::rescue::repair) verifies and
-//! writes a copy.
+//! Fetches copies of corrupt records from peers, and serves their requests for copies.
+//! [`repair`](crate::storage::rescue::repair) verifies and writes each copy.
 //!
-//! The peers are asked in turn, at growing intervals, for as long as a record stays corrupt. Nothing else waits for it, except
-//! the requests and the log entries that need this very record.
+//! We ask the peers in turn, at growing intervals, until the record is repaired. Only the requests and log entries that
+//! need that record have to wait.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,10 +17,10 @@ use crate::{
     storage::{Record, rescue::repair::Verdict, tasks::StateTask},
 };
 
-/// Maximum of the records that are being repaired. Further ones are found again later.
+/// Maximum number of records under repair. Any others will be found again later.
 const RECORDS_MAX: usize = 1024;
 
-/// Maximum of the tasks that wait, and of the requests to peers in one tick. A record may have megabytes.
+/// Maximum number of queued tasks, and of requests to peers per tick. A record may be several megabytes.
 const TASKS_MAX: usize = 16;
 const REQUESTS_MAX: usize = 4;
 
@@ -31,13 +31,13 @@ const PAUSE_MS_MAX: u64 = 2_000;
 /// How long a read waits for a record that has just been found corrupt.
 const READ_WAIT_MS: u64 = 1_000;
 
-/// After so long, a record that the log needs, or whose copies cannot be verified, needs a resync.
+/// We fall back to a resync after this long if the record blocks the log or its copies cannot be verified.
 const GIVE_UP_MS: u64 = 15_000;
 
 /// How long a job whose payload cannot be read stays out of its queue.
 const UNREADABLE_DELAY_MS: u64 = 5_000;
 
-/// The operation that ends the leases of claimed jobs whose payloads are corrupt. It costs them no attempt.
+/// Returns the operation that releases claimed jobs whose payloads are corrupt, without using up an attempt.
 pub fn give_back<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
     let leases = jobs.into_iter().map(|job| Lease { job: job.id, token: job.token }).collect();
     Op::Release(Release { leases, delay_ms: UNREADABLE_DELAY_MS })
@@ -46,7 +46,7 @@ pub fn give_back<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     corrupt: BTreeMap<Record, Corrupt>,
-    /// The record without which the next entry cannot be applied, and since when.
+    /// The record that blocks the next entry from being applied, and since when.
     blocking: Option<(Record, u64)>,
     /// A record of which the peers have sent only copies that cannot be verified.
     unverifiable: Option<Record>,
@@ -60,13 +60,13 @@ struct Corrupt {
     since_ms: u64,
     ask_at_ms: u64,
     attempts: usize,
-    /// When the first copy was rejected. A peer may only be ahead or behind for a moment.
+    /// When we first rejected a copy. We keep trying, because the peer may just be briefly ahead or behind.
     rejected_ms: Option<u64>,
     waiters: Vec<Ticket>,
 }
 
 impl Repairs {
-    /// Returns whether one of the records is new.
+    /// Starts to repair these records. Returns whether any of them is new.
     pub(super) fn add_all(&mut self, cx: &mut Context, records: impl IntoIterator<Item = Record>) -> bool {
         let before = self.corrupt.len();
         for record in records {
@@ -110,14 +110,14 @@ impl Repairs {
         let peers = Vec::from_iter(cx.raft().membership().members().into_iter().filter(|node| *node != cx.raft().id()));
         let mut due = Vec::from_iter(self.corrupt.iter_mut().filter(|(_, corrupt)| corrupt.ask_at_ms <= cx.now_ms));
         due.sort_by_key(|(_, corrupt)| (corrupt.waiters.is_empty(), corrupt.ask_at_ms));
-        // Half of the room stays free for the answers.
+        // Keep half of the task queue free for the answers.
         let room = (TASKS_MAX / 2).saturating_sub(self.tasks.len());
         for (record, corrupt) in due.into_iter().take(room.min(REQUESTS_MAX)) {
             if !peers.is_empty() {
                 cx.send(peers[corrupt.attempts % peers.len()], &Message::CopyWanted(record.clone()));
             }
             if corrupt.attempts > 0 {
-                // It may have been deleted or overwritten meanwhile, also at the peers.
+                // Check the record again: it may have been deleted or overwritten since, on the peers too.
                 self.tasks.push_back(StateTask::Repair { record: record.clone(), copy: None });
             }
             corrupt.attempts += 1;
@@ -141,7 +141,7 @@ impl Repairs {
         self.tasks.pop_front()
     }
 
-    /// A [`StateTask::Repair`] has ended. `peer` has sent the copy, if there was one.
+    /// Handles the result of a [`StateTask::Repair`]. `peer` is the node that sent the copy, if any.
     pub(super) fn checked(&mut self, cx: &mut Context, record: &Record, peer: Option<NodeId>, verdict: Verdict) {
         let Some(corrupt) = self.corrupt.get_mut(record) else { return };
         if verdict == Verdict::Corrupt {
@@ -163,13 +163,13 @@ impl Repairs {
         cx.output.events.push(Event::Repaired { term: cx.replica.raft().term(), record: record.to_wire(), peer });
     }
 
-    /// A record for which a resync is the next step, unless it is repaired after all.
+    /// Returns a record that has resisted repair for so long that we need a resync.
     pub(super) fn overdue(&self, cx: &Context) -> Option<&Record> {
         let blocking = self.blocking.as_ref().filter(|(_, since_ms)| cx.now_ms - since_ms >= GIVE_UP_MS);
         blocking.map(|(record, _)| record).or(self.unverifiable.as_ref())
     }
 
-    /// A snapshot has replaced all records.
+    /// Ends all repairs, because a snapshot has replaced every record.
     pub(super) fn forget_database(&mut self, cx: &mut Context) {
         let old = std::mem::replace(self, Repairs { repaired: self.repaired, ..Repairs::default() });
         for ticket in old.corrupt.into_values().flat_map(|corrupt| corrupt.waiters) {

@@ -1,7 +1,7 @@
-//! The steps that replace a replica, one after the other. A crash between any two leaves files from which the node starts.
+//! Replaces a replica in a sequence of steps. The node can restart after a crash between any two steps.
 //!
-//! A replica that loses only its state keeps its log and its vote. Otherwise the log is deleted first: that marks the replica as damaged,
-//! so it does not vote until it is resynced.
+//! A replica that only loses its state keeps its log and its vote. Otherwise we delete the log first. That marks the
+//! replica as damaged, so it does not vote until it has resynced.
 
 use std::collections::VecDeque;
 
@@ -22,21 +22,21 @@ use crate::{
 /// Why a replica is replaced.
 #[derive(Debug)]
 pub(super) enum Reason {
-    /// The placement table has moved it to another node.
+    /// The placement table has moved the replica to another node.
     MovedAway,
-    /// Its state as of this entry differs from that of a majority.
+    /// The state at this index differs from the majority's.
     Diverged(Index),
-    /// Its state database is corrupt, and its log begins at the first entry: the next start rebuilds the state.
+    /// The state database is corrupt, but the log is complete, so the next start can rebuild the state.
     Rebuild(StorageError),
-    /// Its state database is corrupt, and the leader has granted a resync.
+    /// The state database is corrupt, and the leader has granted a resync.
     Corrupt,
-    /// Its state database can be written again, but lacks the changes of the write that has failed.
+    /// The state database is writable again, but lacks the changes of the write that failed.
     Rewritten,
-    /// It is outdated and takes the space of the snapshot.
+    /// The state is outdated and occupies the space that the snapshot needs.
     NoRoom,
-    /// It has lost its state, and its leader can only resync an empty log.
+    /// The replica has lost its state, and its leader runs an older release that can only resync an empty log.
     OlderLeader,
-    /// An operator continues the group from this node.
+    /// An operator is recovering the group from this node.
     Recover(Ticket, Box<(Order, Lineage)>),
 }
 
@@ -44,7 +44,7 @@ pub(super) enum Reason {
 pub(super) struct Replacement {
     steps: VecDeque<Task>,
     has_begun: bool,
-    /// What the next replica begins with. Without it, the old one continues.
+    /// The initial state of the next replica. If `None`, the old replica continues.
     next: Option<(Restart, Machine)>,
     recovery: Option<Recovery>,
 }
@@ -57,7 +57,7 @@ struct Recovery {
 }
 
 impl Replacement {
-    /// `None` if the order of an operator is refused.
+    /// Plans the steps for `reason`. Returns `None` if an operator's recovery order is refused.
     pub(super) fn plan(cx: &mut Context, reason: Reason) -> Option<Replacement> {
         let mut plan = Replacement::default();
         let delete_log = Task::Log(LogTask::Delete);
@@ -76,7 +76,7 @@ impl Replacement {
             }
             Reason::Diverged(index) => {
                 plan.steps.extend([Task::State(copy_aside(cx)), delete_log, clear]);
-                // Watches and logins rest on the wrong state of group 1.
+                // Watches and logins depend on group 1's state, which was wrong, so the process must exit.
                 if cx.settings.group == GroupId::FIRST {
                     plan.steps.push_back(Task::State(StateTask::Exit(StorageError::Diverged(index))));
                 } else {
@@ -117,7 +117,7 @@ impl Replacement {
         Some(plan)
     }
 
-    /// Before the first step, the tasks of the old replica end.
+    /// Returns whether the first step has started. Until then, finished tasks belong to the old replica.
     pub(super) fn has_begun(&self) -> bool {
         self.has_begun
     }
@@ -144,7 +144,7 @@ impl Replacement {
         }
     }
 
-    /// All steps are done. Returns what the next replica begins with, if there is one.
+    /// Completes the replacement after the last step. Returns the initial state of the next replica, if any.
     pub(super) fn end(self, cx: &mut Context) -> Option<(Restart, Machine)> {
         if let Some(Recovery { ticket, order, kept: Some(kept) }) = self.recovery {
             warn!(
@@ -157,7 +157,8 @@ impl Replacement {
     }
 }
 
-/// The writes in flight end before the first step, and the replica makes no more.
+/// Returns the current log with an empty state. The log on disk will match: writes in flight finish before the first
+/// step, and the replica makes no more.
 fn without_state(cx: &Context) -> (Restart, Machine) {
     (cx.raft().without_state(), new_machine(cx.settings.group))
 }

@@ -1,4 +1,4 @@
-//! What callers ask of a scheduler, and what they get.
+//! The requests that a scheduler accepts, and its responses.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,16 +12,16 @@ use crate::{
     storage::{Record, rescue::recovery::Kept, snapshot::sealed::Sealed},
 };
 
-/// Each kind of request has the [`Answer`] at the same place.
+/// A request to the scheduler. Each variant is answered by the [`Answer`] variant in the same position.
 #[derive(Debug)]
 pub enum Request {
     Op(Proposal<Op>),
     Control(Control),
-    /// Continue the group from this node. The lineage is that of the node's group 1.
+    /// Recover the group from this node. The lineage comes from this node's replica of group 1.
     Recover(Box<(Order, Lineage)>),
     /// Freeze and check the state database.
     Backup,
-    /// A read has found this record corrupt.
+    /// Repair a record that a read found corrupt.
     Repair(Record),
 }
 
@@ -30,26 +30,26 @@ pub type Response = Result<Answer, Refused>;
 #[derive(Debug)]
 pub enum Answer {
     Applied(Applied<Reply>),
-    /// The entry as of which it was done.
+    /// The log index at which the request took effect.
     Index(Index),
     Recovered(Kept),
-    /// The database stays frozen until the caller has dropped this, unless the disk runs out of space.
+    /// The database stays frozen until the caller drops this value, unless the disk runs out of space.
     Backup(Arc<Sealed>),
     /// The record can be read again.
     Repaired,
 }
 
-/// An operation as it is requested, by default one on jobs.
+/// A requested operation, by default on jobs.
 #[derive(Clone, Debug)]
 pub struct Proposal<O = raftdeck_jobs::Op> {
     pub op: O,
-    /// The call of a client session that this is: it runs once, however often it is requested.
+    /// Identifies the call within a client session, so that it runs only once even if it is retried.
     pub session: Option<SessionCall>,
     /// How long a claim may wait for a job.
     pub wait: Option<Duration>,
-    /// The user that asks: it may use only its own leases.
+    /// The requesting user, who may only use their own leases.
     pub user: Option<Arc<str>>,
-    /// Its entry for the audit log. Only for a replica that replicates those.
+    /// The operation's audit log entry. Only set if the replica replicates the audit log.
     pub audit: Option<Box<Note>>,
 }
 
@@ -78,9 +78,9 @@ pub enum Control {
     Read,
     /// Transfer leadership to this node.
     Transfer(NodeId),
-    /// Change the membership, whichever voters respond.
+    /// Change the membership without checking that the voters respond.
     Change(Change),
-    /// Change the membership if enough voters respond to commit that.
+    /// Change the membership if enough voters respond to commit the change.
     GuardedChange(Change, ChangeMode),
     /// Compact the log as far as possible.
     Compact,

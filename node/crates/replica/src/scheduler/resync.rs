@@ -1,9 +1,11 @@
-//! A *resync*: a follower gives up a state database that is corrupt beyond single records, and gets a snapshot. It votes meanwhile, but stores
-//! no entries. If it gets no consent, it rewrites the database, which may leave only single records to repair.
+//! In a *resync*, a follower discards a state database that is corrupt beyond single records, and gets a snapshot.
+//! Meanwhile it votes, but stores no entries. If the leader does not consent, the follower rewrites the database
+//! instead, which may leave only single records to repair.
 //!
-//! Invariant: a node never gives up a state that the quorum needs. It cannot judge that itself, because two nodes might decide
-//! at the same time. So it asks its leader, which counts a follower as lost from the moment that it has agreed. A grant holds
-//! only in its term and for a short time, and the follower stops answering at once when it uses one.
+//! Invariant: a node never discards a state that the quorum needs. A follower cannot decide this alone, because two
+//! followers might decide at the same time. It asks the leader, which counts the follower as lost as soon as it grants
+//! the request. A grant is valid only briefly and in its term, and a follower that uses a grant stops responding
+//! immediately.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +15,11 @@ use tracing::{debug, info, warn};
 use super::{context::Context, message::Message, replacement::Reason, sending::Sending};
 use crate::storage::{Record, StorageError, tasks::StateTask};
 
-/// A follower asks again after so many election timeouts, and a grant for the earlier request is void then.
+/// How often a follower repeats its request, in election timeouts. A new request voids any grant for the previous one.
 const ASK_EVERY: u64 = 2;
 
-/// For so many election timeouts after a grant, the leader counts that follower as lost. By then it is silent or asks for a
-/// snapshot, or it has not used the grant.
+/// How long the leader counts a follower as lost after a grant, in election timeouts. By then the follower is silent,
+/// is asking for a snapshot, or has not used the grant.
 const COUNTS_AS_LOST: u64 = 4 * ASK_EVERY;
 
 /// How long a node waits for consent before it rewrites its database, in election timeouts.
@@ -30,7 +32,7 @@ const REWRITE_PAUSE_MS_MAX: u64 = 600_000;
 /// How long a read error must last before a rewrite gives up the rows that cannot be read.
 const READ_ERROR_TIMEOUT_MS: u64 = 120_000;
 
-/// The side of the follower.
+/// The follower's side of a resync.
 #[derive(Debug, Default)]
 pub(super) struct Resync {
     /// The first error that has shown the state database to be corrupt.
@@ -60,7 +62,7 @@ impl Resync {
         self.overdue = record.cloned();
     }
 
-    /// A replica that cannot go on with its state needs no other node if its log begins at the first entry.
+    /// Returns a reason to rebuild the state locally, if the state is blocking progress and the log is complete.
     pub(super) fn rebuild(&mut self, cx: &Context) -> Option<Reason> {
         if cx.raft().log().start().index > Index(0) {
             return None;
@@ -83,7 +85,7 @@ impl Resync {
         if self.first_rewrite_ms.is_none() {
             self.first_rewrite_ms = Some(cx.now_ms);
         } else {
-            // To list all jobs takes long, so the first attempt does not.
+            // Listing all jobs is slow, so the first attempt skips it.
             if cx.replica.is_state_usable() {
                 live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
             }
@@ -106,7 +108,7 @@ impl Resync {
         }
     }
 
-    /// Asks the leader, if this replica needs a resync. Returns why it is to be replaced now, if the leader has agreed.
+    /// Asks the leader for a resync if we need one. Returns the reason for the replacement once the leader agrees.
     pub(super) fn ask_leader(&mut self, cx: &mut Context) -> Option<Reason> {
         let granted_in = self.granted_in.take();
         if !self.is_corrupt() {
@@ -125,17 +127,18 @@ impl Resync {
     }
 }
 
-/// The side of the leader.
+/// The leader's side of a resync.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
-    /// For each follower that has asked: when it last did, and the commit index at that time.
+    /// The time of each follower's last request, and the commit index at that time.
     asked: BTreeMap<NodeId, (u64, Index)>,
     granted_ms: BTreeMap<NodeId, u64>,
 }
 
 impl Grants {
-    /// A request is granted when it is repeated, if a majority without this follower has stored what was committed at the request
-    /// before. So a node that answers heartbeats with a disk that hangs does not count.
+    /// Handles a follower's request for a resync. We only grant a repeated request, and only if a majority without this
+    /// follower has stored everything that was committed at the previous request. This excludes nodes that answer
+    /// heartbeats while their disk hangs.
     pub(super) fn wanted(&mut self, cx: &mut Context, sending: &mut Sending, follower: NodeId, asked_ms: u64) {
         let raft = cx.raft();
         let is_settled = raft.log().term_at(raft.commit()) == Some(raft.term())
@@ -160,7 +163,7 @@ impl Grants {
         if !raft.membership().majority_of(|node| !is_lost(node) && has_history(node)) {
             return debug!("{follower} must keep its replica: there is no healthy majority without it");
         }
-        // Otherwise the follower may have the only good copy of a record.
+        // Our own database must be intact, or the follower may hold the only good copy of a record.
         if !sending.check_database(cx, COUNTS_AS_LOST * cx.election_ms()) {
             return;
         }

@@ -1,7 +1,7 @@
-//! Brings the settings of the files into the log, and with them the finished jobs that they no longer keep.
+//! Proposes the settings from the cluster files, and the deletion of finished jobs that have expired under them.
 //!
-//! After each write, the state database of the leader says which jobs have expired, and the leader proposes their deletion. No replica
-//! deletes a job without that entry, so all keep the same ones.
+//! After each write, the leader's state database reports which jobs have expired, and the leader proposes their
+//! deletion. Replicas only delete jobs through that entry, so they all keep the same jobs.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -17,18 +17,18 @@ use crate::{
     storage::Expired,
 };
 
-/// The pause before a proposal is made again, in case the first was lost.
+/// How long to wait before repeating a proposal, in case it was lost.
 pub(super) const REPEAT_AFTER_MS: u64 = 1_000;
 
-/// How long jobs that were deleted early are reported after the last of them.
+/// How long early deletions are reported after the most recent one.
 const REPORT_MS: u64 = 3_600_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Retention {
-    /// What the rules and the agreement were last made from; `None` after the configuration has changed.
+    /// The inputs from which we last computed the rules and the agreement. `None` after a configuration change.
     basis: Option<Basis>,
     agree_again_ms: Option<u64>,
-    /// What the last write has found, and by which rules.
+    /// The expired jobs that the last write found, and the rules it used.
     expired: Option<(Expired, Arc<JobSettings>)>,
     early: EarlyDeletions,
 }
@@ -73,7 +73,8 @@ impl Retention {
         }
     }
 
-    /// Comes before each round. Returns whether the rules have changed.
+    /// Updates the retention rules and proposes pending deletions, before each round. Returns whether the rules
+    /// changed.
     pub(super) fn follow(&mut self, cx: &mut Context) -> bool {
         let has_changed = self.follow_config(cx);
         if let Some((Expired { expiries, early_seqs }, rules)) = self.expired.take()
@@ -115,7 +116,8 @@ impl Retention {
     }
 }
 
-/// The disk space for the finished jobs of this group. An upgraded group has no bound until an operator sets one.
+/// Returns the disk space allowed for this group's finished jobs. An upgraded group has no limit until an operator sets
+/// one.
 pub(super) fn finished_bytes_max(cx: &Context) -> Option<u64> {
     let machine = cx.replica.machine();
     let of_node = match cx.retention_rules.keep_finished_mb {

@@ -1,4 +1,4 @@
-//! One run of the scheduler: a round of the replica, the checks of its disk, and the choice of the next tasks.
+//! One run of the scheduler: give the replica a round, check the health of the disk, and choose the next tasks.
 
 use raftdeck_raft::{Restart, SnapshotTask};
 
@@ -14,9 +14,10 @@ use crate::{
 };
 
 impl Scheduler {
-    /// Lets the replica handle all that has arrived, in one round, and begins the tasks that are due.
+    /// Lets the replica handle all queued inputs in one round, and starts the tasks that are due.
     ///
-    /// `is_gone` says whether the caller of a request has left. If it returns true, that request gets no response.
+    /// `is_gone` reports whether a request's caller has disconnected. If it returns true, that request gets no
+    /// response.
     pub fn run(&mut self, now_ms: u64, mut is_gone: impl FnMut(Ticket) -> bool) -> Output {
         self.cx.now_ms = now_ms;
         let has_ticked = std::mem::take(&mut self.has_ticked);
@@ -49,6 +50,7 @@ impl Scheduler {
         self.may_wake = has_news && cx.replica.can_wake();
         self.admission.note_leader(cx);
 
+        // Queue the writes and snapshot work as disk tasks, and pass everything else on to the host.
         let Effects { write, send, send_archived, replies, answers, snapshots, events, diverged } = effects;
         self.log_writes.extend(write);
         cx.output.send.extend(send);
@@ -81,7 +83,7 @@ impl Scheduler {
         }
     }
 
-    /// Acts on what has taken too long, and on what is wrong with the disk.
+    /// Handles timeouts and disk problems.
     fn supervise(&mut self) {
         self.handover.distance.supervise(&mut self.cx);
         let unfitness = self.unfitness();
@@ -101,7 +103,7 @@ impl Scheduler {
         }
     }
 
-    /// Why this node should not lead.
+    /// Returns the reason why this node should not lead, if any.
     fn unfitness(&self) -> Option<&'static str> {
         if self.resync.is_corrupt() {
             Some("its state database is corrupt")
@@ -114,7 +116,7 @@ impl Scheduler {
         } else if self.handover.api_reach.is_unreachable(self.cx.now_ms) {
             Some("a majority cannot reach its api port")
         } else if !self.cx.leads() && self.cx.replica.has_apply_backlog() {
-            // As a leader, it would answer nothing until it has caught up. One that leads already limits its backlog by backpressure.
+            // As leader, we could not answer until we caught up. An existing leader limits its backlog by backpressure.
             Some("its state database is far behind its log")
         } else {
             None
@@ -125,21 +127,23 @@ impl Scheduler {
         self.in_flight.state || self.sending.holds_writes()
     }
 
-    /// Backpressure. While the state database is behind, its next write sets the pace. Otherwise each write would be larger than
-    /// the last, and would hold up the flushes of the log for seconds.
+    /// Returns whether to apply backpressure until the state database's current task ends. Without backpressure, each
+    /// write would be larger than the last, and would delay log flushes for seconds.
     fn is_state_behind(&self) -> bool {
         self.is_state_busy() && self.cx.replica.is_state_behind()
     }
 
-    /// A leader then holds the requests that add data. It does not hold claims, renewals and results, because leases run on.
+    /// Returns whether this leader delays requests that add data. Claims, renewals and results are never delayed,
+    /// because leases keep running.
     pub(super) fn holds_new_data(&self) -> bool {
         self.cx.leads() && self.is_state_behind()
     }
 
-    /// A follower holds its log, and so its acknowledgements. Without a leader it does not, because the write may be a vote.
+    /// Returns whether this follower delays its log writes, and with them its acknowledgements. Without a leader we
+    /// never delay, because the write may be a vote.
     fn holds_log(&self) -> bool {
         let replica = &self.cx.replica;
-        // A replica that cannot write its state goes on serving its group for as long as its log fits into memory.
+        // A replica that cannot write its state keeps serving its group while its log fits in memory.
         let is_full = || !replica.is_state_usable() && replica.memory_use().reaches_percent(100);
         self.replacement.is_none()
             && !self.cx.leads()
@@ -178,7 +182,7 @@ impl Scheduler {
 
     fn next_file_task(&mut self) -> Option<FileTask> {
         let task = self.receiving.next_file_task();
-        // The file of the database is about to be replaced.
+        // Don't read the database file if it is about to be replaced.
         if self.receiving.is_installing() { task } else { task.or_else(|| self.sending.next_file_task(&self.cx)) }
     }
 
@@ -242,7 +246,7 @@ impl Scheduler {
         }
     }
 
-    /// Continues with another replica. Only what is known about the peers stays.
+    /// Switches to a new replica. Only our knowledge of the peers carries over.
     fn renew(&mut self, found: Restart, machine: Machine) {
         let node_memory = std::mem::take(&mut self.node_memory);
         let next = self.cx.successor(found, machine);

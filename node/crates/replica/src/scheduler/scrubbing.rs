@@ -1,4 +1,4 @@
-//! Spreads the steps of [`scrub`](crate::storage::state::scrub) over time, at the rate of the settings.
+//! Spreads the steps of [`scrub`](crate::storage::state::scrub) over time, at the configured rate.
 
 use raftdeck_raft::Index;
 use raftdeck_state_machine::Feature;
@@ -6,7 +6,7 @@ use raftdeck_state_machine::Feature;
 use super::context::Context;
 use crate::storage::{state::scrub::Cursor, tasks::StateTask};
 
-/// A step is short, because reads for clients wait for it.
+/// Bytes to check per step. Steps are short because client reads wait for them.
 const STEP_BYTES: u64 = 256 << 10;
 
 /// The pause between two passes, so that a small database is not read all the time.
@@ -34,7 +34,7 @@ impl Scrubbing {
         Some(StateTask::Scrub { from: std::mem::take(&mut self.cursor), bytes_max: STEP_BYTES, moves_payloads })
     }
 
-    /// A step has read so many bytes. `next` is `None` at the end of a pass.
+    /// Schedules the next step after one that read `bytes`. `next` is `None` at the end of a pass.
     pub(super) fn advance(&mut self, cx: &Context, next: Option<Cursor>, bytes: u64) {
         let pause_ms = bytes * 1_000 / cx.settings.pacing.scrub_bytes_per_s;
         self.due_ms = cx.now_ms + pause_ms + if next.is_some() { 0 } else { PASS_PAUSE_MS };

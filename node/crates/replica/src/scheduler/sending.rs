@@ -1,13 +1,14 @@
-//! Lends the state database to followers as a snapshot, or to an operator as a backup ([`sealed`](crate::storage::snapshot::sealed)).
+//! Freezes the state database and serves it as a snapshot to followers or as a backup to an operator (see
+//! [`sealed`](crate::storage::snapshot::sealed)).
 //!
-//! While the database is frozen, its write-ahead log grows, and for a follower the Raft log too. The receiver pays for that,
-//! and no client does. It is given up when:
+//! While the database is frozen, its write-ahead log grows. During a snapshot, the Raft log grows too. Clients must not
+//! suffer from this, so we abandon the transfer when:
 //!
-//! - the write-ahead log would take the disk space that clients need;
-//! - the archive of the Raft log has reached its bound, and no longer continues the snapshot;
-//! - no follower has asked for a chunk for a while. Its offer ends with it.
+//! - the write-ahead log would take disk space that clients need;
+//! - the archive of the Raft log has reached its limit and no longer reaches back to the snapshot;
+//! - no follower has requested a chunk for a while. This also withdraws the offer.
 //!
-//! A follower that has not used its snapshot gets the next one after a pause, or as soon as it shows that its disk works again.
+//! A follower that did not use its snapshot gets another after a pause, or as soon as its disk works again.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -28,49 +29,51 @@ use crate::{
     },
 };
 
-/// The database is thawed when no follower has asked for a chunk for so long.
+/// We thaw the database if no follower requests a chunk for this long.
 const UNUSED_MS: u64 = 15_000;
 
-/// The shortest pause before another snapshot, after one that has failed or was not used.
+/// Minimum pause before the next snapshot, after one failed or went unused.
 const RETRY_MS: u64 = 2_000;
 
-/// That pause is also so many times as long as the last snapshot took, so a stuck follower costs a small share of one core.
+/// The pause is also at least this multiple of the time the last snapshot took, so a stuck follower costs little CPU.
 const RETRY_FACTOR: u64 = 20;
 
-/// How long a backup and a snapshot wait for each other. Then the backup is given up, because its caller can ask another node.
+/// How long a backup and a snapshot wait for each other. Then we abandon the backup, as its caller can ask another
+/// node.
 const BACKUP_WAIT_MS: u64 = UNUSED_MS + 5_000;
 
-/// A disk that is read more slowly hangs.
+/// A disk that seals more slowly than this counts as hanging.
 const SEALED_BYTES_PER_MS_MIN: u64 = 1_000;
 
-/// Maximum of the requests for chunks that wait. A follower whose request is dropped asks again.
+/// Maximum number of queued chunk requests. A follower asks again if we drop its request.
 const READS_MAX: usize = 64;
 
 /// The write-ahead log reaches this size without any snapshot.
 const USUAL_WAL_BYTES: u64 = 4 << 20;
 
-/// A long write-ahead log slows reads and the next start, so a leader with followers keeps it to this, unless the snapshot is so large that it needs more.
+/// A long write-ahead log slows down reads and the next start. A leader with followers limits it to this size, unless a
+/// large snapshot needs more.
 const LEADER_WAL_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Default)]
 pub(super) struct Sending {
     frozen: Option<Frozen>,
     thawing: Thawing,
-    /// The core has asked for a snapshot as of this entry or a later one, and has not got one yet.
+    /// Set while the core waits for a snapshot at this index or later.
     wanted: Option<Index>,
     /// A backup that waits for the database, and since when.
     backup: Option<(Ticket, u64)>,
     reads: VecDeque<FileTask>,
     /// The followers for which the last snapshot was made, until they answer an append.
     served: BTreeSet<NodeId>,
-    /// Those of them that have needed another one since.
+    /// The served followers that have needed another snapshot since.
     given_up: BTreeSet<NodeId>,
     /// When the followers that were served may get the next snapshot.
     retry_at_ms: u64,
-    /// The followers that have read a snapshot as of this entry, until they have also caught up with the log behind it.
+    /// The followers that are reading a snapshot or catching up from one, with the snapshot's index.
     catching_up: BTreeMap<NodeId, Index>,
     pause_ms: u64,
-    /// When a seal has last found every record intact.
+    /// When a seal last found every record intact.
     sealed_ms: Option<u64>,
     snapshot_bytes: u64,
     /// The size of the write-ahead log after the last write.
@@ -83,7 +86,7 @@ struct Frozen {
     backup: Option<Ticket>,
     start: LogStart,
     phase: Phase,
-    /// When it was frozen, sealed, or last read.
+    /// When the database was frozen, sealed, or last read.
     used_ms: u64,
 }
 
@@ -95,7 +98,7 @@ enum Phase {
     Sealed(Arc<Sealed>),
 }
 
-/// The followers that answer, and need entries that the log no longer has.
+/// Returns the live followers that need entries which the log no longer has.
 fn lagging(cx: &Context) -> impl Iterator<Item = NodeId> {
     cx.live_followers().filter(|(_, view)| view.needs_snapshot).map(|(node, _)| node)
 }
@@ -109,7 +112,8 @@ impl Sending {
         Ok(())
     }
 
-    /// Whether the database was found intact within this time. If not, it is checked now, as for a backup that nobody takes.
+    /// Returns whether the database was found intact in the last `timeout_ms`. If not, starts a check by making a
+    /// backup that nobody reads.
     pub(super) fn check_database(&mut self, cx: &Context, timeout_ms: u64) -> bool {
         let is_intact = self.sealed_ms.is_some_and(|at_ms| cx.now_ms - at_ms < timeout_ms);
         if !is_intact && self.frozen.is_none() {
@@ -118,7 +122,7 @@ impl Sending {
         is_intact
     }
 
-    /// The core has no snapshot that its log continues.
+    /// Records that the core needs a new snapshot, because it has none from which its log continues.
     pub(super) fn snapshot_wanted(&mut self, at_least: Index) {
         self.wanted = Some(at_least);
         self.given_up.clone_from(&self.served);
@@ -127,13 +131,14 @@ impl Sending {
         }
     }
 
-    /// A follower has answered an append, or has started again.
+    /// Records that a follower has answered an append or has restarted.
     pub(super) fn has_answered(&mut self, follower: NodeId) {
         self.served.remove(&follower);
         self.given_up.remove(&follower);
     }
 
-    /// A snapshot is not repeated while the database `is_shrinking`: the last may have been too large.
+    /// Returns the next freeze or thaw. We don't retry a snapshot while the database `is_shrinking`, because the last
+    /// one may have been too large.
     pub(super) fn next_state_task(&mut self, cx: &Context, is_shrinking: bool) -> Option<StateTask> {
         if self.thawing.is_active() {
             return self.thawing.next_state_task();
@@ -146,7 +151,7 @@ impl Sending {
         if backup.is_none() && !(self.wanted.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due)) {
             return None;
         }
-        // Only a backup can meet a replica without its state, and it does not need this.
+        // The start is only unknown if the replica lacks its state. That only happens for a backup, which ignores it.
         let start = cx.raft().log().start_at(cx.persisted).unwrap_or_default();
         self.frozen = Some(Frozen { backup, start, phase: Phase::Freezing, used_ms: cx.now_ms });
         Some(StateTask::Freeze)
@@ -176,7 +181,7 @@ impl Sending {
     }
 
     pub(super) fn sealed(&mut self, cx: &mut Context, sealed: Arc<Sealed>) {
-        // The hash of a file that was thawed meanwhile may be that of half a checkpoint.
+        // If the file was thawed meanwhile, the hash may cover a half-finished checkpoint. Ignore it.
         let Some(frozen) = self.frozen.as_mut().filter(|frozen| frozen.phase == Phase::Sealing) else { return };
         let took_ms = cx.now_ms - std::mem::replace(&mut frozen.used_ms, cx.now_ms);
         self.sealed_ms = Some(cx.now_ms);
@@ -191,7 +196,7 @@ impl Sending {
         cx.inputs.push(Input::SnapshotTaken(meta));
     }
 
-    /// Returns whether a follower waits for the snapshot that has failed.
+    /// Handles a failed seal. Returns whether a follower was waiting for the snapshot.
     pub(super) fn not_sealed(&mut self, cx: &mut Context, error: &StorageError) -> bool {
         let is_snapshot = self.frozen.as_ref().is_some_and(|frozen| frozen.backup.is_none());
         self.give_up(cx, Refused::NotNow(error.to_string()));
@@ -206,7 +211,7 @@ impl Sending {
             frozen.used_ms = cx.now_ms;
         }
         self.catching_up.insert(to, id.index);
-        // After its last chunk, the follower needs time to check the whole.
+        // After the last chunk, the follower needs time to verify the snapshot.
         self.retry_at_ms = cx.now_ms + self.pause_ms;
         if self.reads.len() < READS_MAX {
             self.reads.push_back(FileTask::ReadChunk { to, sealed, offset });
@@ -226,7 +231,8 @@ impl Sending {
         }
     }
 
-    /// The checkpoint after a thaw needs as much space again as the write-ahead log has.
+    /// Abandons the snapshot or backup if the write-ahead log grows too large. The checkpoint after a thaw needs as
+    /// much space again as the write-ahead log.
     pub(super) fn limit_wal(&mut self, cx: &mut Context, wal_bytes: u64) {
         self.wal_bytes = wal_bytes;
         let is_low_anyway = cx.disk.free_bytes + wal_bytes < cx.disk.limit_bytes;
@@ -245,7 +251,7 @@ impl Sending {
         self.thawing.check_space(self.wal_bytes, cx.spare_disk_bytes());
     }
 
-    /// Thaws a database that nobody uses.
+    /// Times out waiting backups, and thaws the database if it is unused or has been frozen for too long.
     fn expire(&mut self, cx: &mut Context) {
         if let Some((ticket, _)) = self.backup.take_if(|(_, since_ms)| cx.now_ms - *since_ms >= BACKUP_WAIT_MS) {
             cx.respond(
@@ -280,7 +286,8 @@ impl Sending {
         }
     }
 
-    /// Lets the caller of a backup ask another node if this disk hangs. The work goes on, and its result is dropped.
+    /// Fails a backup if the disk hangs, so that the caller can ask another node. The task continues, but we drop its
+    /// result.
     fn release_waiting_backup(&mut self, cx: &mut Context) {
         let Some(Frozen { backup: Some(ticket), phase, used_ms, .. }) = &mut self.frozen else { return };
         let limit_ms = match phase {
@@ -310,13 +317,13 @@ impl Sending {
         self.is_frozen() || self.thawing.is_active()
     }
 
-    /// A snapshot of the leader has replaced the file.
+    /// Abandons any transfer, because a snapshot from the leader has replaced the file.
     pub(super) fn forget_database(&mut self, cx: &mut Context) {
         self.give_up(cx, Refused::AskAgain("its state was replaced by a snapshot".into()));
         self.thawing = Thawing::Idle; // The new file was never frozen.
     }
 
-    /// What the log keeps for the followers that depend on a snapshot.
+    /// Returns which entries the log must keep for followers that depend on a snapshot.
     pub(super) fn log_hold(&self, cx: &Context) -> LogHold {
         let frozen = self.frozen.as_ref().filter(|frozen| frozen.backup.is_none()).map(|frozen| frozen.start.index);
         let followers =
@@ -346,7 +353,7 @@ impl Sending {
         let Some(Frozen { backup, phase, used_ms, .. }) = self.thaw() else { return };
         warn!("a {} is given up: {why}", if backup.is_some() { "backup" } else { "snapshot" });
         match (backup, phase) {
-            // The caller of the backup finds that a chunk has changed.
+            // The backup's caller will notice that a chunk has changed.
             (Some(_), Phase::Sealed(_)) => {}
             (Some(ticket), _) => cx.respond(ticket, Err(why)),
             (None, Phase::Sealed(sealed)) => cx.inputs.push(Input::SnapshotLost(sealed.id)),

@@ -1,4 +1,4 @@
-//! What a host tells a scheduler at its start.
+//! The settings with which a host creates a scheduler.
 
 use raftdeck_placement::Reconciler;
 use raftdeck_raft::{Config, GroupId};
@@ -17,7 +17,7 @@ pub struct Settings {
     pub tick_ms: u64,
     pub compaction: LogCompaction,
     pub guard: Guard,
-    /// Without it, finished jobs are kept by the default settings.
+    /// If `None`, the default retention applies to finished jobs.
     pub config: Option<ConfigSources>,
     pub budget: Budget,
     pub snapshot_gate: SnapshotGate,
@@ -30,23 +30,23 @@ impl Settings {
     }
 }
 
-/// How long work waits for other work. The simulator varies it, and no invariant depends on it.
+/// Settings for batching and delays. No invariant depends on them, and the simulator varies them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pacing {
-    /// Whether operations wait for the entry in flight, to share the next one. The commit of an entry with only jobs then also
-    /// waits, to share the next message to the followers.
+    /// Whether to batch operations while an entry is in flight. If so, the commit of an entry that only changes jobs is
+    /// also announced with the next message to the followers, instead of in its own.
     pub batches: bool,
     /// How long requests wait for a new leader. A healthy cluster elects one sooner; if this node is cut off, its clients should
     /// ask another one.
     pub leader_wait_ms: u64,
     /// The pause between two writes of the state database.
     pub write_every_ms: u64,
-    /// The share of this replica in the rate of scrubbing; 0 turns it off.
+    /// This replica's share of the scrubbing rate. 0 turns scrubbing off.
     pub scrub_bytes_per_s: u64,
 }
 
 impl Pacing {
-    /// That of a server with the default timing, without scrubbing.
+    /// The pacing of a server with the default timing, without scrubbing.
     pub const DEFAULT: Pacing =
         Pacing { batches: true, leader_wait_ms: 200, write_every_ms: 250, scrub_bytes_per_s: 0 };
 }

@@ -9,7 +9,7 @@
 use super::Scheduler;
 
 impl Scheduler {
-    /// For how many ticks the host may sleep, after the tick with this number. All groups of a node count from the same instant.
+    /// Returns how many ticks the host may sleep after tick `last_tick`. All groups of a node number their ticks alike.
     #[must_use]
     pub fn sleep_ticks(&self, last_tick: u64) -> u64 {
         if self.needs_each_tick() {
@@ -46,14 +46,14 @@ impl Scheduler {
         match self.cx.raft().election_clock() {
             // An idle leader wakes three times within an election timeout, together with the other leaders of this node.
             None => until_multiple_of(heartbeat * (election / heartbeat / 3).max(1)),
-            // Heartbeats wake a follower. Without them it wakes before its timeout: late elections would tie more often.
+            // Heartbeats wake a follower. If none come, wake before the timeout: late elections would tie more often.
             Some((left, _)) if self.cx.raft().in_touch() => left.min(election).saturating_sub(heartbeat).max(1),
             // This node is not a member, so it starts no election.
             Some(_) => until_multiple_of(election),
         }
     }
 
-    /// When the state database has its next task. While it is busy, the end of the current task wakes the host.
+    /// Returns when the next state database task is due. `None` while a task runs, because its end wakes the host.
     fn state_task_due_ms(&self) -> Option<u64> {
         if self.is_state_busy() {
             return None;

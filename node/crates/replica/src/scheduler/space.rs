@@ -1,12 +1,13 @@
-//! What may take the disk space of a node. The host measures the file system, so every file counts.
+//! Stops a node from filling its disk. The host measures the whole file system, so every file counts.
 //!
 //! | free space | what stops |
 //! |---|---|
 //! | below the limit | a leader takes no new data, unless a majority has room (`group::disk_space`) |
 //! | below the *floor*, half of the limit | a follower stores no new data and no snapshot, and a leader hands over |
 //!
-//! A follower at the floor waits for space, and keeps its state. But that state may be what fills the disk, and the purge that
-//! shrinks it comes behind the entries that do not fit. So it compares sizes with its leader, and asks for a snapshot if that helps.
+//! A follower at the floor keeps its state and waits for space. But its state may be what fills the disk, and the purge
+//! that would shrink the state may come after the entries that do not fit. The follower therefore asks for the size of
+//! the leader's state, and requests a snapshot if that would help.
 //!
 //! The groups of a node receive one large snapshot at a time.
 
@@ -23,13 +24,14 @@ use tracing::warn;
 use super::{context::Context, message::Message};
 use crate::group::{Command, Input};
 
-/// So many snapshots that need no turn fit below the limit: twice the most groups of a node.
+/// A snapshot needs no permit if this many of its size fit in the disk limit. This is twice the maximum number of
+/// groups.
 const SMALL_SNAPSHOTS: u64 = 128;
 
-/// With this much room, a follower does not add up what its appends will take.
+/// With this much free space, a follower skips estimating the size of its appends.
 const PLENTY_BYTES: u64 = 256 << 20;
 
-/// Admits the snapshots of all groups of a node. Clones share it.
+/// Lets only one group of a node receive a large snapshot at a time. Clones share the same gate.
 #[derive(Clone, Debug, Default)]
 pub struct SnapshotGate(Arc<AtomicBool>);
 
@@ -68,13 +70,13 @@ struct Declined {
     needed_bytes: u64,
     /// When the leader is next asked for the size of its state.
     ask_at_ms: u64,
-    /// The commit index of the leader, and since when it has not moved.
+    /// The leader's commit index, and when it last changed.
     commit: Index,
     commit_since_ms: u64,
 }
 
 impl Floor {
-    /// Whether an append is to be treated as lost.
+    /// Returns whether to drop an append for lack of disk space, as if it had been lost.
     pub(super) fn declines(&mut self, cx: &mut Context, append: &Append) -> bool {
         let has_plenty = cx.disk.limit_bytes == 0 || cx.disk.has_room_for(PLENTY_BYTES);
         if has_plenty || cx.disk.has_room_for(needed_bytes(cx, append)) {
@@ -83,7 +85,7 @@ impl Floor {
         }
         let log = cx.raft().log();
         let (prev, prev_term) = append.prev;
-        // Behind an append of this round, one beyond the log may still continue it.
+        // An append beyond the end of the log is a probe, unless an earlier append in this round may fill the gap.
         let is_probe = prev > log.last().0 && !cx.inputs.iter().any(|input| matches!(input, Input::Message(_)));
         let mut new = append.entries.iter().filter(|entry| log.term_at(entry.index) != Some(entry.term));
         if log.term_at(prev).is_some_and(|term| term != prev_term)
@@ -106,7 +108,8 @@ impl Floor {
         if std::mem::replace(&mut declined.commit, append.commit) != append.commit {
             declined.commit_since_ms = now_ms;
         }
-        // The leader has admitted these before it knew. They must not block the purge behind them.
+        // If the commit is stuck, accept entries that the leader admitted before it knew that we are full. Otherwise
+        // they would block the purge that follows them.
         let is_pending = append.entries.last().is_some_and(|last| last.index > append.commit);
         if is_pending && now_ms - declined.commit_since_ms >= cx.election_ms() {
             self.declined = None;
@@ -123,7 +126,8 @@ impl Floor {
         true
     }
 
-    /// Asks for a snapshot of this size, if the entries do not fit but it does: beside the state, or with them in its place.
+    /// Requests a snapshot of `snapshot_bytes` if the entries don't fit but the snapshot does. It may fit next to our
+    /// state, or, together with the entries, in place of our state.
     pub(super) fn compare_sizes(&self, cx: &mut Context, snapshot_bytes: u64) {
         let Some(Declined { needed_bytes, .. }) = self.declined else { return };
         let without_state = DiskSpace { free_bytes: cx.disk.free_bytes + cx.state_size.file_bytes, ..cx.disk };
@@ -141,7 +145,8 @@ impl Floor {
     }
 }
 
-/// What the appends of this round, and the entries that the state database does not have yet, will take: each is written to a database and to its write-ahead log.
+/// Estimates the disk space for this round's appends and for the entries not yet in the state database. Each is written
+/// both to a database and to its write-ahead log.
 fn needed_bytes(cx: &Context, append: &Append) -> u64 {
     let log = cx.raft().log();
     let weigh = |entries: &[Entry]| entries.iter().map(Entry::weight_bytes).sum::<usize>() as u64;

@@ -1,7 +1,7 @@
-//! When the state database is written: at an interval, sooner under load, and without a pause while it is behind.
+//! Decides when to write the state database: at an interval, sooner under load, and continuously while it is behind.
 //!
-//! A write finds some jobs in flight, which the next one must write again as finished. That *churn* is a cost of every write, so
-//! the more there is, the fewer writes are made.
+//! Each write stores some jobs that are still in flight, and the next write has to store them again as finished. This
+//! *churn* adds to the cost of every write, so we write less often when churn is high.
 
 use std::sync::Arc;
 
@@ -16,34 +16,34 @@ use crate::{
     storage::tasks::StateTask,
 };
 
-/// The pause between two steps of a large deletion. Reads for clients get the database meanwhile.
+/// The pause between two steps of a large deletion, which lets client reads use the database.
 const DELETION_PAUSE_MS: u64 = 30;
 
-/// So many bytes of changes are written at the next tick. Commits wait behind a large flush on the same disk.
+/// Changes of this size are written at the next tick, because a larger flush would delay commits on the same disk.
 const EARLY_WRITE_BYTES: usize = 256 << 10;
 
 /// Each job of churn raises that threshold by about the changes of three small jobs, up to the maximum.
 const CHURN_JOB_BYTES: usize = 2 << 10;
 const EARLY_WRITE_BYTES_MAX: usize = 2 << 20;
 
-/// From so many jobs of churn on, the interval between writes is longer by this factor.
+/// With at least this many jobs of churn, the write interval is multiplied by the factor below.
 const CHURN_JOBS_MIN: usize = 16;
 const CHURN_INTERVAL_FACTOR: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct StateWrites {
     begun_ms: u64,
-    /// See [`churn_jobs`]; of the last write.
+    /// The [`churn_jobs`] of the last write.
     churn_jobs: usize,
     /// When to continue a deletion that has not fitted into the last write.
     continue_at_ms: Option<u64>,
-    /// Whether a write has been due since the start. The first one continues what the last process has left to delete.
+    /// Whether a write has been due since startup. The first write resumes deletions left over from the last process.
     has_begun: bool,
     /// Whether the disk was low at the last write.
     was_disk_low: bool,
     was_last_task: bool,
     pub(super) has_stuck_follower: bool,
-    /// The last write has left jobs to delete, or pages to return.
+    /// True if the last write left jobs to delete, or free pages to return to the file system.
     pub(super) is_shrinking: bool,
 }
 
@@ -83,8 +83,8 @@ impl StateWrites {
         }
         self.begun_ms = cx.now_ms;
         self.churn_jobs = changes.as_deref().map_or(0, |(changes, _)| churn_jobs(changes));
-        // Retention goes by log time, so without an entry no further job is to be deleted. A low disk gets all free pages back.
-        // Free pages are part of a snapshot, so that also goes for a follower that may lack room for one.
+        // Retention uses log time, so no more jobs expire without a new entry. If the disk is low, we return all free
+        // pages. We also do so for a stuck follower, which may lack room for a snapshot that includes free pages.
         let is_disk_low = cx.disk.is_low() || self.has_stuck_follower;
         let may_delete = !self.has_begun || self.was_disk_low != is_disk_low || self.continue_at_ms.is_some();
         self.has_begun = true;
@@ -107,7 +107,7 @@ impl StateWrites {
         has_expired_jobs: bool,
     ) {
         self.is_shrinking = has_more;
-        // The entry that deletes expired jobs may be lost, and an idle group would then not look again.
+        // Check again later: the entry that deletes expired jobs may be lost, and an idle group would not notice.
         let pause_ms = if has_more { DELETION_PAUSE_MS } else { REPEAT_AFTER_MS };
         self.continue_at_ms = (has_more || has_expired_jobs).then_some(cx.now_ms + pause_ms);
         if let Some(changes) = changes {
@@ -118,12 +118,12 @@ impl StateWrites {
         }
     }
 
-    /// Lets the next write happen even if nothing has changed, as the first one does.
+    /// Forces the next write even if nothing has changed, as after startup.
     pub(super) fn look_for_deletions(&mut self) {
         self.has_begun = false;
     }
 
-    /// A task on the state database begins.
+    /// Records that a task on the state database is starting.
     pub(super) fn note_task(&mut self, task: &StateTask) {
         self.was_last_task = matches!(task, StateTask::Write { .. });
     }
@@ -133,8 +133,8 @@ impl StateWrites {
     }
 }
 
-/// Estimates how many jobs of a write the next one will write again: the unfinished ones, but no more than have just finished.
-/// A backlog that only grows, or only shrinks, has none.
+/// Estimates how many jobs of this write the next write will store again: the unfinished jobs, capped at the number
+/// that just finished. A backlog that only grows or only shrinks has no churn.
 fn churn_jobs(changes: &Changes) -> usize {
     let jobs = &changes.records.jobs;
     let finished = jobs.iter().filter(|job| job.state.is_final()).count();

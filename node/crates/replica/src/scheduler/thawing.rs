@@ -1,14 +1,15 @@
-//! Ends a freeze of the state database. Its write-ahead log may have gigabytes by then, and clients wait for each task on the node's
-//! connection. So a file task copies that log beside the writes, and the thaw itself copies only the rest.
+//! Ends a freeze of the state database. The write-ahead log may have grown to gigabytes, and clients wait for every
+//! task on the main connection. A file task therefore checkpoints the log while writes continue, and the thaw itself
+//! only copies the remainder.
 //!
-//! Invariant: the file is neither frozen again nor replaced while that task runs, because the task has a connection to it.
+//! Invariant: the file is not frozen again or replaced during the checkpoint, because that task has it open.
 
 use crate::storage::tasks::{FileTask, StateTask};
 
-/// What is written during the checkpoint takes space in the Raft log, in the write-ahead log, and then in the file.
+/// Data written during the checkpoint is stored three times: in the Raft log, the write-ahead log and the file.
 const COPIES_OF_NEW_DATA: u64 = 3;
 
-/// A checkpoint hangs if it takes so long, beyond the time for copying at the lowest rate.
+/// A checkpoint counts as hanging if it takes this much longer than copying at the minimum rate.
 const HANGING_MS: u64 = 15_000;
 const COPIED_BYTES_PER_MS_MIN: u64 = 10_000;
 
@@ -30,7 +31,8 @@ impl Thawing {
         *self != Thawing::Idle
     }
 
-    /// A checkpoint may need as much space as the write-ahead log has. If that leaves none for writes, the thaw copies everything at once.
+    /// Skips the concurrent checkpoint if it would leave no space for writes, so that the thaw copies everything at
+    /// once. A checkpoint may need as much space as the write-ahead log.
     pub(super) fn check_space(&mut self, wal_bytes: u64, spare_disk_bytes: u64) {
         if *self == Thawing::CheckpointDue && spare_disk_bytes < wal_bytes {
             *self = Thawing::ThawDue;
