@@ -1,4 +1,4 @@
-//! What the audit log says about the reply to an operation.
+//! Converts the reply to an operation into its outcome in the audit log.
 
 use raftdeck_jobs::{CancelOutcome, LimitsOutcome, PauseOutcome, RetryOutcome, RetryRefusal};
 use raftdeck_keys::{Done, Refusal};
@@ -8,7 +8,7 @@ use super::Reply;
 
 const NO_CHANGE: &str = "nothing changed";
 
-/// Returns `None` if the node proposes the operation again after this reply.
+/// Returns the outcome to record, or `None` if the node will propose the operation again after this reply.
 #[must_use]
 pub fn outcome(reply: &Reply) -> Option<Outcome> {
     match reply {

@@ -1,40 +1,42 @@
-//! Decides which node may found a group.
+//! Decides which nodes may bootstrap (found) a group.
 //!
-//! Group 1 is founded by the first members of the cluster file, if all of them are empty (`raftdeck_raft`, `election`). It then
-//! records their data directories, and only these found the other groups. Such a directory knows whether it ever had entries
-//! of a group; a new one cannot know what its predecessor had.
+//! The initial members in the cluster file bootstrap group 1, provided that all of them are empty (see `election` in
+//! `raftdeck_raft`). Group 1 then records their data directories, and only those directories may bootstrap the other
+//! groups. An original directory knows whether it ever held entries of a group, whereas a replacement cannot know what
+//! its predecessor held.
 
 use raftdeck_placement::{Lineage, Placement, Table};
 use raftdeck_raft::{Body, Envelope, GroupId, Index, Learner, Membership, NodeId, Raft, StorageId};
 
 use super::Replica;
 
-/// A node of a cluster with several groups, as it starts.
+/// What a starting node knows in a cluster with several groups.
 #[derive(Clone, Copy, Debug)]
 pub struct Start<'a> {
     pub node: NodeId,
     pub storage: StorageId,
-    /// The table that follows from the cluster file. `None` if the file or the directory says that the node is no founder.
+    /// The table derived from the cluster file. `None` if the file or the directory says that the node is not a
+    /// founder.
     pub first_table: Option<&'a Table>,
-    /// What its replica of group 1 has stored.
+    /// The placement stored by this node's replica of group 1.
     pub stored: &'a Placement,
 }
 
 impl Start<'_> {
-    /// Returns the members that a replica assumes until its log names some.
+    /// Returns the membership that a replica assumes until its log contains one.
     #[must_use]
     pub fn first_members(&self, group: GroupId, is_empty: bool) -> Membership {
         let awaits_charter = is_empty && group != GroupId::FIRST;
         if awaits_charter || self.stored.lineage().is_newer(self.node, self.storage) {
             return Membership::default();
         }
-        // The stored table comes first, because the cluster file changes when nodes come and go.
+        // Prefer the stored table, because the cluster file changes as nodes come and go.
         let table = self.first_table.map(|first| self.stored.table().unwrap_or(first));
         table.map(|table| founders(table, group, self.node)).unwrap_or_default()
     }
 }
 
-/// Returns the first members of a group as a node knows them: none unless it is one of them.
+/// Returns the initial members of a group, or an empty membership if `node` is not one of them.
 #[must_use]
 pub fn founders(table: &Table, group: GroupId, node: NodeId) -> Membership {
     let voters = table.founders(group);
@@ -47,13 +49,13 @@ pub fn founders(table: &Table, group: GroupId, node: NodeId) -> Membership {
     if is_here && membership.contains(node) { membership } else { Membership::default() }
 }
 
-/// What the replica of group 1 on a node tells the node's other replicas, beside the table.
+/// What a node's replica of group 1 shares with the node's other replicas, apart from the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     pub lineage: Lineage,
-    /// The data directory is one that the cluster began with.
+    /// True if the data directory is one of the cluster's original directories.
     pub may_found: bool,
-    /// Group 1 is a second copy here, and so is every group that it has founded.
+    /// True if this node's group 1 is a second copy. Every group that it bootstrapped is then a second copy too.
     pub is_second_copy: bool,
 }
 
@@ -77,7 +79,7 @@ impl Standing {
         }
     }
 
-    /// Whether a replica has no entries and cannot help to found its group.
+    /// Returns whether a replica has no entries and may not help to bootstrap its group.
     #[must_use]
     pub fn is_emptied(&self, replica: &Replica) -> bool {
         let (raft, was_recovered) = (replica.raft(), self.lineage.generation(replica.group()) > 0);
@@ -85,7 +87,7 @@ impl Standing {
     }
 }
 
-/// Whether a message asks a replica to help found a group of which it is no founder.
+/// Returns whether a message asks this replica to vote in the first election of a group that it may not bootstrap.
 pub(super) fn is_unchartered(group: GroupId, raft: &Raft, envelope: &Envelope) -> bool {
     let is_first_election = matches!(envelope.body, Body::RequestVote { last: (Index(0), _), .. });
     is_first_election && group != GroupId::FIRST && raft.membership().voters.is_empty()

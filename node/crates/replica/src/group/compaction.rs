@@ -1,16 +1,15 @@
-//! Log compaction: which entries are removed from the log, and the replica's side of snapshots.
+//! Log compaction: decides which entries to remove from the log.
 //!
-//! When the state database has the result of an entry on disk, this node no longer needs the entry. Only followers that
-//! lag do. So the newest entries are kept for them ([`LogCompaction`]), and a follower that needs older ones gets
-//! the state database as a snapshot.
+//! Once an entry's result is on disk in the state database, only lagging followers need the entry. We keep the newest
+//! entries for them ([`LogCompaction`]). A follower that needs older entries gets the state database as a snapshot.
 //!
-//! A snapshot may be as large as the disk. So compacted entries stay in `log.db`, as its [archive](raftdeck_raft::Archive), for a
-//! follower that answers and is merely behind, and for one that will continue from a snapshot.
+//! A snapshot may be as large as the disk, so we avoid sending one. Compacted entries stay in `log.db`, in the
+//! [archive](raftdeck_raft::Archive), while a live follower needs them to catch up or to continue from a snapshot.
 //!
 //! Invariants:
 //! - an entry is removed only when the state database has its result on disk;
-//! - what is kept for followers has a bound, whatever they do: see [`LogCompaction::is_archive_full`]. It never counts against the
-//!   memory limit, so it refuses no client.
+//! - the data kept for followers is bounded, whatever they do: see [`LogCompaction::is_archive_full`]. It never counts
+//!   against the memory limit, so it never causes a client to be refused.
 
 use raftdeck_raft::{Archive, Entry, Index, PeerView, Raft};
 
@@ -19,21 +18,21 @@ use super::{
     input::Ticket,
 };
 
-/// A compaction shortens the log to twice its [`LogCompaction`], less this step. The step is small because the log's thread reads
-/// every page that it deletes, at about 64 MiB a second without the cache, and writes nothing meanwhile.
+/// A compaction shortens the log to this much below twice its [`LogCompaction`] size. The step is small because the log
+/// thread reads every page that it deletes (about 64 MiB/s uncached), and cannot write meanwhile.
 const STEP_ENTRIES: u64 = 1_000;
 const STEP_BYTES: usize = 1 << 20;
 
-/// For a follower that is behind, the archive has at most this many times the `bytes` of the log.
+/// Maximum size of the archive for a lagging follower, as a multiple of [`LogCompaction::bytes`].
 const HELD_TIMES: usize = 6;
 
-/// The memory that an entry of the archive may take, in the core and in storage.
+/// The memory that one archived entry may use, in the core and in storage together.
 const ARCHIVED_ENTRY_BYTES: u64 = 64;
 
-/// A follower that has been silent for longer is not waited for.
+/// We stop keeping entries for a follower that has been silent for this long.
 const SILENT_TICKS: u64 = 100;
 
-/// A smaller write of the state database holds up no other write.
+/// State database writes smaller than this do not delay other writes.
 const BEHIND_BYTES_MIN: usize = 4 << 20;
 
 const DELETED_BYTES_MAX: usize = 16 << 20;
@@ -45,24 +44,26 @@ pub struct LogCompaction {
     pub entries: u64,
     /// The log is also compacted when it has twice this many bytes.
     pub bytes: usize,
-    /// Memory for waiting jobs with their payloads, and as much for the values of keys. Further ones are left to the state database.
+    /// Memory for waiting jobs and their payloads. Key values get the same amount. The rest is evicted to the state
+    /// database.
     pub warm_bytes: u64,
-    /// The state database is *behind* when its next write would have this many bytes. At twice as many, no entry is applied.
+    /// The state database is *behind* when its next write exceeds this size. At twice this size, we stop applying
+    /// entries.
     pub behind_bytes: usize,
-    /// A write of the state database deletes at most so many bytes more than the jobs have that just finished. This also
-    /// bounds what it writes to return free pages.
+    /// Maximum bytes that one state database write deletes, on top of the size of the jobs that just finished. Also
+    /// limits how much it writes to return free pages.
     pub deleted_bytes_max: usize,
     /// The state database has everything up to this index on disk.
     pub(super) persisted: Index,
     pub(super) hold: LogHold,
-    /// By how much the log is too long without what is kept for followers.
+    /// How far the log exceeds its size limit, counting only entries that the state database does not have yet.
     unwritten_excess: u64,
 }
 
 /// What the scheduler knows about the followers that depend on a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogHold {
-    /// They need the entries after this one.
+    /// The followers need the entries after this index.
     pub after: Option<Index>,
     /// The size of their snapshot; 0 if there is none.
     pub snapshot_bytes: u64,
@@ -90,20 +91,20 @@ impl LogCompaction {
         }
     }
 
-    /// Without memory for payloads and values, and with little for results that are not written.
+    /// Returns a copy that caches no payloads or values, and allows very few unwritten changes.
     #[must_use]
     pub fn cold(self) -> LogCompaction {
         LogCompaction { warm_bytes: 0, behind_bytes: 200, ..self }
     }
 
-    /// Records that the state database has everything up to `index` on disk, and compacts the log if it is long
-    /// enough. `free_bytes` is the memory that the state leaves.
+    /// Records that the state database has everything up to `index` on disk, and compacts the log if it is long enough.
+    /// `free_bytes` is the memory not used by the state.
     pub(super) fn state_persisted(&mut self, raft: &mut Raft, index: Index, free_bytes: u64) {
         self.persisted = index;
         self.shorten(raft, free_bytes, 2 * self.behind_bytes);
     }
 
-    /// Removes about `bytes_max` at a time of a log that is too long.
+    /// Shortens the log if it is too long, by at most about `bytes_max` per call.
     fn shorten(&mut self, raft: &mut Raft, free_bytes: u64, bytes_max: usize) {
         let log = raft.log();
         let (start, last) = (log.start().index, log.last().0);
@@ -123,7 +124,8 @@ impl LogCompaction {
         raft.compact(by_entries.max(by_bytes).min(step).min(self.persisted));
     }
 
-    /// Keeps what followers need. One that lacks `by_entries` counts only if it comes from a snapshot.
+    /// Trims the archive to what followers need. A follower that is behind `by_entries` only counts if it is continuing
+    /// from a snapshot.
     fn trim_archive(&self, raft: &mut Raft, by_entries: Index, free_bytes: u64, bytes_max: usize) {
         let archive = raft.log().archive();
         let served = raft.followers().filter(|(_, follower)| is_in_contact(follower) && !follower.needs_snapshot);
@@ -134,8 +136,8 @@ impl LogCompaction {
         raft.archive_after(wanted.into_iter().chain(step).min().unwrap_or(Index(u64::MAX)));
     }
 
-    /// A follower for which much more than its snapshot has arrived will not catch up. Half of the free memory, and half of the spare disk
-    /// space, are left to clients.
+    /// Returns whether the archive has reached its limit. A follower whose backlog is much larger than its snapshot
+    /// will not catch up. Half of the free memory and half of the spare disk space are reserved for clients.
     fn is_archive_full(&self, archive: &Archive, free_bytes: u64) -> bool {
         let useful = ((HELD_TIMES * self.bytes) as u64).max(2 * self.hold.snapshot_bytes);
         archive.bytes() as u64 > useful.min(self.hold.spare_disk_bytes)
@@ -147,12 +149,12 @@ impl LogCompaction {
         self.excess_bytes(raft).min(self.unwritten_excess)
     }
 
-    /// How much longer the log is than it should be.
+    /// Returns how many bytes the log exceeds its size limit by.
     pub(super) fn excess_bytes(&self, raft: &Raft) -> u64 {
         raft.log().bytes().saturating_sub(self.bytes.saturating_mul(2)) as u64
     }
 
-    /// Continues to shorten the log and its archive. There may be no further write.
+    /// Shortens the log and its archive by another step, in case no further write triggers a compaction.
     pub(super) fn trim_excess(&mut self, raft: &mut Raft, free_bytes: u64) {
         self.shorten(raft, free_bytes, STEP_BYTES);
     }

@@ -1,31 +1,33 @@
-//! Finds a replica whose state differs from that of the others.
+//! Detects replicas whose state has diverged.
 //!
-//! Replicas that have applied the same entries have the same state, unless a disk was replaced by an old copy, a memory
-//! has failed, or the program is wrong. An old copy has also lost a vote, so that one term may have had two leaders: then
-//! two logs have different entries with the same index and term, and only the state shows it.
+//! Replicas that applied the same entries have the same state, unless a disk was restored from an old copy, memory
+//! failed, or there is a bug. An old copy has also forgotten a vote, so one term may have had two leaders. Two logs can
+//! then hold different entries with the same index and term, and only the state reveals this.
 //!
-//! Once a second, the leader sends a hash of its state with its heartbeats. Each follower answers with its own hash as of the
-//! same entry. When a majority of the voters has one hash, a node with another one starts over as a new member: its log
-//! and state are worth nothing.
+//! Once a second, the leader sends a hash of its state with its heartbeats. Each follower replies with its own hash at
+//! the same index. If a majority of the voters agree, a node with a different hash discards its log and state, and
+//! starts over as a new member.
 //!
-//! While entries arrive, a follower has applied more when it hears of a hash. So all replicas hash their state after the same
-//! entries, one of many, and the leader sends such a hash if there is a new one.
+//! Under load, a follower may be past that index by the time the hash arrives. All replicas therefore hash their state
+//! at fixed index intervals, and the leader sends the latest of those hashes if it is new.
 //!
-//! Two kinds of wrong nodes never have a hash as of the leader's entry:
-//! - one that has applied entries which the leader does not have. A leader has all committed entries, so this node is wrong.
-//!   The leader adds entries until it has passed it, and then the hashes differ;
-//! - one whose committed entries differ from the leader's. It refuses the leader's messages (`raftdeck_raft::MessageRefusal`).
-//!   When it has applied nothing else for a while, and the leader says that a majority has its state, the node starts over, too.
+//! Two kinds of diverged node never produce a hash at the leader's index:
+//! - A node that has applied entries beyond the leader's log. A leader has all committed entries, so the node must be
+//!   wrong. The leader appends entries until it has overtaken the node, and then the hashes differ.
+//! - A node whose committed entries conflict with the leader's. It refuses the leader's messages
+//!   (`raftdeck_raft::MessageRefusal`). It starts over once it has applied nothing for a while and the leader reports
+//!   that a majority shares the leader's state.
 //!
-//! Hashes of different formats ([`HASH_FORMAT`]) are never compared, and count towards no majority. The two cases above rest on
-//! the logs, which are the same in all releases, so they are found whatever the formats are.
+//! Hashes of different formats ([`HASH_FORMAT`]) are never compared and do not count towards a majority. The two cases
+//! above depend only on the logs, which are the same in all releases, so they are detected regardless of format.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use raftdeck_raft::{Index, NodeId, Raft, RoleKind, StateHash, StorageId};
 use raftdeck_state_machine::{Machine, Service};
 
-/// Raised by a release that computes another hash after the same entries. Release 0.2.0 sends a digest of `"0.1.0"` in its place.
+/// Raise this when a release computes a different hash for the same entries. Release 0.2.0 sends a digest of `"0.1.0"`
+/// instead.
 const HASH_FORMAT: u64 = 1;
 
 /// Ticks between two comparisons.
@@ -34,35 +36,36 @@ const EVERY_TICKS: u64 = 100;
 /// All replicas hash their state after the entries whose index is a multiple of this.
 const HASHED_EVERY: u64 = 256;
 
-/// How many of these hashes are kept: more than a second's entries.
+/// How many periodic hashes we keep. They cover more than a second of entries.
 const HASHES_MAX: usize = 32;
 
-/// A node starts over after it has refused this many messages of its leader in a row. One message may be wrong for another
-/// reason.
+/// A node starts over after refusing this many consecutive messages from its leader. A single refusal may have another
+/// cause.
 const CONTRADICTIONS_MAX: u32 = 10;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Comparison {
     /// The last hash of this node's own state.
     own: Option<StateHash>,
-    /// The last hashes after each multiple of [`HASHED_EVERY`].
+    /// The most recent periodic hashes, taken at multiples of [`HASHED_EVERY`].
     hashes: VecDeque<StateHash>,
-    /// The entry of the last hash that a follower has heard.
+    /// On a follower, the index of the last hash received from the leader.
     heard: Option<Index>,
-    /// A follower hashes its state after this entry.
+    /// On a follower, the index at which to hash the state next.
     wanted: Option<Index>,
-    /// The node whose messages contradicted this node's committed entries, how many did since an entry was applied, and the entry.
+    /// The sender of messages that contradict our committed entries, their number since we last applied an entry, and
+    /// the contradicted index.
     contradicted: Option<(NodeId, u32, Index)>,
-    /// A follower has applied entries up to here, and this leader does not have them.
+    /// On a leader, the highest index beyond our log that a follower has applied.
     ahead: Option<Index>,
-    /// The hashes that a leader got as of the entry of its own hash.
+    /// On a leader, the followers' hashes at the index of our own hash.
     others: BTreeMap<NodeId, u64>,
     /// The followers whose last answer differed from this leader's hash.
     differing: BTreeMap<NodeId, Index>,
 }
 
 impl Comparison {
-    /// A tick has passed: a leader may begin the next comparison.
+    /// Starts the next comparison if this node leads and one is due.
     pub(super) fn tick<S: Service>(&mut self, ticks: u64, raft: &mut Raft, machine: &Machine<S>) {
         if raft.role() != RoleKind::Leader {
             self.others.clear();
@@ -83,7 +86,7 @@ impl Comparison {
         raft.say_state(self.own);
     }
 
-    /// An entry was applied.
+    /// Hashes the state after the entry at `index` was applied, if a hash is needed there.
     pub(super) fn applied<S: Service>(&mut self, index: Index, raft: &mut Raft, machine: &Machine<S>) {
         self.contradicted = None;
         if index.0.is_multiple_of(HASHED_EVERY) {
@@ -95,18 +98,18 @@ impl Comparison {
         }
     }
 
-    /// A message was refused, because it contradicts a committed entry.
+    /// Records that we refused a message because it contradicts a committed entry.
     pub(super) fn contradicted(&mut self, by: NodeId, index: Index) {
         let before = self.contradicted.filter(|(node, ..)| *node == by).map_or(0, |(_, times, _)| times);
         self.contradicted = Some((by, before + 1, index));
     }
 
-    /// Whether a follower has applied entries that this leader does not have. Then it must add some.
+    /// Returns whether a follower has applied entries beyond this leader's. If so, the leader must append more.
     pub(super) fn is_behind(&self, applied: Index) -> bool {
         self.ahead.is_some_and(|ahead| ahead >= applied)
     }
 
-    /// A member has sent the hash of its state. Returns whether this node's state differs from that of a majority.
+    /// Handles a state hash from a member. Returns whether our own state differs from the majority's.
     pub(super) fn heard<S: Service>(
         &mut self,
         (from, storage): (NodeId, StorageId),
@@ -124,7 +127,7 @@ impl Comparison {
         if is_new || (applied == said.index && self.own.is_none_or(|own| own.index != applied)) {
             self.wanted = Some(said.index);
             let kept = self.hashes.iter().find(|hash| hash.index == said.index).copied();
-            // A hash as of a later entry shows the leader how far this node is.
+            // If we have no hash at that index, a hash at a later index shows the leader how far we are.
             let known = kept.or_else(|| (applied >= said.index).then(|| hash(machine)));
             if let Some(known) = known {
                 self.say(known, raft);
@@ -144,7 +147,7 @@ impl Comparison {
             return false;
         }
         if said.release != HASH_FORMAT {
-            // No hash of this follower can take back an earlier difference.
+            // We cannot compare this follower's hashes, so an earlier difference would otherwise never clear.
             self.differing.remove(&from);
         }
         let Some(own) = self.own.filter(|own| own.is_comparable(said)) else { return false };
@@ -169,7 +172,7 @@ impl Comparison {
         is_odd
     }
 
-    /// The followers whose state differs from this leader's, and the entry as of which.
+    /// Returns the followers whose state differs from this leader's, with the index at which it differs.
     pub(super) fn differing(&self) -> &BTreeMap<NodeId, Index> {
         &self.differing
     }

@@ -1,9 +1,10 @@
-//! Whether the disks of the members have room for more data.
+//! Tracks whether the members have disk space for more data.
 //!
-//! A node whose disk is full stores no entries. All nodes hold the same data, so their disks fill at about the same time, and the group
-//! could lose its majority. Each node therefore says when it is low on disk space, with its messages. The leader refuses
-//! operations that add data unless a majority of the voters is up and has room: first those that bring new work, and later
-//! also those that begin it. So a single node that is low stops nothing: if it falls behind, the others continue.
+//! A node with a full disk cannot store entries. All nodes hold the same data, so their disks fill up at about the same
+//! time, and the group could lose its majority. Nodes therefore report low disk space along with their messages. Unless
+//! a majority of the voters is up and has room, the leader refuses operations that add data: first those that submit
+//! work, and later also those that start work. A single node with low space blocks nothing, because the others can
+//! continue without it.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,7 @@ impl DiskSpaces {
         DiskSpaces { low: BTreeMap::new(), silent_ticks_max: silent_ticks_max.into() }
     }
 
-    /// A node said how much space it has, if it is low.
+    /// Records a node's disk space. `None` means that it is not low.
     pub(super) fn heard(&mut self, node: NodeId, low: Option<DiskSpace>) {
         match low {
             Some(space) => self.low.insert(node, space),
@@ -33,7 +34,8 @@ impl DiskSpaces {
         };
     }
 
-    /// Why this leader refuses an operation for which this share of the limit must be free; `None` if there is room.
+    /// Returns why this leader refuses an operation that needs `percent` of the disk limit free, or `None` if there is
+    /// room.
     pub(super) fn refusal(&self, raft: &Raft, percent: u64) -> Option<Refused> {
         let members = raft.membership();
         let has_less = |space: &DiskSpace| space.free_bytes < space.limit_bytes / 100 * percent;

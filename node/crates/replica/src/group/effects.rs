@@ -1,4 +1,4 @@
-//! What a replica wants done: writes, messages, and answers to requests.
+//! The output of a replica: writes, messages, and answers to requests.
 
 use raftdeck_jobs::{JobEvent, Limit};
 use raftdeck_placement::NoMajority;
@@ -11,21 +11,21 @@ use super::{Reply, input::Ticket, memory::MemoryUse};
 /// The reply to a request that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied<R> {
-    /// The entry that ran it; for a call that was sent again, the entry that ran the first.
+    /// The index of the entry that ran the call. For a retried call, this is the entry of the original.
     pub index: Index,
     pub reply: R,
 }
 
-/// Why a request has no reply. It certainly did not run, except with [`Refused::Unknown`].
+/// Why a request was refused. Except for [`Refused::Unknown`], the request definitely did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refused {
-    /// The leader, if this node knows it, may run the request.
+    /// The caller should retry at `leader`, if known.
     #[error("this node is not the leader")]
     NotLeader { leader: Option<NodeId> },
     /// Another node may lead by now.
     #[error("the leader has lost contact with the majority")]
     NoMajority,
-    /// A change of members could not commit.
+    /// The membership change would not be able to commit.
     #[error("the change would leave {}", .0.describe(|node| node.to_string()))]
     LosesQuorum(NoMajority),
     #[error("more than {limit_bytes} bytes of entries are waiting to be committed")]
@@ -33,7 +33,7 @@ pub enum Refused {
     /// The disks of these nodes are low on space, and the operation would add data.
     #[error("{}", low_disks(.0, NodeId::to_string))]
     LowDisks(Vec<(NodeId, DiskSpace)>),
-    /// A member is at the limit of its memory, and the operation would add data. The text says who holds the most.
+    /// A member has reached its memory limit, and the operation would add data. The text names the largest consumer.
     #[error("{}", .0.describe(.0.node, .1.as_deref()))]
     NoMemory(MemoryUse, Option<String>),
     /// A limit of the service is reached.
@@ -46,10 +46,10 @@ pub enum Refused {
     Transferring { target: NodeId },
     #[error("leadership was lost before the request committed; its outcome is unknown")]
     Unknown,
-    /// Something else must end first; the same request may succeed a moment later.
+    /// Something else has to finish first. The same request may succeed a moment later.
     #[error("{0}")]
     AskAgain(String),
-    /// It is impossible in the current state, or was tried and failed.
+    /// The request is impossible in the current state, or was tried and failed.
     #[error("{0}")]
     NotNow(String),
     #[error("{0}")]
@@ -60,7 +60,7 @@ pub enum Refused {
     OlderRelease(NodeId),
 }
 
-/// What is full.
+/// The limit that was reached.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Full {
     #[error(transparent)]
@@ -69,7 +69,7 @@ pub enum Full {
     KeyStore(String),
     #[error("{0}")]
     CeleryQuota(String),
-    /// The disk space for the changes that wait while a backup is read.
+    /// The disk space for changes that accumulate while a backup is read.
     #[error("{0}")]
     BackupSpace(String),
 }
@@ -84,13 +84,13 @@ pub fn low_disks(disks: &[(NodeId, DiskSpace)], name: impl Fn(&NodeId) -> String
 /// The outcome of a request.
 pub(super) type Outcome<R> = Result<Applied<R>, Refused>;
 
-/// Answers to requests that are no operations: the index they are as of.
+/// Answers to requests other than operations. A successful answer is the log index at which it holds.
 pub(super) type Answers = Vec<(Ticket, Result<Index, Refused>)>;
 
 /// An event for observers of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// In the consensus core.
+    /// Something happened in the consensus core.
     Core(Observed, Details),
     /// An applied operation changed something.
     Applied {
@@ -101,11 +101,11 @@ pub enum Event {
     },
     /// A record of the state database was found corrupt.
     Corrupt { term: Term, record: StoredRecord },
-    /// It no longer is. Without a peer that has sent a copy, it was overwritten or deleted.
+    /// A record is no longer corrupt. `peer` sent the copy. If `peer` is `None`, the record was overwritten or deleted.
     Repaired { term: Term, record: StoredRecord, peer: Option<NodeId> },
 }
 
-/// What an observation of the core leaves out.
+/// Extra information for an observation of the core.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Details {
     None,
@@ -115,23 +115,23 @@ pub enum Details {
     OnDisk(Box<[NodeId]>),
 }
 
-/// What the scheduler is to do.
+/// The work that the scheduler must carry out after a round.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct Effects {
-    /// To be made durable, then reported as [`Input::Persisted`](super::Input::Persisted).
+    /// A log write to make durable and then report as [`Input::Persisted`](super::Input::Persisted).
     pub write: Option<Write>,
-    /// May leave now.
+    /// Messages that can be sent immediately.
     pub send: Vec<Envelope>,
     pub replies: Vec<(Ticket, Outcome<Reply>)>,
-    /// To reads, transfers, changes and compactions.
+    /// Answers to reads, transfers, membership changes and compactions.
     pub answers: Answers,
-    /// Appends whose entries, up to this one, are to be read from the disk first.
+    /// Appends whose entries, up to the given index, must first be read from disk.
     pub send_archived: Vec<(Envelope, Index)>,
-    /// To be done with snapshots, in order.
+    /// Snapshot work, in order.
     pub snapshots: Vec<SnapshotTask>,
     /// What happened, in order.
     pub events: Vec<Event>,
-    /// This replica has another state than a majority as of this entry: it must start over.
+    /// Set if our state at this index differs from the majority's. The replica must start over.
     pub diverged: Option<Index>,
 }

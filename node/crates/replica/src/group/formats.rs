@@ -1,6 +1,6 @@
-//! The formats of log entries that the members read.
+//! Tracks which log formats the members can read.
 //!
-//! A member refuses an entry of a newer format, and all later ones. If such members are a majority, the group stops.
+//! A member refuses an entry in a newer format, and every entry after it. If a majority does so, the group stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +11,9 @@ use raftdeck_state_machine::LogFormat;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
     All,
-    /// This node has not said that it does. It may be down, and run any release.
+    /// This node has not confirmed the format. It may be down, and could be running any release.
     Unconfirmed(NodeId),
-    /// This member has said that it does not.
+    /// This member has reported that it cannot read the format.
     Older(NodeId),
 }
 
@@ -41,7 +41,7 @@ impl Formats {
         self.reads.get(&peer).copied()
     }
 
-    /// Whether the nodes read the format `wanted`, in a group whose log has `reached` a format.
+    /// Returns whether all nodes can read the format `wanted`. `reached` is the log's current format.
     pub(super) fn support(&self, raft: &Raft, reached: LogFormat, wanted: LogFormat) -> Support {
         let membership = raft.membership();
         for (&peer, &format) in &self.reads {
@@ -49,7 +49,8 @@ impl Formats {
                 return Support::Older(peer);
             }
         }
-        // A log reaches a format only after all nodes have confirmed it, so those that are silent now read it too.
+        // The log only reaches a format after all nodes have confirmed it, so nodes that are silent now can read it
+        // too.
         if reached >= wanted {
             return Support::All;
         }

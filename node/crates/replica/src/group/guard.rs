@@ -1,4 +1,4 @@
-//! The settings by which a leader admits requests: the handlers that exist, and the limits of the key store.
+//! The settings that a leader checks requests against: the known handlers and the limits of the key-value store.
 
 use std::collections::BTreeSet;
 
@@ -8,14 +8,14 @@ use raftdeck_shared::cluster::{BENCH_HANDLER, BUILT_IN_HANDLERS, KeySettings};
 
 use super::{Full, Refused};
 
-/// Most registered handlers that an error lists.
+/// Maximum number of registered handlers to list in an error.
 const LISTED_MAX: usize = 20;
 
 #[derive(Clone, Debug)]
 pub struct Guard {
     /// The handlers that need no registered worker.
     declared: BTreeSet<String>,
-    /// Selects further ones, which no error lists.
+    /// Matches further handlers that need no worker, but are not listed in errors.
     pub is_unlisted: fn(&str) -> bool,
     store_bytes: u64,
     celery_percent: u64,
@@ -28,7 +28,7 @@ impl Default for Guard {
 }
 
 impl Guard {
-    /// For a cluster whose file declares these handlers, and has these settings of keys.
+    /// Creates a guard from the handlers and key settings in the cluster file.
     pub fn new(declared: impl IntoIterator<Item = String>, keys: &KeySettings) -> Guard {
         Guard {
             declared: declared.into_iter().chain(BUILT_IN_HANDLERS.map(String::from)).collect(),
@@ -44,7 +44,8 @@ impl Guard {
         self.declared.contains(handler) || (self.is_unlisted)(handler)
     }
 
-    /// What has no room for the keys that an operation adds. `memory_bytes` is the limit of the group.
+    /// Returns the limit that has no room for the keys that `op` adds, if any. `memory_bytes` is the group's memory
+    /// limit.
     pub(super) fn full_for(&self, keys: &Keys, op: &raftdeck_keys::Op, memory_bytes: u64) -> Option<Full> {
         if op.adds()
             && let Some(why) = keys.full(self.store_bytes)
@@ -62,7 +63,7 @@ impl Guard {
         CeleryUse { store_bytes: part(self.store_bytes), memory_bytes: part(memory_bytes) }
     }
 
-    /// A job with a mistyped handler would wait forever.
+    /// Refuses unknown handlers, because a job with a mistyped handler would wait forever.
     pub(super) fn check_handlers(&self, jobs: &Jobs, op: &raftdeck_jobs::Op) -> Result<(), Refused> {
         let is_known = |name: &str| self.declares(name) || jobs.has_handler(name);
         let Some(name) = op.required_handlers().find(|name| !is_known(name)) else { return Ok(()) };

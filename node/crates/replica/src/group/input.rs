@@ -1,4 +1,4 @@
-//! What arrives at a replica.
+//! The inputs that a replica handles.
 
 use bytes::Bytes;
 use raftdeck_raft::{Chunk, Envelope, Index, Membership, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
@@ -12,7 +12,7 @@ use super::{Call, Machine};
 pub struct Ticket(pub u64);
 
 impl Ticket {
-    /// The ticket of what a node requests of itself. Nobody waits for the answer.
+    /// The ticket for a node's own internal requests. Nobody waits for the answer.
     pub const OWN: Ticket = Ticket(0);
 }
 
@@ -21,21 +21,22 @@ impl Ticket {
 pub enum Input {
     /// A tick of the clock.
     Tick,
-    /// The host has slept through this many ticks. They only advance the timers, and a [`Input::Tick`] follows to do what is due.
+    /// The host slept through this many ticks. They only advance the timers. An [`Input::Tick`] follows to do what is
+    /// due.
     SkippedTicks(u64),
-    /// The wall clock of this node, or of a peer that sent a message, showed this unix time in milliseconds.
+    /// A wall clock reading in unix milliseconds, from this node or from a peer that sent a message.
     Clock(NodeId, u64),
-    /// This node, or a peer that sent a message, is low on disk space, or is not.
+    /// The disk space of this node or of a peer that sent a message. `None` if the space is not low.
     DiskSpace(NodeId, Option<DiskSpace>),
-    /// A message of a peer.
+    /// A message from a peer.
     Message(Envelope),
-    /// An operation for the log; as a call of a session it runs once.
+    /// An operation to append to the log. If the call belongs to a session, it runs only once.
     Request(Ticket, Call),
-    /// As a request, but a long poll that gets nothing waits for this many ticks.
+    /// Like a request, but a long poll that gets no jobs waits for up to this many ticks.
     Wait(Ticket, Call, u64),
-    /// This write of the log, and all before it, is durable.
+    /// This log write and all earlier ones are durable.
     Persisted(WriteSeq),
-    /// This peer has connected to a replica that knows of a recovery.
+    /// A peer has connected, and may need to be told that the group was recovered.
     Connected(NodeId),
     /// Messages on their way to this peer are lost.
     LinkLost(NodeId),
@@ -47,9 +48,9 @@ pub enum Input {
     Read(Ticket),
     /// Transfer leadership.
     Transfer(Ticket, NodeId),
-    /// Change the membership, whichever voters respond.
+    /// Change the membership without checking that the voters respond.
     Change(Ticket, Change),
-    /// Change the membership if enough voters respond to commit that.
+    /// Change the membership if enough voters respond to commit the change.
     GuardedChange(Ticket, Change, ChangeMode),
     /// The state database has everything up to here.
     StatePersisted(Index),
@@ -67,7 +68,7 @@ pub enum Input {
     ChunkRead(NodeId, Chunk),
     /// This many bytes of a snapshot are stored.
     ChunkStored(SnapshotId, u64),
-    /// A snapshot is in place; this machine was restored from it.
+    /// A snapshot has been installed, and this machine was restored from it.
     SnapshotInstalled(SnapshotMeta, Box<Machine>),
     /// A snapshot that was received is damaged.
     SnapshotRefused(SnapshotId),
@@ -79,20 +80,20 @@ pub enum Change {
     /// A node joins, as a learner first.
     Add {
         node: NodeId,
-        /// As the transport encodes it.
+        /// The node's address, encoded by the transport.
         address: Bytes,
-        /// It becomes a voter when it has caught up.
+        /// Whether to promote the node to voter once it has caught up.
         promote: bool,
     },
     Remove {
         node: NodeId,
     },
-    /// These members are to be the voters.
+    /// Make exactly these members the voters.
     Voters(Vec<NodeId>),
-    /// This is to be the membership.
+    /// Replace the whole membership.
     To(Box<Membership>),
-    /// A change with its entry for the audit log. The leader appends that entry directly after the new membership. So it commits only
-    /// if the change does, and before a leader that removes itself steps down.
+    /// A change with its audit log entry. The leader appends the audit entry directly after the new membership. It
+    /// therefore commits only if the change does, and before a leader that removes itself steps down.
     Audited {
         change: Box<Change>,
         note: Box<Note>,
@@ -120,7 +121,7 @@ impl Change {
     }
 }
 
-/// What follows when a guarded change has passed its check.
+/// What to do once a guarded change has passed its check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeMode {
     Apply,

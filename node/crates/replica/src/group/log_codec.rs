@@ -1,5 +1,5 @@
-//! The forms of calls in the log. Those of operations on jobs are in [`Logged`], and their numbers count up from 0. All others have
-//! numbers that count down from 127.
+//! Encodes calls for the log. Job operations use the variants of [`Logged`], whose tags count up from 0. The tags of
+//! all other operations count down from 127.
 
 use std::fmt;
 
@@ -15,24 +15,24 @@ use serde::{
 
 use super::Op;
 
-/// The number of key operations in the log, where the numbers of job operations count up from 0. Also the first byte of a reply to
-/// one in a session, where those to job operations begin with their format version.
+/// The tag of key operations. It is also the first byte of their replies in a session, whereas replies to job
+/// operations start with their format version.
 pub(super) const KEYS: u8 = 127;
 
-/// The number of operations on users in the log.
+/// The tag of operations on users.
 const USERS: u8 = 126;
 
-/// The number of operations on placement in the log.
+/// The tag of operations on placement.
 const PLACEMENT: u8 = 125;
 
-/// The number in the log of the operation that raises its format.
+/// The tag of the operation that raises the log format.
 const UPGRADE: u8 = 124;
 
-/// The numbers in the log of an operation with an entry for the audit log, and of such an entry alone.
+/// The tags of an operation with an audit log entry, and of an audit log entry on its own.
 const AUDITED: u8 = 123;
 const RECORD: u8 = 122;
 
-/// The format that a node must read to apply a call.
+/// Returns the log format that a node must support to apply a call.
 pub(super) fn format(call: &Call<Op>) -> LogFormat {
     let of_op = match &call.op {
         Op::Jobs(op) => Logged::of(op, call.user.as_deref()).format(),
@@ -109,7 +109,7 @@ impl<'de> Visitor<'de> for AnyCall {
     }
 }
 
-/// A variant of an enum whose number was read already.
+/// An enum variant whose tag has already been read.
 struct Numbered<V> {
     number: u32,
     content: V,

@@ -1,53 +1,55 @@
 //! Log time: the time that a leader stamps into its entries.
 //!
-//! Delays, schedules and retries run by it, so no single clock may move it. Nodes send the readings of their wall clocks
-//! with their messages. Log time is the time that the clocks of a majority of the voters have reached, just as the
-//! commit index is what the logs of a majority have reached: a minority whose clocks are ahead cannot advance it.
+//! Delays, schedules and retries run on log time, so no single clock may control it. Nodes attach wall clock readings
+//! to their messages. Log time is the time that a majority of the voters' clocks has reached, just as the commit index
+//! is the index that a majority of the logs has reached. A minority of fast clocks cannot advance it.
 //!
-//! - A reading counts only while its node is heard. The clock of a dead node is unknown.
-//! - If the clocks of the majority step forwards, so does log time. The entry after the step says how much time has passed on
-//!   the leader's monotonic clock, and only that counts for leases ([`raftdeck_state_machine::Skipped`]). So does the first entry of
-//!   a leader: it vouches for the time since it got the entry before, or since it started.
-//! - If the clocks of the majority are behind log time, it continues by the time that elapses on the leader's monotonic
-//!   clock. So leases and delays end, whatever the wall clocks show.
-//! - Log time cannot be set back: entries would be older than those before them. If it is ahead, because the clocks of
-//!   a majority were, it leaves out one millisecond in ten until it is right. An hour takes ten hours, and meanwhile a
-//!   lease lasts a tenth longer, which no worker notices. So no command is needed, and none can do harm.
-//! - A node whose clock is off does not lead. A leader hands over to a voter whose clock is right. A follower lets the
-//!   others campaign first. If the group still has no leader after four election timeouts, it campaigns like any other
-//!   node, and leads until another one can: log time does not depend on its clock.
+//! - A reading only counts while we hear from its node. A dead node's clock is unknown.
+//! - If the majority's clocks jump forwards, so does log time. The next entry records how much time really passed on
+//!   the leader's monotonic clock, and leases only count that time ([`raftdeck_state_machine::Skipped`]). A leader's
+//!   first entry also records the elapsed time, measured from the previous entry's arrival or from startup.
+//! - If the majority's clocks are behind log time, log time advances with the leader's monotonic clock. Leases and
+//!   delays therefore end whatever the wall clocks show.
+//! - Log time never goes backwards, or entries would be older than their predecessors. If it is ahead because the
+//!   majority's clocks once were, it runs 10% slower until it is right. Correcting an hour takes ten hours. Meanwhile
+//!   leases last a tenth longer, which workers do not notice. There is no command to reset it, so none can do harm.
+//! - A node whose clock is off avoids leading. A leader hands over to a voter with a correct clock, and a follower lets
+//!   the others campaign first. After four election timeouts without a leader, the follower campaigns anyway, and leads
+//!   until another node can. That is safe, because log time does not depend on its clock.
 //!
-//! A leader's clock is off if those of a majority agree with each other and not with it. A follower hears only the leader,
-//! and compares its clock with the leader's. When only two of three clocks are known, the one that is behind counts: a
-//! delay may end late, but not early.
+//! A leader's clock is off if a majority of the clocks agree with each other but not with the leader's. A follower only
+//! hears the leader, so it compares its clock with the leader's. When only two of three clocks are known, the slower
+//! one counts: a delay may end late, but never early.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use raftdeck_raft::{Membership, NodeId, Raft, RoleKind, Term};
 use raftdeck_state_machine::Command;
 
-/// The difference from which a clock is off. Synchronized clocks differ by milliseconds, and a busy machine delays a
+/// A clock that differs by this much is off. Synchronised clocks differ by milliseconds, and a busy machine delays a
 /// reading by tenths of a second. The shortest lease is 1 s.
 const OFF_MS: u64 = 2_000;
 
-/// How long a leader's clock is off before it acts. If all clocks are set back, it may learn of one a second after the
-/// others.
+/// How long a leader's clock must be off before the leader acts. If all clocks are set back, one reading may arrive a
+/// second after the others.
 const LEADER_WAITS_MS: u64 = 1_500;
 
-/// As above, for followers. It is longer because the leader's clock may be the one that is off: it then hands over first.
+/// The same for a follower. It is longer so that the leader hands over first if the leader's clock is the wrong one.
 const FOLLOWER_WAITS_MS: u64 = 4_000;
 
 /// Pause between two attempts to hand over. Nothing can be proposed during an attempt.
 const HAND_OVER_EVERY_MS: u64 = 10_000;
 
-/// Log time that is ahead leaves out one millisecond in so many.
+/// Log time that is ahead skips one in this many milliseconds.
 const SLOWED_BY: u64 = 10;
 
-/// A wall clock. A reading that was delayed shows too little and never too much, so the greatest one of the last one to
-/// two [`WallClock::PERIOD_MS`] counts. One that is [`OFF_MS`] lower counts at once: the clock may have been set right.
+/// An estimate of a node's wall clock. A delayed reading is always too low, so we use the highest reading of the last
+/// one to two [`WallClock::PERIOD_MS`]. A reading that is [`OFF_MS`] lower takes effect immediately, because the clock
+/// may have been corrected.
 #[derive(Clone, Copy, Debug)]
 struct WallClock {
-    /// The readings of this period and the one before it: the unix time, in milliseconds, at which the replica started.
+    /// The highest readings of this period and the previous one, each as the unix time (ms) at which our replica
+    /// started.
     newest: i64,
     before: i64,
     since_ms: u64,
@@ -77,8 +79,7 @@ impl WallClock {
     }
 }
 
-/// The log time of a replica, and the clocks from which it follows. All times `now_ms` are milliseconds since the replica
-/// started.
+/// A replica's log time, and the clocks that it is derived from. `now_ms` is always the time since the replica started.
 #[derive(Clone, Debug)]
 pub(super) struct LogTime {
     /// The log time at `at_ms`.
@@ -93,14 +94,14 @@ pub(super) struct LogTime {
     off_by_ms: i64,
     off_since_ms: Option<u64>,
     hand_over_after_ms: u64,
-    /// Since its clock is off, this node has handed over although no majority agreed on the time.
+    /// True if this node has handed over without a majority agreeing on the time, since its clock went wrong.
     has_yielded: bool,
     leaderless_ticks: u64,
     election_ticks_max: u64,
 }
 
 impl LogTime {
-    /// For a replica that starts now, with the log time of its state machine.
+    /// Creates the log time of a replica that starts now. `log_ms` is the time of its state machine.
     pub(super) fn new(log_ms: u64, election_ticks_max: u32) -> LogTime {
         LogTime {
             log_ms,
@@ -117,13 +118,13 @@ impl LogTime {
         }
     }
 
-    /// The wall clock of a node showed this unix time.
+    /// Records a reading of a node's wall clock.
     pub(super) fn read(&mut self, node: NodeId, unix_ms: u64, now_ms: u64) {
         let started = unix_ms.cast_signed().saturating_sub(now_ms.cast_signed());
         self.clocks.entry(node).or_insert(WallClock::new(started, now_ms)).read(started, now_ms);
     }
 
-    /// Ticks have passed. Forgets the clocks of the nodes that were not heard for an election timeout.
+    /// Counts ticks, and forgets the clocks of nodes that have been silent for an election timeout.
     pub(super) fn count_ticks(&mut self, count: u64) {
         self.leaderless_ticks += count; // `compare` resets it if there is a leader.
         self.clocks.values_mut().for_each(|clock| clock.silent_ticks += count);
@@ -135,18 +136,18 @@ impl LogTime {
         self.clocks.retain(|node, _| !is_unknown(*node));
     }
 
-    /// Commands of another node may have entered the log.
+    /// Records that another node's commands may have entered the log.
     pub(super) fn received(&mut self, now_ms: u64) {
         self.command_at_ms = now_ms;
     }
 
-    /// This leader has appended commands, the last of them with this stamp.
+    /// Records that this leader appended commands. `stamp_ms` is the stamp of the last one.
     pub(super) fn proposed(&mut self, term: Term, stamp_ms: u64, now_ms: u64) {
         (self.proposed, self.command_at_ms) = (Some((term, stamp_ms)), now_ms);
     }
 
-    /// Gives each of the commands that a leader is about to append the time that has passed since the one before, if their
-    /// stamps may differ by more. Without its term, the first one always gets it.
+    /// Sets `elapsed_ms` on each command whose stamp may have advanced by more than the time that really passed since
+    /// the previous command. If `term` is `None`, the first command always gets it.
     pub(super) fn add_elapsed<'a, O: raftdeck_state_machine::Operation>(
         &self,
         commands: impl Iterator<Item = &'a mut Command<O>>,
@@ -166,12 +167,13 @@ impl LogTime {
         self.clocks.get(&node).map(WallClock::started)
     }
 
-    /// The clock of the majority: the latest that so many clocks have reached. `None` if too few are known.
+    /// Returns the latest time that a majority of the voters' clocks has reached, or `None` if too few clocks are
+    /// known.
     fn majority(&self, membership: &Membership) -> Option<i64> {
         if membership.voters.is_empty() { None } else { membership.reached(|voter| self.clock_of(voter)) }
     }
 
-    /// As [`LogTime::majority`], if a majority agrees on it.
+    /// Like [`LogTime::majority`], but only if a majority of the clocks agrees with that time.
     fn agreed(&self, membership: &Membership) -> Option<i64> {
         self.majority(membership).filter(|right| membership.majority_of(|voter| self.shows(voter, *right)))
     }
@@ -180,12 +182,12 @@ impl LogTime {
         self.clock_of(node).is_some_and(|clock| clock.abs_diff(right) < OFF_MS)
     }
 
-    /// The log time now, if no clock has been set since the last call of [`LogTime::now`].
+    /// Estimates the current log time, assuming that no clock was adjusted since the last [`LogTime::now`].
     pub(super) fn estimate(&self, now_ms: u64) -> u64 {
         self.log_ms + (now_ms - self.at_ms)
     }
 
-    /// The log time now, for a leader to stamp.
+    /// Advances and returns the log time, for a leader to stamp its entries with.
     pub(super) fn now(&mut self, membership: &Membership, now_ms: u64) -> u64 {
         let running = self.estimate(now_ms);
         let slowed = running - (now_ms / SLOWED_BY - self.at_ms / SLOWED_BY);
@@ -194,8 +196,8 @@ impl LogTime {
         self.log_ms
     }
 
-    /// Entries were applied, and the state machine has this log time. The time of a leader runs on, as it has stamped
-    /// these entries earlier.
+    /// Adopts the state machine's log time after entries were applied. A leader keeps its own time if that is later,
+    /// because it stamped these entries a while ago.
     pub(super) fn applied(&mut self, log_ms: u64, leads: bool, now_ms: u64) {
         if !leads || self.estimate(now_ms) < log_ms {
             (self.log_ms, self.at_ms) = (log_ms, now_ms);
@@ -210,7 +212,7 @@ impl LogTime {
         };
         self.leaderless_ticks = 0;
         if leads {
-            self.now(raft.membership(), now_ms); // The readings may have expired before the next entry.
+            self.now(raft.membership(), now_ms); // Advance now: the readings may expire before the next entry.
         }
         let right = if leads { self.agreed(raft.membership()) } else { self.clock_of(leader) };
         let (Some(right), Some(own)) = (right, self.clock_of(raft.id())) else { return };
@@ -221,7 +223,7 @@ impl LogTime {
         }
         let since_ms = *self.off_since_ms.get_or_insert(now_ms);
         let waits_ms = if leads { LEADER_WAITS_MS } else { FOLLOWER_WAITS_MS };
-        // Readings differ by milliseconds, which is no news.
+        // Readings jitter by milliseconds, so only report a large change.
         if now_ms - since_ms >= waits_ms && ahead_ms.abs_diff(self.off_by_ms) >= OFF_MS {
             self.off_by_ms = ahead_ms;
         }
@@ -237,17 +239,18 @@ impl LogTime {
         self.off_since_ms.is_some()
     }
 
-    /// Whether the other nodes are to campaign first.
+    /// Returns whether this node should let the others campaign first.
     pub(super) fn lets_others_lead(&self) -> bool {
         self.off_by_ms != 0 && self.leaderless_ticks < 4 * self.election_ticks_max
     }
 
-    /// The node to which this leader is to hand over now, because its own clock is off.
+    /// Returns the node to hand leadership over to, if this leader's clock is off and a handover is due.
     pub(super) fn successor(&mut self, raft: &Raft, now_ms: u64) -> Option<NodeId> {
         if self.off_by_ms == 0 || raft.role() != RoleKind::Leader || now_ms < self.hand_over_after_ms {
             return None;
         }
-        // Without a majority, the last comparison holds. Only once: two nodes may each take their own clock for wrong.
+        // If no majority agrees, rely on the last comparison, but only once: two nodes may each think that their own
+        // clock is wrong.
         let compared = self.clock_of(raft.id()).filter(|_| !self.has_yielded);
         let agreed = self.agreed(raft.membership());
         let right = agreed.or(compared.map(|own| own.saturating_sub(self.off_by_ms)))?;

@@ -1,13 +1,13 @@
-//! Long polls: requests that wait at the leader until there is something for them.
+//! Long polls: claims that wait at the leader until there is a job for them.
 //!
-//! Only claims wait. The jobs say which of them are worth proposing. So an event wakes as
-//! many of them as it serves; if each were sent again by itself, every event would wake every idle client.
+//! The job state machine chooses which waiting claims are worth proposing, so an event only wakes as many claims as it
+//! can serve. If clients retried on their own, every event would wake every idle client.
 //!
 //! Invariants:
-//! - a long poll is answered at its end, or when this node cannot serve it any more; [`AT_ONCE_MAX`] of them in a tick;
-//! - one that was proposed and got nothing (another one was faster) continues to wait, in its old place;
-//! - a client that is gone gets nothing: before a long poll is proposed, the driver is asked;
-//! - the work of a round does not grow with the long polls that it does not concern.
+//! - a long poll is answered when it times out or this node can no longer serve it, at most [`AT_ONCE_MAX`] per tick;
+//! - a proposed long poll that lost its job to another claim goes back to its old place in the queue;
+//! - a disconnected client gets no job, because we check with the driver before proposing a long poll;
+//! - the cost of a round does not grow with the number of long polls that it does not affect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,10 +21,10 @@ use super::{
     input::Ticket,
 };
 
-/// Most long polls that are answered in a tick, or looked at in a round to find some whose clients are still there.
+/// Maximum number of long polls to answer per tick, or to examine per round when looking for connected clients.
 const AT_ONCE_MAX: usize = 2048;
 
-/// So many waiting long polls are looked at in each tick, in turn, to drop those whose clients are gone.
+/// How many waiting long polls we check for disconnected clients per tick, round-robin.
 const SWEPT_MAX: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -36,19 +36,18 @@ struct LongPoll {
 /// The long polls of a replica.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LongPolls {
-    /// In the order of their arrival, which is that of their tickets.
+    /// The waiting long polls. Ticket order is arrival order.
     waiting: BTreeMap<Ticket, LongPoll>,
     by_end: BTreeSet<(u64, Ticket)>,
     by_call: BTreeMap<SessionCall, Ticket>,
     by_wish: WaitingClaims,
-    /// There was nothing for those that wait, and nothing has changed since.
+    /// True if the last search found no job for any waiting long poll, and nothing has changed since.
     are_settled: bool,
-    /// The next tick looks for gone clients from this ticket on.
+    /// The ticket at which the next sweep for disconnected clients starts.
     swept_to: u64,
-    /// In the log, not applied yet. Those that get nothing go back to `waiting`.
+    /// Long polls in the log that are not applied yet. Those that get no job go back to `waiting`.
     proposed: BTreeMap<Ticket, LongPoll>,
-    /// The calls of all long polls that are proposed and not applied, by their entries. Also of those that may not
-    /// wait.
+    /// All claims that are proposed but not applied, by log index. Includes claims that do not wait.
     in_flight: BTreeMap<Index, Vec<Call>>,
 }
 
@@ -93,7 +92,7 @@ impl LongPolls {
         self.by_end.first().map(|(until_tick, _)| *until_tick)
     }
 
-    /// Removes some long polls whose clients are gone. It looks at [`SWEPT_MAX`] of them for each tick that has passed.
+    /// Drops long polls whose clients have disconnected, checking [`SWEPT_MAX`] of them per elapsed tick.
     pub(super) fn sweep(&mut self, ticks: u64, is_gone: &mut impl FnMut(Ticket) -> bool) {
         let count = (SWEPT_MAX * ticks as usize).clamp(SWEPT_MAX, AT_ONCE_MAX);
         let next = self.waiting.range(Ticket(self.swept_to)..).take(count);
@@ -104,7 +103,7 @@ impl LongPolls {
         }
     }
 
-    /// Removes the waiting long polls that are this call of a session, or an earlier one, which its client has given up.
+    /// Removes the waiting long polls for this session call and for earlier calls, which the client has abandoned.
     pub(super) fn remove(&mut self, call: SessionCall) -> Vec<Ticket> {
         let calls = self.by_call.range(SessionCall { seq: 0, ..call }..=call);
         let tickets = Vec::from_iter(calls.map(|(_, ticket)| *ticket));
@@ -114,7 +113,8 @@ impl LongPolls {
         tickets
     }
 
-    /// Lets a proposed long poll that is this call of a session end with its entry. If it waited on, it might get what no one takes.
+    /// Stops a proposed long poll for this session call from waiting again after its entry is applied. Otherwise it
+    /// might claim jobs that nobody receives.
     pub(super) fn end_proposed(&mut self, call: SessionCall) {
         self.proposed.values_mut().filter(|poll| poll.call.session == Some(call)).for_each(|poll| poll.until_tick = 0);
     }
@@ -140,7 +140,7 @@ impl LongPolls {
         self.in_flight.clear();
     }
 
-    /// Whether there may be something for a long poll that waits.
+    /// Returns whether there may be a job for a waiting long poll.
     pub(super) fn can_wake(&self, service: &State) -> bool {
         !self.waiting.is_empty()
             && !self.are_settled
@@ -148,7 +148,7 @@ impl LongPolls {
             && service.jobs.has_more(self.in_flight().filter_map(|poll| poll.op.as_claim()))
     }
 
-    /// Takes out the long polls that are worth proposing now, behind the operations `ahead`.
+    /// Removes and returns the long polls that are worth proposing after the operations in `ahead`.
     pub(super) fn wake<'a>(
         &mut self,
         service: &State,
@@ -168,6 +168,7 @@ impl LongPolls {
                 self.in_flight().filter_map(|poll| poll.op.as_claim()),
             );
             self.are_settled = chosen.is_empty();
+            // Drop the chosen claims whose clients have left. If there were any, choose again to reassign their jobs.
             let tickets = chosen.iter().map(|(number, _)| Ticket(*number));
             let gone = tickets.filter(|ticket| is_gone(*ticket)).filter_map(|ticket| self.take(ticket)).count();
             if gone == 0 {
@@ -185,7 +186,7 @@ impl LongPolls {
         Some((ticket, call))
     }
 
-    /// Whether a request that was applied is a long poll that got nothing, and continues to wait.
+    /// Puts an applied long poll back in the queue if it got no jobs and has time left. Returns whether it did so.
     pub(super) fn waits_on(&mut self, ticket: Ticket, reply: &Reply, now_tick: u64) -> bool {
         let Some(poll) = self.proposed.remove(&ticket) else { return false };
         let waits = poll.until_tick > now_tick && *reply == Reply::NO_JOBS;
@@ -195,7 +196,8 @@ impl LongPolls {
         waits
     }
 
-    /// Answers the long polls that have waited long enough; all of them, if this node can serve none.
+    /// Answers the long polls that have timed out. If this node can no longer serve long polls, refuses them instead,
+    /// without waiting for their timeout.
     pub(super) fn expire(
         &mut self,
         raft: &Raft,

@@ -1,6 +1,6 @@
-//! Membership changes and transfers of leadership, from the request of an operator to its answer.
+//! Tracks membership changes and leadership transfers from the operator's request to the answer.
 //!
-//! A change is done when its joint membership is left: from then on, a node that was removed may be shut down.
+//! A change is complete when the group leaves the joint membership. A removed node can then be shut down.
 
 use std::collections::BTreeMap;
 
@@ -18,15 +18,15 @@ use super::{
 /// The changes and the transfer that have no answer yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
-    /// The transfer in flight, and the caller that waits for it, if any. It may have ended in the core already, whose
-    /// next output has the outcome.
+    /// The waiting caller, if any, and the target of the transfer in flight. The core may already have finished the
+    /// transfer, in which case its next output has the outcome.
     transfer: Option<(Option<Ticket>, NodeId)>,
-    /// By the entry of the change.
+    /// Changes that have been appended, by the index and term of their entry.
     begun: BTreeMap<(Index, Term), Waiting>,
-    /// Changes whose joint membership is applied. They wait until it ends: before that, a node that leaves may still be
-    /// needed for a majority.
+    /// Changes whose joint membership is applied. We answer them when it ends, because until then a departing node may
+    /// still be needed for a majority.
     joint: Vec<Waiting>,
-    /// The entry for the audit log of the change that has begun in this round.
+    /// The audit log entry of the change that started in this round.
     note: Option<Box<Note>>,
 }
 
@@ -101,16 +101,16 @@ impl Changes {
         }
     }
 
-    /// Answers the changes whose entries were replaced by a snapshot: their outcome is unknown.
+    /// Answers the changes whose entries were replaced by a snapshot at `index`. Their outcome is unknown.
     pub(super) fn skip(&mut self, index: Index, answers: &mut Answers) {
         let passed = self.begun.extract_if(..=(index, Term(u64::MAX)), |_, _| true).map(|(_, w)| w);
         let passed = passed.chain(self.joint.drain(..));
         answers.extend(passed.map(|waiting| (waiting.ticket, Err(Refused::Unknown))));
     }
 
-    /// Answers the changes that an applied entry decides. It may hold a change, end one, or stand at the index of one
-    /// that it replaced. A replaced change is refused only now: until another entry is committed at its index, a later
-    /// leader may still commit the change from its own log.
+    /// Answers the changes that an applied entry decides. The entry may contain a change, complete one, or have
+    /// replaced one at the same index. We can only refuse a replaced change now: until another entry commits at its
+    /// index, a later leader could still commit the change from its own log.
     pub(super) fn answer(&mut self, entry: &Entry, answers: &mut Answers) {
         let joint = match &entry.kind {
             EntryKind::Membership(membership) => Some(membership.is_joint()),
@@ -138,7 +138,7 @@ pub(super) fn plan(raft: &Raft, change: Change) -> Result<Membership, Refused> {
     raft.plan_membership(next_membership(raft, change)?).map_err(change_refused)
 }
 
-/// The membership that a change leads to.
+/// Returns the membership that would result from a change.
 fn next_membership(raft: &Raft, change: Change) -> Result<Membership, Refused> {
     if raft.role() != RoleKind::Leader {
         return Err(Refused::NotLeader { leader: raft.leader() });

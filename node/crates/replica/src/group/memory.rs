@@ -1,17 +1,17 @@
-//! Whether the members have memory for more jobs and keys.
+//! Tracks whether the members have memory for more jobs and keys.
 //!
-//! Every member holds the whole state, so the leader goes by the one with the least memory. Each node names its limit when it
-//! connects. The log counts only as far as it is too long because this node's own state database is behind.
+//! Every member holds the whole state, so the leader uses the smallest limit. Each node reports its limit when it
+//! connects. The log only counts to the extent that it is oversized because this node's state database is behind.
 
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{NodeId, Raft};
 
-/// What the state keeps within its own bounds counts for at most one part in so many of the limit. No user can free it, so it
-/// must not be able to stop a group for good.
+/// The state's internal overhead counts for at most 1/`OVERHEAD_SHARE` of the limit. Users cannot free that memory, so
+/// it must not be able to block a group permanently.
 pub(super) const OVERHEAD_SHARE: u64 = 4;
 
-/// The memory that a group takes, and the limit of its smallest member.
+/// A group's memory use, and the limit of the member with the least memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryUse {
     pub bytes: u64,
@@ -25,7 +25,7 @@ impl MemoryUse {
         u128::from(self.bytes) * 100 >= u128::from(self.limit) * u128::from(percent)
     }
 
-    /// Describes it with the name of the node, and with who holds the most.
+    /// Describes the memory use, naming the node and, if given, the largest consumer.
     #[must_use]
     pub fn describe(&self, node: impl std::fmt::Display, holder: Option<&str>) -> String {
         let [mb, limit] = [self.bytes, self.limit].map(|bytes| bytes as f64 / 1e6);
@@ -44,7 +44,7 @@ impl MemoryLimits {
         self.0.insert(node, bytes);
     }
 
-    /// The smallest limit among this node and the members, and whose it is.
+    /// Returns the smallest limit among this node and the members, and the node that has it.
     pub(super) fn smallest(&self, raft: &Raft) -> (u64, NodeId) {
         let members = self.0.iter().filter(|(node, _)| **node == raft.id() || raft.membership().contains(**node));
         members.map(|(node, bytes)| (*bytes, *node)).min().unwrap_or((u64::MAX, raft.id()))

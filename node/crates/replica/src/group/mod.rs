@@ -1,6 +1,7 @@
-//! The replica of one Raft group, and what it does for clients, operators and its own log.
+//! The replica of one Raft group: it serves clients and operators, and manages its own log.
 //!
-//! Start at `replica`: inputs in, effects out. `state` is the service behind its log, with jobs, keys, users and placement.
+//! Start with `replica`, which turns inputs into effects. `state` is the replicated state: jobs, keys, users and
+//! placement.
 
 pub mod audited;
 pub mod bootstrap;
@@ -27,11 +28,11 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-/// The service behind the log.
+/// The state machine that applies the log.
 pub type Machine = raftdeck_state_machine::Machine<State>;
-/// One log entry.
+/// The contents of one log entry.
 pub type Command = raftdeck_state_machine::Command<Op>;
-/// What must be written to the state database.
+/// The changes to write to the state database.
 pub type Changes = raftdeck_state_machine::Changes<State>;
 
 /// A request in the log.

@@ -1,12 +1,12 @@
-//! How long a group was without a leader, as far as the next leader can tell. Leases of keys are extended by that time.
+//! Estimates, on a new leader, how long the group had no leader. Key leases are extended by that time.
 
 use raftdeck_raft::Term;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Outage {
-    /// When there was a leader last, by the replica's clock. `None` if this replica has known none.
+    /// When the group last had a leader, on the replica's clock. `None` if this replica has never known one.
     began_ms: Option<u64>,
-    /// The term in which this node has proposed as the leader.
+    /// The last term in which this node proposed as leader.
     ended_in: Option<Term>,
 }
 
@@ -15,14 +15,15 @@ impl Outage {
         self.began_ms = Some(now_ms);
     }
 
-    /// This node leads. It may have lost its majority up to two election timeouts ago.
+    /// Records that this node leads. We assume the worst: it may have lost its majority two election timeouts ago.
     pub(super) fn leads(&mut self, term: Term, now_ms: u64, election_ms: u64) {
         if self.ended_in == Some(term) {
             self.began_ms = Some(now_ms.saturating_sub(2 * election_ms));
         }
     }
 
-    /// This node proposes as the leader. The first time in its term, returns the outage, with some time for clients to find it.
+    /// Records that this leader is proposing. The first call in a term returns the length of the outage, plus some time
+    /// for clients to find the new leader.
     pub(super) fn end(&mut self, term: Term, now_ms: u64, election_ms: u64) -> Option<u64> {
         let began_ms = self.began_ms.filter(|_| self.ended_in != Some(term));
         self.ended_in = Some(term);

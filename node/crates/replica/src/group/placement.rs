@@ -1,7 +1,7 @@
-//! What the placement table means for a replica.
+//! Applies the placement table to a replica.
 //!
-//! Every node has a replica of every group. Most are empty and no members of their group; such a replica does nothing until a
-//! leader adds it. So replicas are never created or destroyed, and a late message cannot revive one.
+//! Every node has a replica of every group. Most of them are empty non-members, which do nothing until a leader adds
+//! them. Because replicas are never created or destroyed, a late message cannot revive one.
 
 use std::collections::BTreeSet;
 
@@ -39,16 +39,16 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
     let row =
         table.groups().get(&replica.group()).filter(|row| replica.group() != GroupId::FIRST && !row.uses(raft.id()));
     let is_left = raft.log().last().0 > Index(0) && !raft.in_touch() && replica.unanswered() == 0;
-    // After a recovery and a restart, the table may not list the only voter yet. It has the only copy. A damaged one may instead
-    // have lost the entries of its move.
+    // After a recovery and a restart, the table may not list the only voter yet, and that voter has the only copy. A
+    // damaged replica is different: it may just have lost the entries of its move.
     if is_only_voter(replica) && !raft.is_superseded() && !raft.is_damaged() {
         return false;
     }
-    // A copy of the table that is older than the row which brought the replica here says nothing about it.
+    // Ignore a copy of the table that is older than the row that placed the replica here.
     is_left && row.is_some_and(|row| newest_epoch(replica) <= Some(row.epoch) && !is_forgotten(replica, row.epoch))
 }
 
-/// Whether a replica that has moved away may have entries that no other has. Then its data is set aside.
+/// Returns whether a replica that has moved away may hold the only copy of some entries. If so, we set its data aside.
 #[must_use]
 pub fn may_be_only_copy(replica: &Replica) -> bool {
     replica.raft().is_superseded() || is_only_voter(replica)
@@ -69,7 +69,8 @@ pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
     !raft.is_superseded() && own.any(|members| has_lost_row || row.as_ref().is_some_and(|row| !fits(row, members)))
 }
 
-/// Whether the voters are those before or after the move of a row. Only the row of a recovered table can differ.
+/// Returns whether the voters match the row, either before or after its move. Only a recovered table can cause a
+/// mismatch.
 fn fits(row: &Group, members: &Membership) -> bool {
     [&members.voters, &members.outgoing].into_iter().all(|voters| {
         let has_both = row.moving.is_some_and(|Move { from, to, .. }| voters.contains(&from) && voters.contains(&to));
@@ -81,7 +82,8 @@ fn newest_epoch(replica: &Replica) -> Option<Epoch> {
     newest_row(replica).0.map(|row| row.epoch)
 }
 
-/// With its index, if it is not applied. After a restart, a voter may not have applied the row that brought it here.
+/// Returns the newest placement row in the state or the log, and its index if it is not applied yet. After a restart, a
+/// voter may not have applied the row that placed it here.
 fn newest_row(replica: &Replica) -> (Option<Group>, Index) {
     let (log, machine) = (replica.raft().log(), replica.machine());
     let (mut newest, mut index) = (machine.service().placement.followed().cloned(), Index(0));

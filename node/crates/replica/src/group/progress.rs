@@ -1,16 +1,16 @@
-//! Whether a group makes progress: which members store entries, and whether the commit index moves.
+//! Detects stalls: members that do not store entries, and a commit index that does not advance.
 //!
-//! This is the one definition behind the quorum that users are shown, readiness, and the diagnosis. Connections play no part in it.
+//! The quorum shown to users, readiness and the diagnosis all use this definition. It ignores the state of connections.
 
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{Index, NodeId, Raft, Term};
 
-/// A wait is a stall when it has taken both so long and so many of the longest election timeouts.
+/// A wait becomes a stall once it has lasted both `STALL_MS` and `STALL_ELECTIONS` maximum election timeouts.
 const STALL_MS: u64 = 4_000;
 const STALL_ELECTIONS: u64 = 2;
 
-/// Ticks leave out the time for which the process was stopped.
+/// A point in time. Unlike milliseconds, ticks exclude time when the process was suspended.
 #[derive(Clone, Copy, Debug, Default)]
 struct Moment {
     tick: u64,
@@ -39,7 +39,7 @@ pub struct StallDetector {
     election_ticks: u64,
     now: Moment,
     commit: Wait,
-    /// What this node has on its disk and, at a leader, what each follower has.
+    /// The last index on this node's disk and, on a leader, on each follower's disk.
     stored: BTreeMap<NodeId, Wait>,
 }
 
@@ -63,7 +63,7 @@ impl StallDetector {
         let durable = raft.log().durable();
         self.stored.entry(raft.id()).or_default().follow(durable, durable < last, self.now);
         for (node, view) in raft.followers() {
-            // In an idle group, only its silence shows that a follower would store nothing.
+            // In an idle group, silence is the only sign that a follower would not store entries.
             let is_silent = view.last_contact_ticks_ago.is_some_and(|ticks| ticks > self.election_ticks);
             self.stored.entry(node).or_default().follow(view.matched, view.matched < last || is_silent, self.now);
         }
@@ -74,7 +74,7 @@ impl StallDetector {
         self.stored.iter().filter(|(_, wait)| self.stalled_ms(wait).is_some()).map(|(node, _)| *node)
     }
 
-    /// For how long this replica has waited in vain for a commit, or for a leader.
+    /// Returns how long this replica has been waiting for a commit or a leader, if the wait counts as a stall.
     #[must_use]
     pub fn commit_stalled_ms(&self) -> Option<u64> {
         self.stalled_ms(&self.commit)

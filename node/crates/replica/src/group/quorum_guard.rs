@@ -1,8 +1,8 @@
-//! Holds a change of members back until the voters that must commit it have shown that they can.
+//! Delays a membership change until the voters that must commit it have shown that they are healthy.
 //!
-//! A membership is in force once it is appended, so one without a healthy majority stops the group. The time of the last contact is
-//! no evidence: a node may just have died, and a new leader starts with all followers as heard. So each request gets its own round
-//! of heartbeats.
+//! A membership takes effect as soon as it is appended, so a membership without a healthy majority stops the group. The
+//! time of last contact proves nothing: a node may have just died, and a new leader assumes that it has heard from
+//! every follower. Each request therefore gets its own round of heartbeats.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ struct Pending {
     mode: ChangeMode,
     term: Term,
     round: ReadRound,
-    /// The commit index at the request. A voter that does not reach it would hold up every later entry.
+    /// The commit index when the request arrived. A voter that cannot reach it would block every later entry.
     commit: Index,
     deadline_ms: u64,
 }
@@ -64,7 +64,7 @@ impl QuorumGuard {
         Ok(())
     }
 
-    /// Begins or refuses the changes that need wait no longer.
+    /// Starts the pending changes that pass their check, and refuses those that fail it or time out.
     pub(super) fn decide(
         &mut self,
         raft: &mut Raft,
@@ -90,14 +90,14 @@ impl QuorumGuard {
 
 impl Pending {
     fn check(&self, raft: &Raft, progress: &StallDetector) -> Result<(), Refused> {
-        // Another change may have overtaken this one, so it is planned from the present members each time.
+        // Another change may have overtaken this one, so plan from the current membership each time.
         let next = membership::plan(raft, self.change.clone())?;
         // Rounds are numbered within a term.
         if raft.term() != self.term {
             return Err(Refused::AskAgain("this leader has just been elected".into()));
         }
         let healthy = self.healthy_nodes(raft, progress);
-        // A joint membership needs a majority of the new voters and one of the old.
+        // A joint membership needs a majority of both the new and the old voters.
         check_majority(&next.voters, &healthy).map_err(Refused::LosesQuorum)?;
         check_majority(&raft.membership().voters, &healthy).map_err(Refused::LosesQuorum)
     }

@@ -14,7 +14,7 @@ use super::{
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reads {
     unconfirmed: BTreeMap<ReadId, Ticket>,
-    /// May be answered when this index is applied.
+    /// Confirmed reads, each with the index that must be applied before we answer it.
     confirmed: VecDeque<(Index, Waiting)>,
 }
 
@@ -47,7 +47,7 @@ impl Reads {
                 Err(error) => answers.push((ticket, Err(read_refused(error)))),
             }
         }
-        // Confirmed in the order of their indexes: a leader's commit index never falls.
+        // The queue is sorted by index, because a leader's commit index never decreases.
         while let Some((_, waiting)) = self.confirmed.pop_front_if(|(index, _)| *index <= applied) {
             answers.push((waiting.ticket, Ok(applied)));
         }

@@ -1,10 +1,11 @@
-//! Continues a group that has lost its quorum from one node, as a new generation (`raftdeck_raft`, `origin`).
+//! Recovers a group that has lost its quorum. The group continues from one node as a new generation (see `origin` in
+//! `raftdeck_raft`).
 //!
-//! 1. Group 1 records the generation, and places the group on nodes that answer. Every replica that learns of it stops.
-//! 2. The chosen node applies all of its log, leaves out the indexes and ids of the old generation, and leads alone.
-//! 3. The reconciler adds the other replicas. Each sets aside what it had, and gets a snapshot.
+//! 1. Group 1 records the generation and places the group on live nodes. Every old replica that learns of this stops.
+//! 2. The chosen node applies its whole log, skips the indexes and ids of the old generation, and leads alone.
+//! 3. The reconciler adds the other replicas. Each sets its old data aside and gets a snapshot.
 //!
-//! Group 1 itself cannot take the first step, so its table changes in the second.
+//! When group 1 itself is recovered, it cannot take the first step, so its table changes in the second.
 
 use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
 use raftdeck_raft::{Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Write};
@@ -15,11 +16,12 @@ use raftdeck_users::Users;
 use super::{Command, Machine, Refused, Replica, Support};
 use crate::storage::Tail;
 
-/// Terms that are left out, because the lost replicas may have had elections without this one.
+/// How many terms a recovery skips, because the lost replicas may have held elections without this one.
 const SKIPPED_TERMS: u64 = 1_000;
 
-/// Stores a replica as damaged together with the term of a later generation. Only its memory knows of that generation until the
-/// snapshot is installed, so after a restart it could elect a leader with replicas that were taken for lost.
+/// Marks the replica as damaged in the same write that stores a later generation's term. Until the snapshot is
+/// installed, we only know of that generation in memory. Without the mark, a restarted replica could elect a leader
+/// together with replicas that were presumed lost.
 pub(super) fn without_superseded_vote(mut write: Write, raft: &Raft) -> Write {
     let (until, last_term) = raft.log().last();
     if raft.is_superseded() && write.hard.term > last_term {
@@ -28,7 +30,7 @@ pub(super) fn without_superseded_vote(mut write: Write, raft: &Raft) -> Write {
     write
 }
 
-/// What the new generation begins with.
+/// The data from which the new generation starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// The state of the node's replica, and all entries of its log.
@@ -38,33 +40,35 @@ pub enum Source {
     Empty,
 }
 
-/// The request of an operator to the node that is to continue a group.
+/// An operator's request to recover a group from this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     pub recovery: Recovery,
     pub source: Source,
     pub unix_ms: u64,
-    /// Only find out whether it can be done.
+    /// If true, only check whether the recovery is possible.
     pub is_trial: bool,
-    /// The name in the caller's certificate, if the node's group 1 is empty and so has no users to check it against. Group 1 then
-    /// continues only if its recovered users accept that name as an admin. No other group can continue before group 1.
+    /// The name in the caller's certificate. Set if this node's group 1 is empty and has no users to check the name
+    /// against. Group 1 is then only recovered if its recovered users accept the name as an admin. No other group can
+    /// be recovered before group 1.
     pub unchecked_user: Option<String>,
     /// The cluster-wide settings in the file of the node.
     pub file_settings: Option<ClusterSettings>,
-    /// The group's row in the node's table. The new generation begins with it, because a restart can take that table back to
-    /// before the recovery, and the reconciler would then complete a move that the recovery has cancelled.
+    /// The group's row in this node's table, which the new generation starts with. A restart can roll the table back to
+    /// before the recovery, and the reconciler would otherwise complete a move that the recovery cancelled.
     pub row: Option<Group>,
-    /// All nodes know epochs, as the format of group 1 shows. The state of a group that begins empty has no format.
+    /// True if group 1's format shows that all nodes support epochs. A group that starts empty has no format of its
+    /// own.
     pub has_epochs: bool,
     /// The longer log of a replica that has lost its state.
     pub other_log: Option<Tail>,
 }
 
 impl Order {
-    /// Checks that a replica may execute this. `lineage` is that of the node's group 1.
+    /// Checks that `replica` may carry out this order. `lineage` comes from this node's group 1.
     ///
     /// # Errors
-    /// It may not.
+    /// Returns the reason why the order is refused.
     pub fn check(&self, replica: &Replica, lineage: &Lineage) -> Result<(), Refused> {
         let (raft, &Recovery { group, generation, .. }) = (replica.raft(), &self.recovery);
         let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
@@ -72,7 +76,8 @@ impl Order {
         if let Support::Older(node) = replica.support(Feature::Origin) {
             return Err(Refused::OlderRelease(node));
         }
-        // A leader with a corrupt record cannot make the snapshot that its majority needs. It has all that was committed.
+        // Allow a stuck leader: a corrupt record may stop it from making the snapshot that its majority needs, and it
+        // has every committed entry.
         let is_stuck_leader = raft.leader() == Some(raft.id())
             && self.source == Source::Replica
             && replica.progress().commit_stalled_ms().is_some();
@@ -99,11 +104,11 @@ impl Order {
         Ok(())
     }
 
-    /// Makes a state the first of the new generation, and returns where its log begins. `end` is where the old one ends, and
-    /// `term` is the highest that this node has seen.
+    /// Turns `machine` into the first state of the new generation, and returns the start of the new log. `end` is the
+    /// end of the old log, and `term` is the highest term that this node has seen.
     ///
     /// # Errors
-    /// The state is of this generation already, its users refuse the caller, or the placement table refuses the node.
+    /// Fails if the state is already of this generation, its users reject the caller, or the table rejects the node.
     pub fn begin(
         &self,
         machine: &mut Machine,
@@ -126,6 +131,7 @@ impl Order {
         }
         ops.extend(self.file_settings.as_ref().and_then(|file| settings_kept(placement, file)));
         apply(machine, ops);
+        // Skip past any index or id that the lost replicas may have handed out.
         let steps = u64::from(generation - before);
         let skipped = steps * PER_GENERATION;
         if self.has_epochs || machine.format().has(Feature::Epochs) {
@@ -150,8 +156,9 @@ impl Order {
     }
 }
 
-/// Prepares the state of one of several groups for a cluster that is restored from a backup. `indexes` are the last entries
-/// of all groups there: the copies were made one after the other, so only they tell the generation of each.
+/// Prepares one group's state when a cluster with several groups is restored from a backup. `indexes` holds each
+/// group's last index in the backup. The groups were copied one after another, so only these indexes reliably give each
+/// group's generation.
 pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
     let mut ops = vec![Op::Clear];
     ops.extend(config_reset(machine));
@@ -164,22 +171,22 @@ pub fn resume(machine: &mut Machine, group: GroupId, indexes: &[u64]) {
     apply(machine, ops);
 }
 
-/// The backup may come from a cluster that was held itself.
+/// Sets or clears the hold on a restored cluster. The backup may come from a cluster that was itself on hold.
 pub(crate) fn set_hold(machine: &mut Machine, is_held: bool) {
     if machine.service().placement.is_held() != is_held {
         apply(machine, vec![Op::Hold(is_held)]);
     }
 }
 
-/// Keeps a new cluster from calling the machines of the old one.
+/// Clears the stored addresses, so that a new cluster does not contact the old cluster's machines.
 pub(crate) fn forget_addresses(machine: &mut Machine) {
     if !machine.service().placement.config().addresses.is_empty() {
         apply(machine, vec![Op::Configure(ConfigChange::ForgetAddresses)]);
     }
 }
 
-/// The only voter is a majority, so a file that the lost nodes had outvoted would take effect, and might delete jobs. The
-/// agreed settings then stay as after a `config apply`.
+/// Returns an operation that stores the agreed settings, as `config apply` does, if `file` differs from them. The only
+/// voter is a majority, so a file that the lost nodes had outvoted would otherwise take effect and might delete jobs.
 fn settings_kept(placement: &raftdeck_placement::Placement, file: &ClusterSettings) -> Option<Op> {
     let agreed = &placement.agreed().settings;
     let differs = ClusterSettings::parse(agreed).ok()? != *file;
@@ -192,7 +199,8 @@ pub(crate) fn keep_settings(machine: &mut Machine, file: &ClusterSettings) {
     }
 }
 
-/// Lets the files of a restored cluster decide. The operator could not change stored settings before they delete old jobs.
+/// Clears the stored settings, so that a restored cluster uses its files. The operator would have no chance to change
+/// stored settings before they delete old jobs.
 pub(crate) fn forget_config(machine: &mut Machine) {
     if let Some(reset) = config_reset(machine) {
         apply(machine, vec![reset]);
@@ -205,7 +213,7 @@ fn config_reset(machine: &Machine) -> Option<Op> {
     has_config.then_some(Op::Configure(ConfigChange::ForgetAll))
 }
 
-/// Lets a new state stand for a group of which a backup has nothing, and leaves out so many ids and revisions.
+/// Initialises an empty state for a group that is missing from a backup, skipping `skipped` ids and revisions.
 pub fn begin_empty(machine: &mut Machine, skipped: u64) {
     apply(machine, vec![Op::Found(Origin { generation: generation(skipped), id: 1 })]);
     machine.skip(skipped);

@@ -1,19 +1,18 @@
-//! A replica: the consensus core of one group and the state machine behind its log, under one owner.
+//! A replica combines one group's consensus core with the state machine that applies its log.
 //!
-//! Like the core, it is a plain value. [`Replica::handle`] takes the inputs since the last call and returns what to
-//! write, send and answer. The [scheduler](crate::scheduler) owns it; nothing else
-//! touches core or machine, and there are no locks.
+//! Like the core, a replica does no I/O. [`Replica::handle`] takes the inputs since the last call, and returns what to
+//! write, send and answer. Only the [scheduler](crate::scheduler) touches the replica, so there are no locks.
 //!
-//! `admission` decides which requests enter the log, and `proposals` makes entries of them.
+//! `admission` decides which requests enter the log, and `proposals` packs them into entries.
 //!
 //! Invariants:
-//! - a message that vouches for the disk leaves only when the write it depends on is durable;
-//! - a request is answered when its entry is applied, and refused as *not done* only when an entry of another leader
-//!   was applied at its index. If this node no longer leads and learns neither soon, its outcome is unknown;
-//! - the state machine learns the time by the leader's stamps alone (`log_time`);
-//! - the state database only ever gets a state that the log on this disk can reproduce. So while that database is behind, an
-//!   entry is applied only when it is on this disk: otherwise a node that never catches up would never write its state;
-//! - a write of the state database has a bound: when the changes in memory have reached it, the next entry waits for that write.
+//! - a message that promises durability is only sent once the write it depends on is durable;
+//! - a request is answered when its entry is applied. It is refused as *not done* only when another leader's entry is
+//!   applied at its index. If a former leader learns neither soon, the outcome is unknown;
+//! - the state machine only learns the time from the leader's stamps (`log_time`);
+//! - the state database only receives states that the local log on disk can reproduce. While the database is behind, we
+//!   only apply entries that are on the local disk. Otherwise a node that never catches up would never write its state;
+//! - state database writes are bounded in size. Once the changes in memory reach the bound, the next entry waits.
 
 mod admission;
 mod checked;
@@ -51,10 +50,11 @@ use super::{
     recovery::without_superseded_vote,
 };
 
-/// The digest of a request decompresses its payloads, so a small entry can be much work. A step ends after this many such bytes.
+/// Maximum decompressed payload bytes to apply per step. Digesting a request decompresses its payloads, so even a small
+/// entry can be expensive.
 const STEP_EXPANDED_BYTES_MAX: usize = 16 << 20;
 
-/// Messages that may leave when write `after` is on disk.
+/// Messages that may be sent once write `after` is on disk.
 #[derive(Clone, Debug)]
 struct AwaitingFsync {
     after: WriteSeq,
@@ -68,7 +68,7 @@ struct Callers {
     since_tick: u64,
 }
 
-/// The consensus core and the state machine of one group. See the head of this file.
+/// The consensus core and the state machine of one group. See the module documentation.
 #[derive(Clone, Debug)]
 pub struct Replica {
     group: GroupId,
@@ -79,9 +79,9 @@ pub struct Replica {
     waiting: BTreeMap<(Index, Term), Callers>,
     originals: BTreeMap<SessionCall, repeats::Original>,
     checked: checked::CheckedCommands,
-    /// Committed entries that wait for the next call, because this one has done a piece of work.
+    /// Committed entries that are not applied yet, for example because the last call used up its share of work.
     unapplied: VecDeque<Entry>,
-    /// The values that the first of them waits for.
+    /// The key values that must be loaded before the first unapplied entry can be applied.
     awaited: Vec<u64>,
     /// The bytes of the entries that were applied since the state database last took the changes.
     untaken_bytes: usize,
@@ -99,13 +99,14 @@ pub struct Replica {
     unknown_after_ticks: u64,
     /// The longest election timeout.
     election_ticks: u64,
-    /// The same for a leader that was deposed: the next leader may not hear it, and its callers should ask that one.
+    /// Like `unknown_after_ticks`, for a deposed leader. It is short because the next leader may not reach this node,
+    /// and callers should retry there.
     deposed_after_ticks: u64,
-    /// The tick at which this deposed leader answers them.
+    /// The tick at which this deposed leader gives up on its pending requests.
     give_up_at_tick: Option<u64>,
     /// The term in which this node led at the end of the last round.
     led_in: Option<Term>,
-    /// Up to this tick, a loss of leadership is the end of a transfer.
+    /// Until this tick, a loss of leadership counts as a completed transfer.
     handing_over_until_tick: u64,
     outage: Outage,
     progress: StallDetector,
@@ -127,7 +128,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica with the state found on its disk. `machine` has applied the log up to `found.applied`.
+    /// Creates a replica from the state found on disk. `machine` must have applied the log up to `found.applied`.
     #[must_use]
     pub fn new(group: GroupId, config: Config, found: Restart, machine: Machine, compaction: LogCompaction) -> Self {
         assert_eq!(found.applied, Index(machine.applied()), "core and machine start at different places");
@@ -179,7 +180,7 @@ impl Replica {
         }
     }
 
-    /// Takes the place of another replica of this node. What the peers have said still holds.
+    /// Takes over from the replica that this one replaces, keeping what the peers have reported.
     pub fn take_over_from(&mut self, old: &mut Self) {
         std::mem::swap(&mut self.formats, &mut old.formats);
         std::mem::swap(&mut self.memory_limits, &mut old.memory_limits);
@@ -187,7 +188,7 @@ impl Replica {
         self.replaced = Some(Box::new(std::mem::take(&mut old.machine)));
     }
 
-    /// The newest format that a peer has said it reads. It is the oldest format until the peer connects.
+    /// Returns the newest format that a peer can read. Until the peer connects, we assume the oldest format.
     #[must_use]
     pub fn format_of(&self, peer: NodeId) -> LogFormat {
         self.formats.of_peer(peer).unwrap_or_default()
@@ -204,7 +205,7 @@ impl Replica {
         self.commits_of_jobs_wait = true;
     }
 
-    /// Says what the log keeps for followers from now on.
+    /// Sets which entries the log keeps for followers.
     pub fn keep_log(&mut self, hold: LogHold) {
         self.compaction.hold = hold;
     }
@@ -214,7 +215,7 @@ impl Replica {
         self.formats.heard(peer, format);
     }
 
-    /// Records how much memory a node, also this one, has for the state of this group.
+    /// Records how much memory a node (possibly this one) has for this group's state.
     pub fn set_memory_limit(&mut self, node: NodeId, bytes: u64) {
         self.memory_limits.set(node, bytes);
     }
@@ -232,13 +233,13 @@ impl Replica {
         self.machine.overhead_bytes().min(limit / OVERHEAD_SHARE)
     }
 
-    /// The memory that the state leaves.
+    /// Returns the memory that the state leaves unused.
     fn free_bytes(&self) -> u64 {
         let (limit, _) = self.memory_limits.smallest(&self.raft);
         limit.saturating_sub(self.machine.service().memory_bytes() + self.overhead_bytes(limit))
     }
 
-    /// Whether all nodes read entries with a feature.
+    /// Returns whether all nodes can read entries that use a feature.
     #[must_use]
     pub fn support(&self, feature: Feature) -> Support {
         self.support_of_format(feature.since())
@@ -253,14 +254,14 @@ impl Replica {
         self.formats.support(&self.raft, reached, format)
     }
 
-    /// Handles inputs and returns what to do for all of them together.
+    /// Handles a batch of inputs and returns their combined effects.
     ///
-    /// `now_ms` are the milliseconds since the replica was made, by a monotonic clock.
+    /// `now_ms` is the monotonic time since the replica was created.
     pub fn handle(&mut self, now_ms: u64, inputs: impl IntoIterator<Item = Input>) -> Effects {
         self.handle_for(now_ms, inputs, |_| false)
     }
 
-    /// As [`Replica::handle`], for clients that may leave. A long poll for which `is_gone` is true is dropped without an answer.
+    /// Like [`Replica::handle`], but drops a long poll without an answer if `is_gone` says that its client has left.
     pub fn handle_for(
         &mut self,
         now_ms: u64,
@@ -270,6 +271,7 @@ impl Replica {
         let mut effects = Effects::default();
         let mut proposals = Vec::new();
         let log_ms = self.machine.now_ms();
+        // Feed the inputs to the core. Requests are only collected in `proposals`, so that they can share entries.
         for input in inputs {
             match input {
                 Input::Clock(node, unix_ms) => self.log_time.read(node, unix_ms, now_ms),
@@ -346,12 +348,12 @@ impl Replica {
                 Input::SnapshotRefused(id) => self.raft.snapshot_refused(id),
                 Input::Request(ticket, call) => self.request(ticket, call, 0, &mut proposals, now_ms, &mut effects),
                 Input::Wait(ticket, call, ticks) => {
-                    // A long poll takes the place of any earlier one of its session.
+                    // A long poll replaces any earlier long poll of its session.
                     if let Some(session) = call.session {
                         for earlier in self.long_polls.remove(session) {
                             effects.replies.push((earlier, Err(Refused::Unknown)));
                         }
-                        // A client that stops repeats its call with the shortest wait.
+                        // A client that is stopping repeats its call with the shortest wait.
                         if ticks <= 1 {
                             self.long_polls.end_proposed(session);
                         }
@@ -360,6 +362,7 @@ impl Replica {
                 }
             }
         }
+        // Add the work that was waiting for this round: guarded membership changes, and long polls that can get a job.
         self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now_ms, &mut effects.answers);
         self.record_change(&mut proposals, now_ms);
         self.share_jobs(&mut proposals, now_ms);
@@ -368,6 +371,7 @@ impl Replica {
         for (ticket, call) in woken {
             self.join(&mut proposals, now_ms, Some(ticket), call);
         }
+        // Append the proposals, then apply whatever has been committed.
         self.propose(proposals, now_ms, &mut effects);
         self.execute(&mut effects);
         if self.machine.now_ms() > log_ms {
@@ -387,8 +391,8 @@ impl Replica {
         }
     }
 
-    /// How many ticks from now a request or the state machine needs a tick; `None` if neither is waiting for a time. This does
-    /// not include the timers of the core.
+    /// Returns the number of ticks until a request or the state machine needs a tick, or `None` if neither has a
+    /// deadline. The core's timers are not included.
     #[must_use]
     pub fn ticks_until_due(&self, now_ms: u64, tick_ms: u64) -> Option<u64> {
         if self.raft.role() != RoleKind::Leader {
@@ -413,8 +417,8 @@ impl Replica {
         }
     }
 
-    /// Passes a message to the core, unless it brings an entry that this program cannot read: once it is committed, the
-    /// node could not go on.
+    /// Passes a message to the core, unless it contains an entry that this release cannot read. The node would be stuck
+    /// once such an entry is committed.
     fn receive(&mut self, envelope: Envelope, now_ms: u64, effects: &mut Effects) {
         let entries = if let Body::Append(append) = &envelope.body { &append.entries[..] } else { &[] };
         if entries.iter().any(|entry| matches!(entry.kind, EntryKind::Command(_))) {
@@ -426,7 +430,7 @@ impl Replica {
         if bootstrap::is_unchartered(self.group, &self.raft, &envelope) {
             return;
         }
-        // A replica gives up its state only for one with the same origin, or for a later generation.
+        // Only compare states with a sender of the same origin or a later generation: we discard ours for no other.
         let own = self.raft.origin();
         let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
         let (sender, state) = ((envelope.from, envelope.storage), said_state(&envelope.body).filter(|_| is_related));
@@ -452,7 +456,6 @@ impl Replica {
         }
     }
 
-    /// Refuses requests.
     fn refuse(&mut self, tickets: impl IntoIterator<Item = Ticket>, why: &Refused, effects: &mut Effects) {
         for ticket in tickets {
             self.long_polls.ended(ticket);
@@ -489,6 +492,7 @@ impl Replica {
         while let Some(ready) = self.held.pop_front_if(|held| held.after <= self.durable) {
             effects.send.extend(ready.messages);
         }
+        // Apply committed entries. Stop after a piece of heavy work, or when an entry needs values from the database.
         self.unapplied.extend(output.committed);
         let pieces = self.machine.service().pieces_done();
         let mut expanded_bytes = 0;
@@ -525,8 +529,8 @@ impl Replica {
         self.note_deposition();
     }
 
-    /// A leader that was deposed waits one heartbeat for the outcomes of its entries. One that handed over waits longer: its
-    /// successor has all of them, and commits them.
+    /// Sets the deadline for pending requests if we have just lost leadership. A deposed leader waits one heartbeat for
+    /// their outcome. After a handover we wait longer, because the successor has all our entries and will commit them.
     fn note_deposition(&mut self) {
         let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
         if std::mem::replace(&mut self.led_in, leads_in).is_some_and(|term| Some(term) != leads_in) {
@@ -569,6 +573,7 @@ impl Replica {
             }
             Some(command) => self.apply_command(index, command, effects),
         };
+        // Answer the callers waiting at this index. If the term differs, another leader's entry replaced theirs.
         while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= index) {
             let ((place, term), Callers { tickets, .. }) = first.remove_entry();
             assert_eq!(place, index, "a request was left behind at {place}");
@@ -591,7 +596,7 @@ impl Replica {
         self.comparison.applied(index, &mut self.raft, &self.machine);
     }
 
-    /// The answer to each call of a command.
+    /// Applies a command and returns the answer to each of its calls.
     fn apply_command(&mut self, index: Index, command: &Command, effects: &mut Effects) -> Vec<Answer<Reply>> {
         self.forget_originals(command);
         let revision = self.machine.service().keys.revision();
@@ -609,10 +614,10 @@ impl Replica {
         applied.answers
     }
 
-    /// Answers requests with [`Refused::Unknown`] when they have waited too long after this node lost leadership: it
-    /// may never learn whether entries of its earlier term were committed. Requests of the present term wait for as
-    /// long as it leads. If it lost leadership because it hears no majority, the wait is pointless: its clients should
-    /// ask the new leader at once.
+    /// Answers requests with [`Refused::Unknown`] if they have waited too long since this node lost leadership, because
+    /// we may never learn whether their entries committed. Requests of the current term wait as long as we lead. A
+    /// leader that steps down for lack of a majority does not wait at all, so that its clients try the new leader at
+    /// once.
     fn give_up_waiting(&mut self, is_too_long: impl Fn(u64) -> bool + Copy, effects: &mut Effects) {
         let leads_in = (self.raft.role() == RoleKind::Leader).then(|| self.raft.term());
         let given_up = self
@@ -627,8 +632,7 @@ impl Replica {
         }
     }
 
-    /// Replaces log and state with a snapshot. Whether it contains the requests that waited for earlier entries is
-    /// unknown.
+    /// Replaces the log and state with a snapshot. Requests waiting for entries that it covers get an unknown outcome.
     fn snapshot_installed(&mut self, meta: SnapshotMeta, mut machine: Machine, effects: &mut Effects) {
         let index = meta.start.index;
         assert_eq!(Index(machine.applied()), index, "a snapshot that holds another state than it says");
@@ -647,7 +651,7 @@ impl Replica {
         self.compaction.persisted = index;
     }
 
-    /// Whether committed entries wait for the next call of [`Replica::handle`], which needs no input for that.
+    /// Returns whether committed entries are ready to apply. If so, call [`Replica::handle`] again, even without input.
     #[must_use]
     pub fn has_unapplied(&self) -> bool {
         let may_apply = |entry: &Entry| entry.index <= self.raft.log().durable() || !self.is_state_behind();
@@ -656,13 +660,13 @@ impl Replica {
             && self.next_write_bytes() <= 2 * self.compaction.behind_bytes
     }
 
-    /// Whether so much waits for the state database that further entries should wait for it.
+    /// Returns whether the unwritten changes are so large that further entries should wait for the state database.
     #[must_use]
     pub fn is_state_behind(&self) -> bool {
         self.next_write_bytes() > self.compaction.behind_bytes
     }
 
-    /// Whether more committed entries wait for the state database than one further write can take.
+    /// Returns whether the committed entries waiting for the state database would fill more than one further write.
     #[must_use]
     pub fn has_apply_backlog(&self) -> bool {
         if !self.is_state_behind() {
@@ -678,14 +682,15 @@ impl Replica {
         false
     }
 
-    /// Whether a bulk action may take its next step. It stays well below the size at which backpressure would hold the requests of others.
+    /// Returns whether a bulk action may take its next step. Bulk actions stay well below the size at which
+    /// backpressure would delay other requests.
     #[must_use]
     pub fn has_room_for_bulk_step(&self) -> bool {
         const WRITE_BYTES_MAX: u64 = 6 << 20;
         self.machine.service().changed_bytes() <= WRITE_BYTES_MAX.min(self.compaction.behind_bytes as u64 / 2)
     }
 
-    /// About the size of the next write of the state database. A small entry may change large records.
+    /// Estimates the size of the next state database write. A small entry may change large records.
     pub(crate) fn next_write_bytes(&self) -> usize {
         if self.is_state_usable { self.untaken_bytes.max(self.machine.service().changed_bytes() as usize) } else { 0 }
     }
@@ -695,7 +700,7 @@ impl Replica {
         self.is_state_usable
     }
 
-    /// Until a snapshot replaces the state database, the replica works from its log and its memory alone.
+    /// Marks the state database as unusable. Until a snapshot replaces it, the replica works from its log and memory.
     pub fn set_state_unusable(&mut self) {
         self.is_state_usable = false;
     }
@@ -706,7 +711,8 @@ impl Replica {
         &self.awaited
     }
 
-    /// Takes what was read for these `places`. Returns false if the entry still lacks one of them: the state database is damaged.
+    /// Loads the values that were read for `places`. Returns false if the next entry still lacks a value, which means
+    /// that the state database is damaged.
     #[must_use]
     pub fn take_awaited(&mut self, places: &[u64], values: &[(u64, Bytes)]) -> bool {
         self.machine.load_values(values, u64::MAX);
@@ -719,22 +725,22 @@ impl Replica {
         self.awaited.is_empty()
     }
 
-    /// Keeps values that were read for a client, in the place of older ones.
+    /// Caches values that were read for a client, evicting older values.
     pub fn keep_values(&mut self, values: &[(u64, Bytes)]) {
         self.machine.load_values(values, self.warm_bytes());
     }
 
-    /// Nothing leaves memory while an entry waits for values, because it also needs some that are here.
+    /// Returns the cache size. We evict nothing while an entry waits for values, because it also needs cached ones.
     fn warm_bytes(&self) -> u64 {
         if self.awaited.is_empty() { self.compaction.warm_bytes } else { u64::MAX }
     }
 
-    /// Takes the state that was replaced. To free a large one takes longer than a step may.
+    /// Takes the replaced state for the caller to drop. Freeing a large state would make a step take too long.
     pub fn take_replaced(&mut self) -> Option<Box<Machine>> {
         self.replaced.take()
     }
 
-    /// Whether there may be something for a long poll that waits.
+    /// Returns whether there may be a job for a waiting long poll.
     #[must_use]
     pub fn can_wake(&self) -> bool {
         self.long_polls.can_wake(self.machine.service())
@@ -756,8 +762,8 @@ impl Replica {
             + self.quorum_guard.unanswered()
     }
 
-    /// Takes the changes that the state database does not have yet, and where a log that continues from them begins.
-    /// `None` if there are none, or if their entries are not in the log on disk yet.
+    /// Takes the changes that the state database lacks, together with the start of a log that continues from them.
+    /// Returns `None` if there are no changes, or if their entries are not durable in the log yet.
     pub fn take_changes(&mut self, persisted: Index) -> Option<(Changes, LogStart)> {
         let (applied, log) = (Index(self.machine.applied()), self.raft.log());
         if applied <= persisted || log.durable() < applied {
@@ -775,7 +781,7 @@ impl Replica {
         self.keep_values(&[]);
     }
 
-    /// The followers whose state differs from this leader's, and the entry as of which.
+    /// Returns the followers whose state differs from this leader's, with the index at which it differs.
     #[must_use]
     pub fn differing(&self) -> &BTreeMap<NodeId, Index> {
         self.comparison.differing()
@@ -808,13 +814,13 @@ impl Replica {
     }
 }
 
-/// The original size of the compressed payloads in a command.
+/// Returns the uncompressed size of the compressed payloads in a command.
 fn expanded_size(command: &Command) -> usize {
     let new_jobs = command.calls.iter().filter_map(|call| call.op.as_jobs()).flat_map(raftdeck_jobs::Op::new_jobs);
     new_jobs.filter(|job| job.payload.is_compressed()).map(|job| job.payload.len()).sum()
 }
 
-/// What a message says about the state machine of its sender.
+/// Returns the sender's state hash, if the message carries one.
 fn said_state(body: &Body) -> Option<StateHash> {
     match body {
         Body::Heartbeat { state, .. } | Body::HeartbeatReply { state, .. } => *state,

@@ -1,7 +1,9 @@
-//! The service behind the log: jobs, keys for coordination, users, and placement. All share the log, its time, its sessions and a snapshot.
+//! The replicated state: jobs, coordination keys, users and placement. They share one log, with its time, sessions and
+//! snapshots.
 //!
-//! An operation on jobs has the bytes in the log that it had before there were keys, and a cluster that uses no keys has the same
-//! state hash. So older data can be read, and an older release can read what a cluster without keys writes.
+//! Job operations are encoded exactly as they were before keys existed, and a cluster that uses no keys has the same
+//! state hash as before. We can therefore read older data, and an older release can read what a cluster without keys
+//! writes.
 
 use std::fmt;
 
@@ -24,7 +26,7 @@ use super::{
     log_codec::{self, KEYS},
 };
 
-/// Jobs and keys can each have one part in so many of the memory limit, whatever the other takes. So a full queue stops no lock.
+/// Jobs and keys are each guaranteed 1/`RESERVE_SHARE` of the memory limit, so that a full queue cannot block locks.
 const RESERVE_SHARE: u64 = 16;
 
 /// What the replicas of a group agree on.
@@ -37,7 +39,7 @@ pub struct State {
     pub audit: AuditLog,
 }
 
-/// An operation. Boxed, so that operations on jobs do not become larger.
+/// An operation. The other variants are boxed so that they don't make job operations larger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     Jobs(raftdeck_jobs::Op),
@@ -46,11 +48,11 @@ pub enum Op {
     Placement(Box<raftdeck_placement::Op>),
     /// Raises the format of the log. Only a leader proposes it.
     Upgrade(LogFormat),
-    /// Adds an entry to the audit log for what is no single operation, such as a bulk action.
+    /// Adds an audit log entry for something that is not a single operation, such as a bulk action.
     Record(Box<(Note, audit::Outcome)>),
 }
 
-/// The reply to an operation. What the machine itself replies is in `Jobs`.
+/// The reply to an operation. Replies from the machine itself, such as those about sessions, are in `Jobs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Jobs(raftdeck_jobs::Reply),
@@ -62,7 +64,7 @@ pub enum Reply {
 }
 
 impl Op {
-    /// The leader adds such an operation to the first one of a client.
+    /// Returns whether this is an operation that the leader attaches to a client's operation on its own initiative.
     pub fn is_added_by_leader(&self) -> bool {
         match self {
             Self::Placement(op) => matches!(
@@ -180,7 +182,7 @@ impl Operation for Op {
 }
 
 impl Reply {
-    /// The reply to a claim that has got nothing, and has changed nothing.
+    /// The reply to a claim that got no jobs and changed nothing.
     pub(super) const NO_JOBS: Reply = Reply::Jobs(raftdeck_jobs::Reply::Claimed(Vec::new()));
 }
 
@@ -191,10 +193,10 @@ impl From<SessionReply> for Reply {
 }
 
 impl Applied<Reply> {
-    /// The reply to an operation on jobs.
+    /// Unwraps the reply to an operation on jobs.
     ///
     /// # Panics
-    /// It is the reply of another service.
+    /// Panics if the reply is from another service.
     #[must_use]
     pub fn of_jobs(self) -> Applied {
         match self.reply {
@@ -239,12 +241,12 @@ impl State {
         }
     }
 
-    /// The memory of what users have added to the state, and can remove.
+    /// Returns the memory used by data that users have added and can remove.
     pub fn memory_bytes(&self) -> u64 {
         self.jobs.live_bytes() + self.keys.memory_bytes()
     }
 
-    /// Says who or what holds most of the memory.
+    /// Describes the largest consumer of memory.
     pub fn largest_holder(&self) -> Option<String> {
         let of_keys = self.keys.memory_bytes();
         if of_keys > self.jobs.live_bytes() {
@@ -253,7 +255,8 @@ impl State {
         self.jobs.largest_holder()
     }
 
-    /// How much of [`State::memory_bytes`] counts against `limit` for this operation. `None` if it adds nothing that lasts.
+    /// Returns how much of [`State::memory_bytes`] counts against `limit` for `op`, or `None` if `op` adds no lasting
+    /// data.
     pub fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
         let jobs = || self.jobs.live_bytes();
         let keys = self.keys.memory_bytes();
@@ -277,16 +280,16 @@ impl State {
         }
     }
 
-    /// Refuses a submit whose sender has lost its lock.
+    /// Returns the refusal for a submit whose sender has lost its lock.
     pub fn fenced(&self, op: &raftdeck_jobs::Op, at: At) -> Option<SubmitRefusal> {
         let (lock, token) = self.fence(op, at)?;
         (!self.keys.holds_lock(&lock, token)).then(|| SubmitRefusal::Fenced { lock: lock.as_str().into(), token })
     }
 
-    /// The lock that the sender of a submit must hold, and its token.
+    /// Returns the lock that the sender of a submit must hold, and its token.
     fn fence(&self, op: &raftdeck_jobs::Op, at: At) -> Option<(String, i64)> {
         let raftdeck_jobs::Op::Submit(submit) = op else { return None };
-        // The leader has found the lock in group 1.
+        // The leader has already checked the lock in group 1.
         if submit.read.as_ref().is_some_and(|read| read.lock.is_some()) {
             return None;
         }
@@ -314,7 +317,7 @@ impl Service for State {
     }
 
     fn next_due_ms(&self) -> Option<u64> {
-        // Under a hold, time only completes a large operation on keys that a client has begun.
+        // While the cluster is on hold, we only tick to finish a large key operation that a client has started.
         if self.placement.is_held() {
             return self.keys.in_flight().is_some().then_some(0);
         }

@@ -1,4 +1,4 @@
-//! The one check that decides whether a request enters the log. Every protocol passes it, and so does a prediction.
+//! Decides whether a request enters the log. Requests from every protocol go through this check, as do predictions.
 
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
 use raftdeck_state_machine::{At, Feature, LogFormat, Operation as _, SESSION_TTL_MS, SessionCall};
@@ -10,25 +10,25 @@ use crate::group::{Applied, Call, Effects, Full, Guard, MemoryUse, Op, Refused, 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Admitted {
     ToLog,
-    /// It is a claim that would get no job, and needs no entry.
+    /// The call is a claim that would get no job, so it needs no entry.
     GetsNothing,
 }
 
-/// What would become of a call in a group. A call for several groups goes to them in this order.
+/// What would happen to a call in a group. A call that spans several groups visits them in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Prediction {
-    /// Its session has run it there, or is running it.
+    /// The call has already run in this group under its session, or is running.
     Done,
     Refused,
     Ready,
-    /// It is a claim, and would get no job.
+    /// The call is a claim that would get no job.
     Idle,
 }
 
-/// The format that all nodes must have confirmed before a call of `format` enters the log.
+/// Returns the format that all nodes must have confirmed before a call of `format` enters the log.
 ///
-/// A node that is down may be older, and could then not catch up. Some calls of the formats up to 5 were released without
-/// waiting for such a node, and must go on working while it is down.
+/// A node that is down may run an older release, and would then be unable to catch up. However, some calls of formats
+/// up to 5 were released without this check, and must keep working while a node is down.
 fn format_to_confirm(call: &Call, format: LogFormat) -> Option<LogFormat> {
     if call.audit.is_some() {
         return Some(format);
@@ -76,7 +76,7 @@ impl Replica {
         }
     }
 
-    /// Says what would become of a call if it were requested now. `unix_ms` is the wall clock.
+    /// Predicts what would happen to a call if it were requested now. `unix_ms` is the wall clock.
     #[must_use]
     pub fn predict(&self, mut call: Call, unix_ms: u64) -> Prediction {
         let machine = &self.machine;
@@ -100,7 +100,8 @@ impl Replica {
         }
     }
 
-    /// Whether the session of a call has been idle for this long. It ends only with the next entry, and an idle group writes none.
+    /// Returns whether the call's session has been idle for `duration_ms`. We add the time since the last entry,
+    /// because sessions only expire through entries, and an idle group writes none.
     pub(super) fn is_idle_for(&self, call: SessionCall, duration_ms: u64, unix_ms: u64) -> bool {
         let unlogged_ms = unix_ms.saturating_sub(self.machine.now_ms());
         self.machine.idle_ms(call.session).is_some_and(|idle_ms| idle_ms + unlogged_ms >= duration_ms)
@@ -114,24 +115,25 @@ impl Replica {
         state.jobs.conflict(submit, at).or_else(|| state.fenced(op, at)).is_some()
     }
 
-    /// Checks a call, and brings it into a form that all members read. `proposals` are about to enter the log before it.
+    /// Checks a call and converts it to a form that all members can read. `proposals` will enter the log ahead of it.
     fn admit(&self, call: &mut Call, proposals: &[Proposal]) -> Result<Admitted, Refused> {
         if self.raft.role() != RoleKind::Leader {
             return Err(Refused::NotLeader { leader: self.raft.leader() });
         }
-        // Such a leader may have been replaced. If it answered "no jobs", a worker would never look for the new one.
+        // We may have been replaced as leader. If we answered "no jobs", a worker would never look for the new leader.
         if !self.raft.in_touch() {
             return Err(Refused::NoMajority);
         }
         self.check_leases(call)?;
         self.fit_to_members(call)?;
-        // Applying a call again returns its first answer, and needs neither room nor a handler.
+        // A retried call just gets its original answer, so it needs neither room nor a handler.
         if call.session.is_some_and(|session| !self.machine.is_new_call(session)) {
             return Ok(Admitted::ToLog);
         }
         self.check_handlers(&call.op)?;
         self.check_room(call, proposals)?;
 
+        // Keep a claim out of the log if it would get no job, unless an earlier attempt may still be in flight.
         let Some(claim) = call.op.as_claim() else { return Ok(Admitted::ToLog) };
         let in_flight = self.long_polls.in_flight().chain(proposals.iter().flat_map(|proposal| &proposal.polls));
         let claims = in_flight.clone().filter_map(|poll| poll.op.as_claim());
@@ -141,8 +143,9 @@ impl Replica {
         Ok(if gets_nothing { Admitted::GetsNothing } else { Admitted::ToLog })
     }
 
-    /// A token follows from the log index of its claim. Once that entry is applied, the lease is either live, with a known owner, or over for
-    /// good. Before that its owner is unknown, and a user could have guessed the token.
+    /// Checks that the user owns the leases in a call. A token is derived from its claim's log index, so a user could
+    /// guess it. We refuse a token until that entry is applied. After that, the lease either has a known owner or has
+    /// ended for good.
     fn check_leases(&self, call: &Call) -> Result<(), Refused> {
         let (Some(op), Some(user)) = (call.op.as_jobs(), &call.user) else { return Ok(()) };
         let machine = &self.machine;
@@ -157,7 +160,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Leaves out what an older member cannot read, or refuses the call if it would then do something else.
+    /// Removes from the call what an older member cannot read. Refuses the call if that would change its meaning.
     fn fit_to_members(&self, call: &mut Call) -> Result<(), Refused> {
         if let Op::Jobs(op) = &mut call.op {
             op.downgrade(|feature| self.support(feature).is_all());
@@ -187,7 +190,7 @@ impl Replica {
         }
     }
 
-    /// What Celery's results may take.
+    /// Returns the quota for Celery results.
     #[must_use]
     pub fn celery_limit(&self) -> raftdeck_keys::CeleryUse {
         let (memory_bytes, _) = self.memory_limits.smallest(&self.raft);
@@ -211,7 +214,7 @@ impl Replica {
         full.map_or(Ok(()), |full| Err(Refused::Full(full)))
     }
 
-    /// The memory in use, if there is none for this operation. `proposed` bytes are about to enter the log.
+    /// Returns the memory use if there is no memory left for `op`. `proposed` returns the bytes about to enter the log.
     #[must_use]
     pub fn lacks_memory(&self, op: &Op, proposed: impl FnOnce() -> u64) -> Option<MemoryUse> {
         let (limit, node) = self.memory_limits.smallest(&self.raft);
@@ -227,7 +230,7 @@ impl Replica {
         })
     }
 
-    /// A voter that is low on disk space, if this leader refuses new work because no majority has room.
+    /// Returns a voter that is low on disk space, if this leader refuses new work because no majority has room.
     #[must_use]
     pub fn lacks_disk_space(&self) -> Option<NodeId> {
         match self.disk_spaces.refusal(&self.raft, 100)? {
@@ -236,14 +239,14 @@ impl Replica {
         }
     }
 
-    /// Whether this long poll may already be in the log and not applied yet. It may then still get something, and must
-    /// not be answered with nothing. A leader knows all long polls of its own term; of earlier terms it knows only that
-    /// they are applied once an entry of its own is.
+    /// Returns whether this long poll may already be in the log, unapplied. If so, it may still get jobs, and we must
+    /// not answer "no jobs". A leader knows every long poll of its own term. Those of earlier terms are only known to
+    /// be applied once an entry of the current term is.
     fn may_be_in_flight<'a>(&self, call: SessionCall, mut in_flight: impl Iterator<Item = &'a Call>) -> bool {
         !self.has_applied_own_term() || in_flight.any(|poll| poll.session == Some(call))
     }
 
-    /// A leader then has applied all that earlier leaders have committed.
+    /// Returns whether an entry of the current term is applied, and with it everything that earlier leaders committed.
     pub(crate) fn has_applied_own_term(&self) -> bool {
         self.raft.log().term_at(Index(self.machine.applied())) == Some(self.raft.term())
     }

@@ -1,5 +1,5 @@
-//! A follower decodes each entry when it arrives, to refuse one that it could not apply. It keeps the result for applying the entry,
-//! so the check costs no copy of its own.
+//! A follower decodes each entry on arrival, so that it can refuse an entry that it could not apply. This module caches
+//! the decoded command until the entry is applied, so that the check costs nothing extra.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use raftdeck_raft::{Entry, EntryKind, Index};
 
 use crate::group::{Call, Command};
 
-/// Further commands are decoded again, as happens while a follower catches up.
+/// Maximum size of the cache. Commands that don't fit, as when a follower catches up, are decoded twice.
 const KEPT_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ impl CheckedCommands {
         true
     }
 
-    /// Returns the command of a committed entry, and forgets all up to it.
+    /// Returns the command of a committed entry, and evicts the cached commands up to its index.
     pub(super) fn take(&mut self, entry: &Entry) -> Option<Command> {
         let EntryKind::Command(encoded) = &entry.kind else { return None };
         while let Some(first) = self.kept.first_entry().filter(|first| *first.key() <= entry.index) {

@@ -1,4 +1,4 @@
-//! How requests become log entries: which of them share one, and what the leader adds.
+//! Packs requests into log entries, and adds the leader's own operations.
 
 use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
 use raftdeck_state_machine::{Feature, LogFormat, Operation as _, Service};
@@ -14,9 +14,9 @@ use crate::group::{
     input::Ticket,
 };
 
-/// Most calls that share an entry, and the bytes after which it takes no more. An entry is sent and stored whole.
+/// Maximum number of calls per entry. Entries are limited because each is sent and stored whole.
 pub(crate) const COMMAND_CALLS_MAX: usize = 256;
-/// See [`COMMAND_CALLS_MAX`].
+/// An entry takes no more calls once it has reached this size.
 pub(crate) const COMMAND_FULL_BYTES: usize = 64 << 10;
 
 /// An entry that is about to be proposed.
@@ -56,7 +56,7 @@ impl Proposal {
     }
 }
 
-/// Adds an operation of the leader to the first proposal that may contain it. Without one, the next round tries again.
+/// Adds one of the leader's own operations to the first proposal that can take it. If none can, the next round retries.
 fn add_unasked(proposals: &mut [Proposal], op: Op) {
     if let Some(proposal) = proposals.iter_mut().find(|proposal| proposal.command.takes(&op)) {
         proposal.add(Call::of(op), None);
@@ -64,7 +64,8 @@ fn add_unasked(proposals: &mut [Proposal], op: Op) {
 }
 
 impl Replica {
-    /// Whether to propose a tick: it would change something, or a comparison needs more entries, and none is in flight.
+    /// Returns whether to propose a tick entry: none is in flight, and a tick would change the state or a state
+    /// comparison needs more entries.
     pub(super) fn time_matters(&mut self, now_ms: u64, proposals: &[Proposal]) -> bool {
         self.raft.role() == RoleKind::Leader
             && self.tick_in_flight.is_none()
@@ -72,7 +73,7 @@ impl Replica {
             && self.tick_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms))
     }
 
-    /// The log time from which the log needs a tick entry.
+    /// Returns the log time at which the next tick entry is due.
     pub(super) fn tick_due_ms(&self) -> Option<u64> {
         if self.comparison.is_behind(Index(self.machine.applied())) || self.machine.awaits_epoch() {
             return Some(0);
@@ -85,7 +86,7 @@ impl Replica {
         self.log_time.now(self.raft.membership(), now_ms).max(self.machine.now_ms())
     }
 
-    /// Adds a call to the last proposal, or to a new one if the last is full or must not contain it.
+    /// Adds a call to the last proposal, or to a new proposal if the last one is full or cannot take this call.
     pub(super) fn join(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64, ticket: Option<Ticket>, call: Call) {
         if proposals.last().is_none_or(|last| !last.takes(&call.op)) {
             proposals.push(Proposal::new(self.stamp_ms(now_ms)));
@@ -96,7 +97,7 @@ impl Replica {
         proposals.last_mut().expect("there is one now").add(call, ticket);
     }
 
-    /// Proposes the entry for the audit log of a membership change that this round has appended.
+    /// Proposes the audit log entry for a membership change that was appended in this round.
     pub(super) fn record_change(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         if let Some(note) = self.changes.take_note() {
             let record = Op::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
@@ -104,7 +105,8 @@ impl Replica {
         }
     }
 
-    /// Whether operations can carry their entries for the audit log. Only a leader knows that before the log has the format.
+    /// Returns whether operations can carry audit log entries. Until the log reaches that format, only a leader can
+    /// tell.
     #[must_use]
     pub fn replicates_audit(&self) -> bool {
         self.machine.format().has(Feature::Audit)
@@ -115,7 +117,7 @@ impl Replica {
         self.formats.nodes = nodes.collect();
     }
 
-    /// Records the origin of the log with the first operation of a client, as soon as all members can read that.
+    /// Records the log's origin along with the first client operation, once all members can read it.
     fn add_origin(&self, proposals: &mut [Proposal]) {
         let origin = self.raft.origin();
         if origin.is_recorded() || !self.support(Feature::Origin).is_all() {
@@ -128,12 +130,12 @@ impl Replica {
         );
     }
 
-    /// Lets the next entry carry these operations, which follow from the cluster files.
+    /// Sets the operations, derived from the cluster files, that the next entry should carry.
     pub(crate) fn set_agreement(&mut self, ops: Vec<raftdeck_placement::Op>) {
         self.agreement = ops.into_iter().map(Op::from).collect();
     }
 
-    /// Raises the format of the log, as soon as all nodes have said that they read it.
+    /// Returns the operation that raises the log format, once all nodes have confirmed that they can read it.
     fn upgrade(&self) -> Option<Op> {
         let is_due = self.machine.format() < LogFormat::NEWEST && self.support_of_format(LogFormat::NEWEST).is_all();
         is_due.then_some(Op::Upgrade(LogFormat::NEWEST))
@@ -147,7 +149,8 @@ impl Replica {
         }
     }
 
-    /// Begins an entry for the new format or settings, if no client brings one. A log that was never used waits for its first client.
+    /// Starts an entry for a new format or new settings if no client request provides one. A log that has never been
+    /// used waits for its first client instead.
     pub(super) fn propose_if_idle(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         let is_idle = proposals.is_empty() && self.raft.log().last().0 == Index(self.machine.applied());
         if self.raft.role() != RoleKind::Leader || !is_idle || (self.agreement.is_empty() && self.upgrade().is_none()) {
@@ -162,7 +165,7 @@ impl Replica {
         }
     }
 
-    /// Begins the first proposals of a term with the time for which there was no leader.
+    /// Puts the length of the leaderless period before the first proposals of a term, to extend key leases.
     fn add_outage(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         if self.raft.role() != RoleKind::Leader {
             return;
@@ -187,7 +190,7 @@ impl Replica {
         self.add_origin(&mut proposals);
         self.add_format_and_settings(&mut proposals);
         if self.support(Feature::SteadyTime).is_all() {
-            // If the log has no such command yet, this is the first.
+            // If no command in the log has an elapsed time yet, pass no term, so that this one gets it.
             let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
             self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
         }

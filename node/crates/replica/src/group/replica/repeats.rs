@@ -1,7 +1,8 @@
-//! A call that its client sends again shares the outcome of its original, instead of entering the log a second time. Clients repeat
-//! calls when the cluster is slow, which is when it can least afford the copies.
+//! Lets a retried call share the outcome of the original call, instead of entering the log again. Clients retry when
+//! the cluster is slow, which is when it can least afford duplicates.
 //!
-//! This only saves work. A repeat that is not recognized here, as after a change of leader, enters the log, and its session answers it.
+//! This is only an optimisation. A retry that we don't recognise, for example after a leader change, enters the log and
+//! is answered from its session.
 
 use raftdeck_raft::{EntryKind, Index, RoleKind};
 use raftdeck_state_machine::{Answer, Operation as _, SESSION_TTL_MS, SessionCall};
@@ -9,7 +10,7 @@ use raftdeck_state_machine::{Answer, Operation as _, SESSION_TTL_MS, SessionCall
 use super::{Replica, proposals::Proposal};
 use crate::group::{Applied, Call, Command, Effects, Ticket};
 
-/// Where a call is that this leader has admitted and not applied yet.
+/// The location of a call that this leader has admitted but not yet applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Original {
     Proposed,
@@ -19,9 +20,9 @@ pub(super) enum Original {
 /// The requests that wait for the calls of one entry.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tickets {
-    /// One for each call, in their order.
+    /// One ticket per call, in the order of the calls.
     pub(super) first: Vec<Option<Ticket>>,
-    /// Each has the place of its original.
+    /// The tickets of retries, each with the position of the original call.
     pub(super) repeats: Vec<(usize, Ticket)>,
 }
 
@@ -31,7 +32,7 @@ impl Tickets {
     }
 }
 
-/// The number of a call whose answer stays the same. That of a claim does not: its leases may have ended.
+/// Returns the session call if a retry would get the same answer. A claim would not, because its leases may have ended.
 pub(super) fn repeatable(call: &Call) -> Option<SessionCall> {
     if call.op.as_jobs().is_some() && call.op.as_claim().is_none() { call.session } else { None }
 }
@@ -43,7 +44,7 @@ fn place_of_original(command: &Command, repeat: &Call) -> Option<usize> {
 }
 
 impl Replica {
-    /// Answers a repeated call, or lets it wait for its original. Returns false if it has none.
+    /// Answers a retried call, or makes it wait for the original. Returns false if the call must be admitted normally.
     pub(super) fn follow_original(
         &mut self,
         ticket: Ticket,
@@ -57,7 +58,8 @@ impl Replica {
         }
         let Some(session) = repeatable(call) else { return false };
         if let Some(Answer { index, reply }) = self.machine.kept_answer(session, &call.op) {
-            // Only an entry renews a session, or ends it.
+            // Only an entry can renew or end a session, so the retry goes through the log if the session is getting
+            // old.
             let stamp_ms = self.stamp_ms(now_ms);
             if self.is_idle_for(session, SESSION_TTL_MS / 2, stamp_ms) {
                 return false;

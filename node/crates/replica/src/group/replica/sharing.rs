@@ -1,5 +1,5 @@
-//! Shares the available jobs among equal claims that arrive in one round. Otherwise the first would take several, and these would
-//! wait in its worker while the others have none.
+//! Divides the available jobs among identical claims that arrive in the same round. Otherwise the first claim would
+//! take several jobs, which would queue up in one worker while the other workers sit idle.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use raftdeck_jobs::{Claim, Name};
 use super::{Replica, proposals::Proposal};
 use crate::group::{Call, Ticket};
 
-/// What equal claims have in common.
+/// The fields by which claims count as identical.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Wish {
     queues: Vec<Name>,
@@ -27,7 +27,7 @@ struct Arrival {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Arrivals(BTreeMap<Wish, Vec<Arrival>>);
 
-/// Whether a call is a claim that may ask for fewer jobs than its worker did. That of a session must enter the log as it was sent.
+/// Returns whether a call is a claim whose `max_jobs` we may lower. A claim in a session must enter the log unchanged.
 pub(super) fn can_share(call: &Call) -> bool {
     call.session.is_none() && call.op.as_claim().is_some_and(|claim| claim.max_jobs > 1)
 }
@@ -45,10 +45,11 @@ impl Arrivals {
 }
 
 impl Replica {
-    /// Proposes each arrival with its share. One for which no job is left waits.
+    /// Proposes each new claim with its share of the jobs. A claim for which no job is left becomes a waiting long
+    /// poll.
     pub(super) fn share_jobs(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         for (wish, arrivals) in std::mem::take(&mut self.arrivals.0) {
-            // This counts all queues, so a share may be larger than is fair, but leaves no job behind.
+            // This counts jobs in all queues. A share may be larger than is fair, but no job is left unclaimed.
             let mut left = self.machine.service().jobs.claimable_count();
             for (claims, Arrival { ticket, call, until_tick }) in (1..=arrivals.len() as u64).rev().zip(arrivals) {
                 let share = left.div_ceil(claims).min(wish.max_jobs.into());
