@@ -1,9 +1,9 @@
-//! The checksum of a row and the hash that chains an entry to its predecessor.
+//! Row checksums, and the hash chain that links each log entry to its predecessor.
 //!
-//! The checksum (CRC-32) shows whether a single row is corrupt. The chain (BLAKE3, 16 bytes of it) covers the entry
-//! *and* everything before it: two logs with the same chain at an index are the same up to there, and an entry that is
-//! valid but old, or in the wrong place, does not match. In a log that begins after a snapshot, the chain begins with
-//! the index and term of the snapshot.
+//! The checksum (CRC-32) detects a single corrupt row. The chain (the first 16 bytes of a BLAKE3 hash) covers the entry
+//! *and* everything before it. Two logs with the same chain at an index are identical up to that index, and a valid
+//! entry that is stale or misplaced does not match. In a log that starts after a snapshot, the chain is seeded with the
+//! snapshot's index and term.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use raftdeck_raft::{Entry, EntryKind, Index, Membership, Term};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Chain(pub(super) [u8; 16]);
 
-/// An entry in its stored form, which checksum and chain cover.
+/// An entry in its stored form. The checksum and the chain are computed over this form.
 #[derive(Clone, Debug)]
 pub(crate) struct Raw<'a> {
     pub(super) index: Index,
@@ -46,7 +46,7 @@ impl Raw<'_> {
         Some(Entry { index: self.index, term: self.term, kind })
     }
 
-    /// The checksum. It covers the index too, so a row in the wrong place does not match.
+    /// Computes the checksum. It includes the index, so a misplaced row does not match.
     pub(super) fn checksum(&self, group: u64) -> u32 {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&group.to_le_bytes());
@@ -69,7 +69,7 @@ pub(super) fn membership_from(bytes: &[u8]) -> Option<Membership> {
 }
 
 impl Chain {
-    /// The chain with one entry more.
+    /// Extends the chain by one entry.
     pub(super) fn then(self, raw: &Raw<'_>) -> Chain {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&self.0);
@@ -80,7 +80,7 @@ impl Chain {
         Chain::short(&hasher)
     }
 
-    /// The chain of a log that begins after a snapshot.
+    /// Returns the initial chain of a log that starts after a snapshot.
     pub(super) fn begun(index: Index, term: Term) -> Chain {
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"raftdeck log start");

@@ -1,8 +1,8 @@
-//! The file operations that storage needs ([`Files`]), and the real data directory.
+//! The file operations that storage needs ([`Files`]), and their implementation for a real data directory.
 //!
-//! Beside the data directory is the *id file* `DATA.id` with the storage id of the directory. If the directory is
-//! emptied or replaced, the id file shows that it is not new. If the parent directory cannot be written, there is no such
-//! file, and an emptied directory counts as a new disk.
+//! The *id file* `DATA.id` sits next to the data directory and holds its storage id. If the directory is emptied or
+//! replaced, the id file shows that the node is not new. If the parent directory is not writable, there is no id file,
+//! and an emptied directory counts as a new disk.
 
 use std::{
     collections::BTreeMap,
@@ -27,21 +27,21 @@ use super::{
 
 /// The files of one node, by name. The simulator implements them in memory.
 pub trait Files: Send + Sync + fmt::Debug {
-    /// Opens a database that does not change, for reading. Its locks and its write-ahead log are ignored.
+    /// Opens an unchanging database for reading, ignoring its locks and its write-ahead log.
     ///
     /// # Errors
     /// The file cannot be opened.
     fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError>;
 
-    /// Opens a database, or makes it. It has no shared-memory file, and from its first use no other process can open it, not even
-    /// the `sqlite3` shell.
+    /// Opens or creates a database. It has no shared-memory file. After its first use, no other process can open it,
+    /// not even the `sqlite3` shell.
     ///
     /// # Errors
-    /// The file cannot be opened. Whether it is a database is found out later.
+    /// The file cannot be opened. An invalid database is only detected later.
     fn connect(&self, name: &str) -> Result<Connection, StorageError>;
 
-    /// Copies the write-ahead log of an open state database into its file, while another thread goes on using the database.
-    /// Whatever this leaves, the next checkpoint copies.
+    /// Checkpoints an open state database while another thread keeps using it. Anything left in the write-ahead log is
+    /// copied by the next checkpoint.
     ///
     /// # Errors
     /// The disk failed.
@@ -65,10 +65,10 @@ pub trait Files: Send + Sync + fmt::Debug {
     /// The file cannot be read.
     fn read_at(&self, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>>;
 
-    /// Waits a moment before a failed read is tried again. A simulated disk need not.
+    /// Waits briefly before a failed read is retried. A simulated disk does not need to wait.
     fn pause(&self) {}
 
-    /// Writes at an offset, and makes the file if it does not exist. Not durable until [`Files::sync`].
+    /// Writes at an offset, creating the file if necessary. Not durable until [`Files::sync`].
     ///
     /// # Errors
     /// The file cannot be written.
@@ -80,7 +80,7 @@ pub trait Files: Send + Sync + fmt::Debug {
     /// The file cannot be synced. Its content on disk is then unknown.
     fn sync(&self, name: &str) -> io::Result<()>;
 
-    /// Renames a file, and replaces the one that had the new name. Durable when it returns.
+    /// Renames a file, replacing any file with the new name. Durable when it returns.
     ///
     /// # Errors
     /// The file cannot be renamed, or the directory cannot be synced.
@@ -117,12 +117,12 @@ pub trait Files: Send + Sync + fmt::Debug {
     fn set_last_generation(&self, record: &[u8]) -> io::Result<()>;
 }
 
-/// Device and inode number: they identify a file, whatever its name.
+/// A device and inode number, which identify a file regardless of its name.
 type Inode = (u64, u64);
 
 const ROOT_USER: u32 = 0;
 
-/// Explains why the permissions of a directory cannot be set: only its owner may do that.
+/// Adds a hint to a permission error: only the owner of a directory may set its permissions.
 fn name_owner(path: &Path, error: io::Error) -> io::Error {
     match fs::metadata(path) {
         Ok(metadata) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -140,12 +140,12 @@ fn is_state(name: &str) -> bool {
 }
 
 fn open_database(path: &Path) -> rusqlite::Result<Connection> {
-    // This VFS locks the file for the whole process, whose connections then share the index of the write-ahead log in memory.
+    // This VFS locks the file for the whole process. Our connections then share the WAL index in memory.
     let conn = Connection::open_with_flags_and_vfs(path, OpenFlags::default(), "unix-excl")?;
-    // On macOS, a plain fsync leaves the data in the cache of the drive. Rust's `sync_all` and `sync_data` flush that cache;
-    // SQLite does so only with these. They change nothing on Linux.
+    // On macOS, a plain fsync leaves the data in the drive's cache. Rust's `sync_all` and `sync_data` flush that cache,
+    // but SQLite needs these pragmas to do so. They have no effect on Linux.
     conn.execute_batch("pragma fullfsync = on; pragma checkpoint_fullfsync = on")?;
-    // Journals of statements and sorts would otherwise be files outside of the data directory.
+    // Otherwise SQLite would write statement journals and sort files outside the data directory.
     conn.execute_batch("pragma temp_store = memory")?;
     Ok(conn)
 }
@@ -158,13 +158,13 @@ pub struct Directory {
     id_file: PathBuf,
     /// The log, the mark and the state databases that this process has open.
     known: Arc<Mutex<Option<BTreeMap<String, Inode>>>>,
-    /// The state databases that were read as files. They stay open, because closing any descriptor of a file releases the locks
-    /// that SQLite has on it.
+    /// The state databases that we have read as plain files. We keep them open, because closing any descriptor of a
+    /// file releases SQLite's locks on it.
     databases: Arc<Mutex<BTreeMap<String, Arc<fs::File>>>>,
 }
 
 impl Directory {
-    /// Makes the directory if it does not exist. Only its owner can read it, because payloads may be secret.
+    /// Opens or creates the directory. Only its owner may read it, because payloads may be secret.
     ///
     /// # Errors
     /// The directory cannot be made.
@@ -178,8 +178,8 @@ impl Directory {
         Ok(Directory { id_file: path.with_file_name(name), path, known: Arc::default(), databases: Arc::default() })
     }
 
-    /// Gives the files that root has written to the user of the node, who owns the directory or else its parent. Does nothing if
-    /// root owns both, or if this process may not change owners.
+    /// Hands files that root has written to the node's user: the owner of the directory, or else of its parent. Does
+    /// nothing if root owns both, or if this process may not change owners.
     ///
     /// # Errors
     /// The directory cannot be read, or the disk fails.
@@ -189,7 +189,7 @@ impl Directory {
         let mut paths = fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
         paths.extend([self.id_file.clone(), self.generation_file(), self.path.clone()]);
         for path in paths {
-            // A link could lead to a file that is not the node's.
+            // Skip hard links, which could point to a file that is not the node's.
             let is_meant = fs::symlink_metadata(&path)
                 .is_ok_and(|file| file.uid() == ROOT_USER && (file.is_dir() || file.nlink() == 1));
             if is_meant
@@ -202,11 +202,11 @@ impl Directory {
         Ok(())
     }
 
-    /// Removes the files of a node that was never started, as far as that is possible.
+    /// Removes the files of a node that was never started, ignoring errors.
     pub fn clear(&self) {
         self.remove_data();
         let _ = self.remove(super::RESTORING);
-        let _ = fs::remove_dir(&self.path); // Not if it has other files.
+        let _ = fs::remove_dir(&self.path); // Fails if the directory contains other files.
     }
 
     pub(super) fn remove_data(&self) {
@@ -238,8 +238,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Checks that the open files were not removed or replaced: what is written to a removed file is lost when the
-    /// process ends.
+    /// Checks that the open files have not been removed or replaced. Writes to a removed file are lost when the process
+    /// ends.
     ///
     /// # Errors
     /// A file was removed or replaced.
@@ -258,7 +258,7 @@ impl Directory {
         Ok(())
     }
 
-    /// SQLite deletes a write-ahead log too, but closes it first.
+    /// Returns whether someone deleted the write-ahead log while we have it open. SQLite closes it before deleting it.
     fn has_lost_wal(&self, database: &str) -> bool {
         let name = format!("{database}-wal");
         let wal = self.path.join(&name);
@@ -274,7 +274,8 @@ impl Directory {
         self.id_file.with_extension(GENERATION)
     }
 
-    /// Whether an error means that no file can be beside the directory, as with a volume in a read-only root.
+    /// Returns whether `error` means that we cannot create files next to the directory, as with a volume in a read-only
+    /// root.
     fn stands_alone(&self, error: &io::Error) -> bool {
         matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied)
             && !self.id_file.exists()
@@ -296,7 +297,7 @@ impl Directory {
         Ok(file)
     }
 
-    /// Closes a database that was removed or replaced. Its space returns to the file system only then.
+    /// Closes a database that was removed or replaced, so that the file system can free its space.
     fn close(&self, name: &str) {
         self.databases.lock().expect("no holder panics").remove(name);
     }
@@ -333,7 +334,7 @@ impl Files for Directory {
             .and_then(|conn| conn.execute_batch("select 1 from sqlite_schema limit 0").map(|()| conn));
         match conn {
             Ok(conn) => checkpoint_beside_writes(&conn, || file.sync_data()),
-            // No descriptor is free, or the schema is corrupt. Neither stops the connection that is open.
+            // We are out of descriptors, or the schema is corrupt. Neither affects the connection that is already open.
             Err(_) => Ok(()),
         }
     }
@@ -381,7 +382,7 @@ impl Files for Directory {
         fs::rename(self.path.join(from), self.path.join(to))?;
         self.close(from);
         self.close(to);
-        // The node has given up its data, and must end for that reason, so that it starts over.
+        // The node has discarded its data. Disable `check`, so that the node exits for that reason and starts over.
         if from == MARK {
             *known = None;
         }
@@ -439,7 +440,7 @@ impl Files for Directory {
     }
 
     fn set_last_generation(&self, record: &[u8]) -> io::Result<()> {
-        // In place, so that a process that is killed now leaves no empty file.
+        // Overwrite in place, so that being killed here cannot leave an empty file.
         let mut file =
             match fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.generation_file()) {
                 Err(error) if self.stands_alone(&error) => return Ok(()),
@@ -466,7 +467,7 @@ mod tests {
         assert_eq!(flags(), [Ok(true), Ok(true)]);
     }
 
-    /// The caller must find the damage itself, to know which file has it.
+    /// The caller must discover the damage itself, so that it knows which file is damaged.
     #[test]
     fn connecting_does_not_read_the_file() {
         let directory = tempfile::tempdir().unwrap();

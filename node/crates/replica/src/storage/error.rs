@@ -1,4 +1,4 @@
-//! How storage fails, and which errors mean that a file is damaged.
+//! Storage errors, and which of them mean that a file is damaged.
 
 use std::io;
 
@@ -23,14 +23,14 @@ pub enum StorageError {
     /// One record of the state database cannot be read. A peer may have a good copy.
     #[error("damaged: {1}")]
     CorruptRecord(Record, String),
-    /// A file is not the one that belongs here, such as a restored copy or the log of another directory.
+    /// A file does not belong here. For example, it is a restored copy or another directory's log.
     #[error("files in the data directory were replaced: {0}")]
     Replaced(String),
     #[error("this data directory belongs to {found}, not to {wanted}")]
     OtherNode { found: Identity, wanted: Identity },
     #[error("this data directory has {found} groups, expected {wanted}; the number of groups of a cluster is fixed")]
     Groups { found: usize, wanted: usize },
-    /// What is left needs a recovery or a restore, which issue new ids.
+    /// The remaining data is only safe to use through a recovery or a restore, which issue new ids.
     #[error("{0}; `--merge --to FILE` saves what is left, for a restore")]
     NeedsNewEpoch(String),
     /// A newer release wrote the file.
@@ -38,7 +38,7 @@ pub enum StorageError {
         "{file} has format {found}, this program reads formats up to {newest}; a newer release has used it: run that release"
     )]
     Format { file: &'static str, found: i64, newest: i64 },
-    /// The log and the state are not those of the other nodes. The next start begins without them.
+    /// The log and the state differ from those of the other nodes. The next start discards them.
     #[error(
         "the state as of entry {0} differs from that of a majority; it is set aside, and this node resyncs at its next start"
     )]
@@ -62,7 +62,7 @@ impl StorageError {
         move |source| StorageError::Io { file, source }
     }
 
-    /// Names the record that was being read, if this error is damage.
+    /// If this error is corruption, attributes it to the record that was being read.
     pub(super) fn in_record(self, record: Record) -> StorageError {
         match self {
             StorageError::Corrupt(why) => StorageError::CorruptRecord(record, why),
@@ -73,7 +73,7 @@ impl StorageError {
         }
     }
 
-    /// Names a damaged state database as the data directory does. The code that reads it does not know its group.
+    /// Adds the group's prefix to the name of a damaged state database. The code that reads it does not know its group.
     #[must_use]
     pub fn in_group(self, group: GroupId) -> StorageError {
         match self {
@@ -88,12 +88,12 @@ impl StorageError {
         }
     }
 
-    /// The error of SQLite on a full disk, for an injected fault.
+    /// Returns SQLite's error for a full disk, for fault injection.
     pub fn as_if_full(fault: u64) -> StorageError {
         StorageError::by_fault(rusqlite::ffi::SQLITE_FULL, format!("database or disk is full (by fault {fault})"))
     }
 
-    /// The error of SQLite after a failed fsync, for an injected fault.
+    /// Returns SQLite's error for a failed fsync, for fault injection.
     pub fn as_if_unsynced(fault: u64) -> StorageError {
         StorageError::by_fault(rusqlite::ffi::SQLITE_IOERR_FSYNC, format!("fsync failed (by fault {fault})"))
     }
@@ -103,8 +103,7 @@ impl StorageError {
         StorageError::Sqlite { file: LOG, source }
     }
 
-    /// Whether the content of a file is damaged. Other errors are failures of the disk, or concern the files of another
-    /// node.
+    /// Returns whether a file's content is damaged. Other errors are disk failures, or concern another node's files.
     #[must_use]
     pub fn is_corruption(&self) -> bool {
         match self {
@@ -126,7 +125,7 @@ impl StorageError {
 fn says_corruption(error: &rusqlite::Error) -> bool {
     use rusqlite::{ErrorCode as Code, ffi};
     let rusqlite::Error::SqliteFailure(failure, _) = error else {
-        return true; // A value of another type than was written.
+        return true; // A value has a different type from the one we wrote.
     };
     match failure.code {
         Code::DatabaseBusy | Code::DatabaseLocked => false,
@@ -142,7 +141,7 @@ fn says_corruption(error: &rusqlite::Error) -> bool {
         | Code::AuthorizationForStatementDenied
         | Code::ApiMisuse
         | Code::FileLockingProtocolFailed => false,
-        // `Files::connect` has checked that the file may be written, so a corrupt header makes it read-only.
+        // `Files::connect` has checked that the file is writable, so `ReadOnly` must come from a corrupt header.
         Code::ReadOnly
         | Code::InternalMalfunction
         | Code::DatabaseCorrupt
@@ -158,7 +157,7 @@ fn says_corruption(error: &rusqlite::Error) -> bool {
     }
 }
 
-/// The end of a storage thread is as fatal as any error of the disk.
+/// The loss of a storage thread is as fatal as any disk error.
 impl From<tokio_rusqlite::Error<StorageError>> for StorageError {
     fn from(error: tokio_rusqlite::Error<StorageError>) -> StorageError {
         match error {

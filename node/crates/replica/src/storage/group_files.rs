@@ -1,4 +1,4 @@
-//! The files of one group. The state database of group 7 is `g7.state.db`; those of group 1 have no prefix.
+//! The files of one group. Group 7's state database is `g7.state.db`. Group 1's files have no prefix.
 
 use std::{fmt, io, ops::Deref};
 

@@ -1,4 +1,4 @@
-//! A node's disk: two SQLite files and a mark.
+//! A node's storage: two SQLite databases and the *mark*, a small file that records how far the log must reach.
 //!
 //! ```text
 //! DATA/log.db        the log, term and vote      written before any vote or acknowledgement is sent
@@ -14,16 +14,17 @@
 //! DATA.generation    the same counter            shows whether the directory is an old copy
 //! ```
 //!
-//! SQLite alone is not enough, as tests of the bundled version show: after one flipped bit in a write-ahead log it
-//! drops committed transactions without an error, a flipped bit in a blob passes its integrity check, and after a
-//! failed fsync it continues. So every row has a checksum, log entries are chained by hash, and the mark says how far
-//! the log must reach. Any failed write or fsync ends the process: the kernel may have dropped the pages, and a second
-//! fsync would report success (Rebello et al., ATC 2020).
+//! SQLite alone is not enough. In tests of the bundled version, one flipped bit in a write-ahead log made it drop
+//! committed transactions silently, a flipped bit in a blob passed its integrity check, and it carried on after a
+//! failed fsync. We therefore checksum every row, chain log entries by hash, and check the log against the mark. Any
+//! failed write or fsync ends the process, because the kernel may have dropped the pages, and a second fsync would
+//! report success (Rebello et al., ATC 2020).
 //!
-//! Each database has one connection and one thread ([`tokio_rusqlite`]), called once for each batch. The functions here
-//! take a `&mut Connection` or [`Files`] and block. The simulator calls the same functions.
+//! Each database has one connection and one thread ([`tokio_rusqlite`]), which is called once per batch. The functions
+//! here take a `&mut Connection` or [`Files`], and block. The simulator calls the same functions.
 //!
-//! A start reads neither payloads, long values nor finished jobs. [`scrub`] checks them, and [`repair`] rewrites them.
+//! Startup does not read payloads, long values or finished jobs. [`state::scrub`] checks them later, and
+//! [`rescue::repair`] rewrites corrupt ones.
 
 mod checksum;
 mod directory;
@@ -67,13 +68,13 @@ pub use self::{
 
 /// Term, vote and log.
 pub const LOG: &str = "log.db";
-/// How far the log must reach.
+/// The file of the [`DurableWatermark`], which records how far the log must reach.
 pub const MARK: &str = "mark";
 /// A counter that shows whether the directory is an old copy.
 pub const GENERATION: &str = "generation";
 /// The state machine.
 pub const STATE: &str = "state.db";
-/// A snapshot that becomes the state machine.
+/// A snapshot that is about to become the state database.
 pub const INSTALLING: &str = "installing.db";
 /// A copy of the state machine that is being sent as a backup.
 pub const BACKUP: &str = "backup.db";
@@ -91,7 +92,7 @@ impl fmt::Display for Identity {
     }
 }
 
-/// While this file exists, the directory belongs to a restore, and no node starts on it.
+/// While this file exists, a restore owns the directory, and no node may start on it.
 const RESTORING: &str = "restoring";
 /// See [`RestoredFrom`].
 const RESTORED_FROM: &str = "restored-from";

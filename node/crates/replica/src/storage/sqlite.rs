@@ -1,4 +1,4 @@
-//! Connections to SQLite: how they are configured, and how rows are read.
+//! Configures SQLite connections, and provides helpers to read and write rows.
 
 use std::{io, ops::RangeInclusive, sync::LazyLock, time::Duration};
 
@@ -13,23 +13,23 @@ use super::{
 /// The oldest SQLite without the write-ahead-log reset bug.
 const SQLITE_VERSION_MIN: i32 = 3_051_003;
 
-/// Most memory for the pages of a state database. A node mostly reads pages that it has just written.
+/// Maximum page cache of a state database. A node mostly reads pages that it has just written.
 pub const STATE_CACHE_BYTES_MAX: u64 = 16 << 20;
 
-/// Enough to read a database from its beginning to its end, as a start does.
+/// Enough page cache to read a database sequentially, as startup does.
 const READ_CACHE_BYTES: u64 = 2 << 20;
 
-/// SQLite makes a checkpoint of a state database when its write-ahead log has so many pages. Commits of the log wait behind that
-/// flush, and each group has such a file, so this is a fifth of SQLite's default.
+/// SQLite checkpoints a state database when its write-ahead log has this many pages. This is a fifth of SQLite's
+/// default, because log commits wait behind the flush, and every group has its own database.
 const STATE_CHECKPOINT_PAGES: i64 = 200;
 
 /// The same for the log. A checkpoint costs three flushes, so several batches of large payloads must share one.
 const LOG_CHECKPOINT_PAGES: i64 = 500;
 
-/// A write-ahead log that has grown beyond this is cut after its next checkpoint. A shorter one is reused, which is faster.
+/// A write-ahead log larger than this is truncated after its next checkpoint. A smaller one is reused, which is faster.
 const WAL_BYTES_KEPT: i64 = 32 << 20;
 
-/// The number of the mode `INCREMENTAL` of `auto_vacuum`.
+/// The value of `auto_vacuum = INCREMENTAL`.
 const INCREMENTAL: i64 = 2;
 
 /// Configures a new connection.
@@ -41,12 +41,12 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     let set = |pragma, value: &dyn ToSql| {
         conn.pragma_update_and_check(None, pragma, value, |_| Ok(())).or_else(no_row).map_err(&error)
     };
-    // A state database must admit the connection of `checkpoint_beside_writes`.
+    // A state database must allow the second connection that `checkpoint_beside_writes` uses.
     if file != STATE {
         set("locking_mode", &"EXCLUSIVE")?;
     }
-    // Only a database that has no page yet can be made one that returns free pages (`deletion`). For an older one, this
-    // has no effect: its free pages wait for the next jobs.
+    // Enable returning free pages (see `deletion`). This only works on a database without any pages. An older database
+    // ignores it, and reuses its free pages for new jobs.
     if conn.query_row("pragma auto_vacuum", [], |row| row.get::<_, i64>(0)).map_err(&error)? != INCREMENTAL {
         set("auto_vacuum", &INCREMENTAL)?;
     }
@@ -55,7 +55,7 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
     set("wal_autocheckpoint", &if file == STATE { STATE_CHECKPOINT_PAGES } else { LOG_CHECKPOINT_PAGES })?;
     if file == STATE {
         set("journal_size_limit", &WAL_BYTES_KEPT)?;
-        // Snapshots and backups have the pages as they are, so a deleted row must not stay in a page that is in use.
+        // Snapshots and backups contain raw pages, so deleted rows must be erased from pages that are still in use.
         set("secure_delete", &"FAST")?;
     }
     set_cache(conn, READ_CACHE_BYTES).map_err(&error)?;
@@ -98,7 +98,7 @@ pub(super) fn set_cache(conn: &Connection, bytes: u64) -> rusqlite::Result<()> {
     conn.pragma_update(None, "cache_size", -(bytes >> 10).max(1).cast_signed())
 }
 
-/// Some pragmas answer with a row and some do not.
+/// Ignores the "no rows" error, because only some pragmas return a row.
 fn no_row(error: rusqlite::Error) -> Result<(), rusqlite::Error> {
     match error {
         rusqlite::Error::QueryReturnedNoRows => Ok(()),
@@ -113,10 +113,11 @@ pub(super) fn checkpoint(conn: &Connection) -> Result<(), StorageError> {
     if busy == 0 { Ok(()) } else { Err(StorageError::InUse(STATE)) }
 }
 
-/// Copies the write-ahead log of a state database while another connection writes. Each pass copies what was written during the one
-/// before, until little is left or the passes no longer gain on the writer.
+/// Checkpoints a state database while another connection writes to it. Each pass copies what was written during the
+/// previous pass, until little is left or the passes stop gaining on the writer.
 ///
-/// SQLite flushes the file only when it has copied everything. Without `flush`, the writer's next checkpoint would wait for all passes.
+/// SQLite only flushes the file once it has copied everything. We call `flush` after each pass, or the writer's next
+/// checkpoint would have to flush all passes.
 pub(super) fn checkpoint_beside_writes(
     conn: &Connection,
     flush: impl Fn() -> io::Result<()>,
@@ -136,7 +137,7 @@ pub(super) fn checkpoint_beside_writes(
     }
 }
 
-/// Switches the checkpoints that SQLite makes by itself. Without them, the file of the state database is frozen.
+/// Turns SQLite's automatic checkpoints on or off. While they are off, the state database file is frozen.
 pub(super) fn set_checkpoints(conn: &Connection, is_on: bool) -> Result<(), StorageError> {
     let pages = if is_on { STATE_CHECKPOINT_PAGES } else { 0 };
     conn.pragma_update_and_check(None, "wal_autocheckpoint", pages, |_| Ok(())).map_err(StorageError::sqlite(STATE))
@@ -147,7 +148,7 @@ pub(super) fn is_frozen(conn: &Connection) -> Result<bool, StorageError> {
     Ok(pages.map_err(StorageError::sqlite(STATE))? == 0)
 }
 
-/// Lets the next reads take their pages from the file.
+/// Drops the page cache, so that the next reads go to the file.
 pub(super) fn drop_cache(conn: &Connection) -> Result<(), StorageError> {
     conn.execute_batch("pragma shrink_memory").map_err(StorageError::sqlite(STATE))
 }
@@ -156,7 +157,7 @@ pub(super) fn close(conn: Connection) -> Result<(), StorageError> {
     conn.close().map_err(|(_, error)| StorageError::sqlite(STATE)(error))
 }
 
-/// Returns so many free pages to the file system.
+/// Returns up to `pages` free pages to the file system.
 pub(super) fn vacuum(tx: &Transaction<'_>, pages: i64) -> rusqlite::Result<()> {
     tx.with_statement(&format!("pragma incremental_vacuum({pages})"), |vacuum| {
         let mut pages = vacuum.query([])?;
@@ -166,7 +167,7 @@ pub(super) fn vacuum(tx: &Transaction<'_>, pages: i64) -> rusqlite::Result<()> {
     })
 }
 
-/// Reads all rows of a query to the state database. A record that `read` rejects does not end a transaction.
+/// Reads all rows of a query on the state database. An error from `read` does not fail the enclosing transaction.
 pub(super) fn read_with<T>(
     db: &impl Database,
     sql: &str,
@@ -179,13 +180,13 @@ pub(super) fn read_with<T>(
     records.map_err(StorageError::sqlite(STATE))?
 }
 
-/// A column of the state database, without a copy.
+/// Borrows a blob column of the state database.
 pub(super) fn blob<'a>(row: &'a Row<'_>, column: usize) -> Result<&'a [u8], StorageError> {
     let value = row.get_ref(column).map_err(StorageError::sqlite(STATE))?;
     value.as_blob().map_err(|error| StorageError::Corrupt(format!("{STATE}: {error}")))
 }
 
-/// Deletes the rows with these row ids, each run of consecutive ones with one statement.
+/// Deletes rows by id, with one statement for each run of consecutive ids.
 pub(super) fn delete_rows(tx: &Transaction<'_>, table: &str, ids: Vec<i64>) -> rusqlite::Result<()> {
     delete_ranges(tx, table, &runs(ids))
 }
@@ -204,21 +205,22 @@ pub(super) fn delete_ranges(tx: &Transaction<'_>, table: &str, ids: &[RangeInclu
     tx.execute_each(&format!("delete from {table} where rowid between ? and ?"), bounds)
 }
 
-/// Inserts or replaces rows of a table, many with one statement.
+/// Inserts or replaces rows of a table in batches.
 pub(super) struct Inserts<'a> {
     tx: &'a Transaction<'a>,
     table: &'static str,
-    /// The columns of the rows that wait.
+    /// The column values of the buffered rows.
     values: Vec<Value>,
     rows: usize,
     bytes: usize,
 }
 
 impl<'a> Inserts<'a> {
-    /// The rows of a statement. The rest are written one by one, so a table needs two prepared statements.
+    /// Rows per full batch. A partial batch is written row by row, so each table only needs two prepared statements.
     const ROWS: usize = 32;
 
-    /// Larger rows gain nothing, and the journal of their statement would take much memory.
+    /// Maximum size of a batch. Large rows gain nothing from batching, and the statement journal would use a lot of
+    /// memory.
     const BYTES_MAX: usize = 32 << 10;
 
     pub(super) fn new(tx: &'a Transaction<'a>, table: &'static str) -> Inserts<'a> {

@@ -1,7 +1,7 @@
-//! The work that the scheduler gives to a disk, and how it is done. The server and the simulator call the same functions.
+//! The disk tasks that the scheduler issues, and the code that runs them in both the server and the simulator.
 //!
-//! There are three kinds of tasks, which may run beside each other. An error means that the disk has failed, and that the
-//! process must end. Corruption is no error: the scheduler decides what follows from it.
+//! There are three kinds of task, which may run concurrently. An error means that the disk has failed and the process
+//! must exit. Corruption is reported as a result instead, and the scheduler decides what to do about it.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -60,7 +60,7 @@ pub enum LogTask {
 pub enum LogDone {
     Appended(WriteSeq),
     Read(Option<Vec<Entry>>),
-    /// Term and vote stay.
+    /// The log was deleted, and this term and vote remain.
     Deleted(HardState),
 }
 
@@ -74,7 +74,7 @@ pub enum StateTask {
         deleted_bytes_max: usize,
         rules: Arc<JobSettings>,
         finished_bytes_max: Option<u64>,
-        /// Whether to look for jobs that the rules no longer keep, as a leader does.
+        /// Whether to search for expired jobs. Only a leader does.
         finds_expired: bool,
     },
     /// Read the values of keys at these places.
@@ -84,7 +84,7 @@ pub enum StateTask {
         bytes_max: u64,
         moves_payloads: bool,
     },
-    /// Read a record that is corrupt at a peer.
+    /// Read our copy of a record that is corrupt on a peer.
     ReadCopy {
         peer: NodeId,
         record: Record,
@@ -94,7 +94,7 @@ pub enum StateTask {
         record: Record,
         copy: Option<(NodeId, Bytes)>,
     },
-    /// Replace the database with a copy of its rows, unless it is larger than this.
+    /// Replace the database with a row-by-row copy, unless that needs more than `bytes_max`.
     Rewrite {
         bytes_max: u64,
         /// The ids and digests of the unfinished jobs, if their table may be broken.
@@ -106,17 +106,17 @@ pub enum StateTask {
     Thaw,
     /// Replace the database with the snapshot that [`FileTask::Verify`] has prepared.
     Install,
-    /// Keep a copy of the replica, with the end of its log applied.
+    /// Set aside a copy of the replica, with the rest of its log applied.
     CopyAside(Tail),
-    /// Keep the files of a corrupt database as they are, unless they are larger than this. [`StateTask::Clear`]
-    /// or [`StateTask::Exit`] must follow.
+    /// Set aside the files of a corrupt database unchanged, unless they exceed `bytes_max`. [`StateTask::Clear`] or
+    /// [`StateTask::Exit`] must follow.
     MoveAside {
         bytes_max: u64,
     },
     /// Replace the database with an empty one.
     Clear,
     Recover(Box<(Order, Before)>),
-    /// End the process so that it starts as a new member, because its state as of this entry is wrong.
+    /// Exit and restart as a new member, because the state at this index is wrong.
     StartOver(Index),
     /// End the process with this error.
     Exit(StorageError),
@@ -126,13 +126,13 @@ pub enum StateTask {
 pub enum StateDone {
     Written {
         changes: Option<Box<Changes>>,
-        /// More jobs are to be deleted, or more pages to be returned to the file system.
+        /// True if jobs remain to be deleted, or pages to be returned to the file system.
         has_more: bool,
         size: DatabaseSize,
         /// The size of the write-ahead log.
         wal_bytes: u64,
         expired: Expired,
-        /// Those of the task.
+        /// The retention rules that the task used.
         rules: Arc<JobSettings>,
     },
     Loaded {
@@ -156,24 +156,24 @@ pub enum StateDone {
     Installed,
     Rewritten,
     Recovered(Box<Result<Recovered, Refused>>),
-    /// The task has met corruption, and has changed nothing.
+    /// The task ran into corruption and changed nothing.
     Corrupt(StorageError, Access),
     /// The task has no result.
     Ended,
 }
 
-/// What has met corruption.
+/// The kind of access that ran into corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Its changes are lost, so the database cannot be written any more.
+    /// A write. Its changes are lost, so the database cannot be written any more.
     Write,
-    /// The next entry cannot be applied without these values.
+    /// A load of values that the next entry needs.
     Load,
-    /// Nothing waits for it.
+    /// Background work that nothing waits for.
     Background,
 }
 
-/// Work on snapshots that needs no connection of the node, and may take long.
+/// Potentially slow work on snapshots that does not use the node's own database connection.
 #[derive(Debug)]
 pub enum FileTask {
     /// Check and hash the frozen state database.
@@ -203,12 +203,12 @@ pub enum FileTask {
 #[derive(Debug)]
 pub enum FileDone {
     Sealed(Arc<Sealed>),
-    /// `corrupt` are the records that prevent it, if there are such.
+    /// Sealing failed. `corrupt` lists the records responsible, if any.
     NotSealed {
         error: StorageError,
         corrupt: Vec<Record>,
     },
-    /// Without a chunk, the file has changed or cannot be read.
+    /// `chunk` is `None` if the file has changed or is unreadable.
     ChunkRead {
         to: NodeId,
         id: SnapshotId,
@@ -226,16 +226,16 @@ pub enum FileDone {
         stored: u64,
     },
     Discarded,
-    /// As far as that was possible.
+    /// The attempt to make room has finished, successfully or not.
     RoomMade,
-    /// Without a machine, the snapshot was corrupt and is removed.
+    /// `machine` is `None` if the snapshot was corrupt and has been removed.
     Verified {
         meta: SnapshotMeta,
         machine: Option<Box<Machine>>,
     },
 }
 
-/// What the tasks of one group work on.
+/// The files and store on which one group's tasks run.
 #[derive(Debug)]
 pub struct GroupDisk<'a> {
     pub group: GroupId,

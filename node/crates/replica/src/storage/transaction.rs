@@ -1,10 +1,10 @@
-//! The transaction through which storage makes every change to a database.
+//! The transaction type that storage uses for every change to a database.
 //!
-//! When a statement fails, SQLite may roll the whole transaction back by itself. That includes a statement that only
-//! reads, because it can spill the page cache to a full disk. Each later statement would then commit alone.
+//! When a statement fails, SQLite may roll back the whole transaction by itself. Even a read can cause this, by
+//! spilling the page cache to a full disk. Each later statement would then commit on its own.
 //!
-//! Invariant: after an error, a [`Transaction`] runs no statement and does not commit, whatever its caller does with that
-//! error. So it never hands out its connection, and no prepared statement outlives one call.
+//! Invariant: after an error, a [`Transaction`] runs no more statements and does not commit, whatever the caller does
+//! with the error. To ensure this, it never exposes its connection, and no prepared statement outlives a call.
 
 use std::cell::OnceCell;
 
@@ -55,15 +55,17 @@ impl Database for Connection {
 /// A transaction that is rolled back unless [`Transaction::commit`] succeeds.
 pub(crate) struct Transaction<'a> {
     conn: &'a Connection,
-    /// The code and the text of the first error. Each later call fails with them, so that a full disk is never taken for
+    /// The code and text of the first error. Later calls repeat it, so that a full disk is never mistaken for
     /// corruption.
     failure: OnceCell<(ffi::Error, String)>,
 }
 
 impl Transaction<'_> {
-    /// Unlike the transactions of rusqlite, it does not parse `begin` and `commit` again for each flush of the log.
+    /// Begins a transaction. Unlike rusqlite, we cache `begin` and `commit` instead of parsing them for every log
+    /// flush.
     pub(super) fn begin(conn: &Connection) -> rusqlite::Result<Transaction<'_>> {
-        // A checkpoint in the background may hold the write lock for a moment. SQLite waits for it only before the first read.
+        // A background checkpoint may briefly hold the write lock. Take it now: SQLite only waits for it before the
+        // first read.
         conn.with_statement("begin immediate", |begin| begin.execute([]))?;
         Ok(Transaction { conn, failure: OnceCell::new() })
     }
@@ -108,7 +110,7 @@ impl Transaction<'_> {
     }
 
     fn check(&self) -> rusqlite::Result<()> {
-        // SQLite's own state also shows an error that the caller of `with_statement` has dropped.
+        // Ask SQLite too, in case the closure passed to `with_statement` swallowed an error.
         if self.conn.is_autocommit() {
             self.failure.get_or_init(|| (ffi::Error::new(ffi::SQLITE_ABORT), "the transaction was rolled back".into()));
         }

@@ -1,4 +1,5 @@
-//! The table `blocks`, from which a start takes 64 waiting jobs at a time ([`Block`]). Their records stay in `live`.
+//! The table `blocks`, which lets startup load 64 waiting jobs at a time ([`Block`]). The jobs also keep their rows in
+//! `live`.
 
 use raftdeck_jobs::{Block, JobRecords, Stored};
 use tokio_rusqlite::{
@@ -38,12 +39,12 @@ pub(crate) fn read_block(row: &Row<'_>) -> Result<Block, StorageError> {
     block.ok_or_else(|| StorageError::Corrupt(format!("{STATE}: a block of jobs cannot be read")))
 }
 
-/// A snapshot may come from a release without this table.
+/// Returns whether there are any blocks. A snapshot may come from a release without this table.
 pub(crate) fn has_any(conn: &Connection) -> bool {
     conn.prepare("select 1 from blocks").and_then(|mut select| select.exists([])).unwrap_or(false)
 }
 
-/// Gives `take` the live jobs by id: the blocks, and the records that none covers.
+/// Passes the live jobs to `take` in order of id: as blocks where possible, and otherwise as single records.
 pub(crate) fn read_live<T>(
     conn: &Connection,
     take: impl FnOnce(&mut dyn Iterator<Item = Stored>) -> T,
@@ -57,7 +58,7 @@ pub(crate) fn read_live<T>(
         if let Some(job) = jobs.next() {
             return Ok(Some(Stored::Job(job)));
         }
-        // A few at a time, because their payloads may be large.
+        // Read the jobs before the next block, a few at a time because their payloads may be large.
         let until = block.as_ref().map_or(i64::MAX, |block| block.ids().start.cast_signed());
         let sql = "select record, crc from live where id >= ? and id < ? order by id limit 16";
         let bounds = vec![Value::Integer(from), Value::Integer(until)];
@@ -79,7 +80,7 @@ pub(crate) fn read_live<T>(
     failure.map(|()| taken)
 }
 
-/// Checks that each block has the jobs of its records.
+/// Checks that each block matches the rows of its jobs.
 pub(crate) fn check(conn: &Connection) -> Result<(), StorageError> {
     for block in read_with(conn, "select record, crc from blocks", Vec::new(), read_block)? {
         let ids = block.ids();

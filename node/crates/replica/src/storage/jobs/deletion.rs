@@ -1,11 +1,13 @@
-//! Deletes finished jobs in small steps: those that are older, or more, than the cluster keeps, and those that were purged.
+//! Deletes finished jobs in small steps, when they exceed the retention limits or have been purged.
 //!
-//! Jobs finish in the order of the log, and log time never goes back. The table `finish_order` has them in this order, with
-//! what the sums of deleted jobs need, so a step finds the next jobs without a search and without their records. A purge
-//! stays in the table `purges` until it has seen all jobs that finished before it; reads leave out its jobs until then.
+//! Jobs finish in log order, and log time never goes backwards. The table `finish_order` lists them in that order, with
+//! the digests needed for the totals of deleted jobs. A step can therefore find the next jobs without searching or
+//! decoding records. A purge stays in the table `purges` until it has visited every job that finished before it. Until
+//! then, reads filter out its jobs.
 //!
-//! The leader finds the [`expired`] jobs by the rules of `retention`, and every replica deletes them once the log says so. Only while
-//! the log has older members does each node delete by itself. A purge with an empty name of a queue is the [`Trim`] of such a log.
+//! The leader finds the [`expired`] jobs using the rules in `retention`, and every replica deletes them when the log
+//! says so. Nodes only delete on their own while the group has members of older releases. In such a group, a [`Trim`]
+//! is stored as a purge with an empty queue name.
 
 use std::sync::Arc;
 
@@ -26,38 +28,38 @@ use crate::storage::{
     transaction::{Database, Transaction},
 };
 
-/// A step looks at so many jobs more than have just finished, so deletion keeps up with any rate.
+/// How many jobs a step examines on top of those that just finished. Deletion thus keeps up with any rate.
 const STEP_JOBS: usize = 2_000;
 
-/// Maximum of the free pages that one step returns to the file system. A page that is moved for it takes room in the
-/// write-ahead log first, so the step is smaller on a low disk.
+/// Maximum number of free pages that a step returns to the file system. Moving a page first takes room in the
+/// write-ahead log, so the step is smaller when the disk is low.
 const STEP_PAGES: u32 = 2_000;
 const STEP_PAGES_ON_LOW_DISK: u32 = 1_000;
 
 /// Free pages that always stay in the file, for the next jobs.
 const SPARE_PAGES: i64 = 2_500;
 
-/// A search for expired jobs looks at so many more than twice those that were just written.
+/// How many jobs a search for expired jobs examines, on top of twice the number just written.
 const SEARCHED_JOBS: usize = 20_000;
 
 /// One pass over a part of `finish_order`.
 struct Sweep<'a> {
-    /// The position of the last job that was looked at.
+    /// The position of the last job examined.
     after_seq: i64,
-    /// Selects the jobs to delete by their queue and the number of their state.
+    /// Selects the jobs to delete, by queue and state number.
     matches: &'a dyn Fn(&str, u8) -> bool,
     /// The sweep deletes the jobs that finished before this time ...
     before_ms: i64,
     /// ... those up to this position ...
     through_seq: i64,
-    /// ... and at least so many.
+    /// ... and at least this many jobs.
     surplus: u64,
 }
 
 /// The remaining budget of a deletion step.
 #[derive(Clone, Copy)]
 struct Budget {
-    /// Jobs to look at.
+    /// The number of jobs to examine.
     jobs: usize,
     /// Bytes of records to delete.
     bytes: usize,
@@ -66,13 +68,13 @@ struct Budget {
 /// What a step has done.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Step {
-    /// The file becomes shorter with the next checkpoint.
+    /// True if the file will shrink at the next checkpoint.
     pub(crate) has_shrunk: bool,
-    /// The step has ended at its budget.
+    /// True if the step ran out of budget.
     pub(crate) has_more: bool,
 }
 
-/// Makes the tables, and enters the jobs that an earlier release wrote.
+/// Creates the tables, and indexes the finished jobs that an earlier release wrote.
 pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     if tx.has_table("finish_order")? {
         return Ok(());
@@ -88,7 +90,7 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     tx.with_statement("select record from finished", |select| {
         let mut rows = select.query([])?;
         while let Some(row) = rows.next()? {
-            // A damaged record is not deleted: it is reported when it is read.
+            // Skip a damaged record. It is never deleted, and is reported when it is read.
             if let Some(row) =
                 Job::decode(&row.get::<_, Vec<u8>>(0)?).ok().and_then(|job| order_row(&job, job.digest()))
             {
@@ -112,7 +114,7 @@ pub(crate) fn withdraw(tx: &Transaction<'_>, jobs: &[Job], withdrawn: &Withdrawn
     count_deleted(tx, withdrawn.unwritten, withdrawn.unwritten_digest)
 }
 
-/// Deletes finished jobs without reading their records. `jobs` are in order.
+/// Deletes finished jobs without reading their records. `jobs` must be sorted.
 pub(crate) fn delete_unread(tx: &Transaction<'_>, jobs: &[JobId]) -> rusqlite::Result<()> {
     let mut gone = Vec::new();
     tx.with_statement("select seq, job, digest from finish_order", |select| {
@@ -128,7 +130,7 @@ pub(crate) fn delete_unread(tx: &Transaction<'_>, jobs: &[JobId]) -> rusqlite::R
     delete(tx, &gone)
 }
 
-/// Enters jobs that are to be deleted. They are no longer found from now on.
+/// Records a purge. From now on, reads no longer find its jobs.
 pub(crate) fn begin_purge(tx: &Transaction<'_>, which: &FinishedJobs) -> rusqlite::Result<()> {
     let (queue, state) = (which.queue.as_deref(), which.state.map(JobState::number));
     tx.execute("insert into purges values (null, ?, ?, ?, 0)", params![queue, state, which.before_ms.cast_signed()])
@@ -147,8 +149,8 @@ pub(crate) fn purges(conn: &Connection) -> rusqlite::Result<Vec<FinishedJobs>> {
     purges.collect()
 }
 
-/// Deletes the next jobs, and returns free pages to the file system: all of them, or those beyond what the next jobs need.
-/// `written` are the jobs that the same transaction has written.
+/// Deletes the next batch of jobs and returns free pages to the file system. Unless `returns_all` is set, some pages
+/// are kept for new jobs. `written` are the jobs that the same transaction has written.
 pub(crate) fn step(
     tx: &Transaction<'_>,
     keep: &JobSettings,
@@ -157,8 +159,8 @@ pub(crate) fn step(
     returns_all: bool,
     bytes_max: usize,
 ) -> rusqlite::Result<Step> {
-    // SQLite searches its whole list of free pages for each page that it returns. With a gigabyte in that list, a step would take
-    // seconds. So a large deletion waits until the pages of its last step are returned.
+    // SQLite searches its whole free list for each page that it returns, which would take seconds with a gigabyte of
+    // free pages. A large deletion therefore waits until the pages of its previous step have been returned.
     let has_shrunk_first = free_pages(tx)? > SPARE_PAGES && shrink(tx, returns_all, bytes_max)?;
     let is_shrinking_behind = has_shrunk_first && free_pages(tx)? > SPARE_PAGES;
     let mut budget = Budget { jobs: STEP_JOBS, bytes: if is_shrinking_behind { 0 } else { bytes_max } };
@@ -175,7 +177,7 @@ pub(crate) fn step(
     Ok(Step { has_shrunk, has_more: has_more || has_shrunk })
 }
 
-/// Returns false if the budget of a rule ran out first.
+/// Deletes the jobs that the log has expired. Returns false if a rule ran out of budget.
 fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<bool> {
     let mut all = expiries::read(tx)?;
     let mut is_complete = true;
@@ -198,7 +200,7 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
     Ok(is_complete)
 }
 
-/// Retention in a log with older members. Returns false if the budget of a rule ran out first.
+/// Applies the retention rules locally, for groups with older members. Returns false if a rule ran out of budget.
 fn delete_by_own_rules(
     tx: &Transaction<'_>,
     keep: &JobSettings,
@@ -237,7 +239,7 @@ pub(crate) fn expired(
     meta: &Meta,
     written_jobs: usize,
 ) -> rusqlite::Result<Expired> {
-    // Jobs that are being purged still count, and would push out others.
+    // Wait for purges to finish. Their jobs still count towards the limits, and would push out other jobs.
     if !expiries::are_logged(conn)? || !purges(conn)?.is_empty() {
         return Ok(Expired::default());
     }
@@ -265,7 +267,7 @@ pub(crate) fn expired(
             searched += 1;
             found += u64::from(queues.contains(row.get_ref(2)?.as_str().unwrap_or_default(), false));
         }
-        // An entry that deletes nothing still lets the next search begin behind many jobs of other rules.
+        // Even an entry that deletes nothing is useful: the next search can skip the many jobs of other rules.
         if found > 0 || searched >= STEP_JOBS {
             expired.push(Expiry { queues, through_seq, before_ms: 0 });
         }
@@ -281,7 +283,7 @@ pub(crate) fn expired(
     Ok(Expired { expiries: expired, early_seqs: by_size.early_seqs })
 }
 
-/// See [`StateStore::kept`](crate::storage::StateStore::kept). `finished` jobs have ever finished.
+/// See [`StateStore::kept`](crate::storage::StateStore::kept). `finished` is the number of jobs that ever finished.
 pub(crate) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus: u64) -> rusqlite::Result<Kept> {
     let rules = retention::rules(conn, keep, finished.saturating_sub(deleted(conn)?.0))?;
     let Some(rule) = rules.iter().find(|rule| rule.is_general()) else { return Ok(Kept::default()) };
@@ -301,7 +303,7 @@ pub(crate) fn kept(conn: &Connection, keep: &JobSettings, finished: u64, surplus
     Ok(Kept { jobs: rule.jobs, oldest_ms: times.step_by(Trim::stride(surplus) as usize).collect::<Result<_, _>>()? })
 }
 
-/// Returns false if the budget ran out first.
+/// Continues the pending purges. Returns false if the budget ran out.
 fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result<bool> {
     type PurgeColumns = (i64, Option<String>, Option<u8>, i64, i64);
     let first = "select id, queue, state, before_ms, after_seq from purges where queue is not '' order by id limit 1";
@@ -323,7 +325,7 @@ fn continue_purges(tx: &Transaction<'_>, mut budget: Budget) -> rusqlite::Result
 impl Sweep<'_> {
     /// Deletes the jobs that match. Returns false if the budget ran out first.
     fn run(&mut self, tx: &Transaction<'_>, budget: &mut Budget) -> rusqlite::Result<bool> {
-        // The order of a cross join is the order of the tables, so only rows that are looked at are read.
+        // A cross join fixes the join order, so SQLite only reads the rows that we examine.
         let sql = "select seq, at_ms, job, finish_order.digest, queue, state, length(record) + ifnull(length(bytes), 0)
              from finish_order cross join finished on finished.id = finish_order.job
              left join payloads on payloads.id = finish_order.job where seq > ? order by seq";
@@ -354,7 +356,7 @@ impl Sweep<'_> {
     }
 }
 
-/// Deletes jobs, given by their place, id and digest.
+/// Deletes jobs, each given as its position in `finish_order`, its id and its digest.
 fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()> {
     if gone.is_empty() {
         return Ok(());
@@ -369,7 +371,7 @@ fn delete(tx: &Transaction<'_>, gone: &[(i64, i64, u64)]) -> rusqlite::Result<()
     count_deleted(tx, gone.len() as u64, digest)
 }
 
-/// Adds jobs to the sums of those that were deleted.
+/// Adds jobs to the totals of deleted jobs.
 fn count_deleted(tx: &Transaction<'_>, jobs: u64, digest: u64) -> rusqlite::Result<()> {
     if jobs == 0 {
         return Ok(());
@@ -379,7 +381,7 @@ fn count_deleted(tx: &Transaction<'_>, jobs: u64, digest: u64) -> rusqlite::Resu
     tx.execute("insert or replace into deleted values (?, ?, ?)", row)
 }
 
-/// How many finished jobs were ever deleted, and the sum of their digests.
+/// Returns how many finished jobs have ever been deleted, and the sum of their digests.
 pub(crate) fn deleted(db: &impl Database) -> rusqlite::Result<(u64, u64)> {
     if !db.has_table("deleted")? {
         return Ok((0, 0)); // A snapshot of release 0.1.
@@ -389,8 +391,8 @@ pub(crate) fn deleted(db: &impl Database) -> rusqlite::Result<(u64, u64)> {
     Ok(db.first_row("select jobs, digest from deleted", [], numbers)?.unwrap_or_default())
 }
 
-/// Returns free pages to the file system beyond those that the next jobs need, or `all`. A
-/// database of an earlier release cannot do that: its free pages wait for the next jobs.
+/// Returns free pages to the file system, keeping some for new jobs unless `all` is set. A database created by an
+/// earlier release cannot shrink, and reuses its free pages instead.
 fn shrink(tx: &Transaction<'_>, all: bool, bytes_max: usize) -> rusqlite::Result<bool> {
     let free = free_pages(tx)?;
     let is_due = free > if all { 0 } else { SPARE_PAGES };

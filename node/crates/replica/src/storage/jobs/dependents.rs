@@ -1,7 +1,7 @@
-//! Finds the jobs that a parent has cancelled, by each condition for which they waited.
+//! An index of the jobs that were cancelled because of a parent, by each condition that they waited for.
 //!
-//! The index exists from the first write of a log with [`Feature::CancelCauses`]. Older jobs then enter it in steps. A reader checks
-//! each job that it finds there.
+//! The first write of a log with [`Feature::CancelCauses`] creates the index. Older jobs are then added in steps.
+//! Readers must verify each job that they find in the index.
 
 use raftdeck_jobs::{Condition, Job, JobId, JobRecords, JobState};
 use raftdeck_state_machine::Feature;
@@ -17,7 +17,7 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// Maximum of the older jobs that one step reads, and of their bytes.
+/// Maximum number and size of the older jobs that one step reads.
 const STEP_JOBS: usize = 2_000;
 const STEP_BYTES: usize = 8 << 20;
 
@@ -51,7 +51,7 @@ pub(crate) fn remove(tx: &Transaction<'_>, jobs: impl Iterator<Item = i64>) -> r
     Ok(())
 }
 
-/// Adds the next older jobs. Returns whether more are left.
+/// Indexes the next batch of older jobs. Returns whether any remain.
 pub(crate) fn continue_backlog(tx: &Transaction<'_>) -> rusqlite::Result<bool> {
     if !tx.has_table("dependents_backlog")? {
         return Ok(false);
@@ -85,7 +85,7 @@ pub(crate) fn continue_backlog(tx: &Transaction<'_>) -> rusqlite::Result<bool> {
     Ok(stopped_at.is_some())
 }
 
-/// For each condition, its first `limit` jobs after `after`. `None` while the index lacks cancelled jobs.
+/// Returns the first `limit` jobs after `after` for each condition, or `None` while the index is incomplete.
 ///
 /// # Errors
 /// The disk failed.

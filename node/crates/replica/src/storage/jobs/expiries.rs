@@ -1,6 +1,7 @@
-//! The table `expiries`: up to where the log has deleted the finished jobs of each rule, and how far this replica has come with that.
+//! The table `expiries`. For each retention rule, it records which finished jobs the log has expired, and how many of
+//! them this replica has deleted so far.
 //!
-//! The table exists from the first write of a log with [`Feature::LoggedRetention`].
+//! The first write of a log with [`Feature::LoggedRetention`] creates the table.
 
 use std::collections::BTreeSet;
 
@@ -15,22 +16,22 @@ use crate::storage::transaction::{Database, Transaction};
 
 pub(crate) const TABLE: &str = "expiries";
 
-/// The finished jobs that a leader has found to delete.
+/// The finished jobs that a leader has selected for deletion.
 #[derive(Debug, Default)]
 pub struct Expired {
     pub expiries: Vec<Expiry>,
-    /// The positions, in the order of finishing, of the jobs that only go because `keep_finished_mb` is set: those that did not
-    /// complete, and those of queues with their own retention.
+    /// The positions in `finish_order` of the jobs that are only deleted because `keep_finished_mb` is set: jobs that
+    /// did not complete, and jobs in queues with their own retention.
     pub early_seqs: BTreeSet<u64>,
 }
 
 pub(crate) struct ExpiryCursor {
     pub(crate) expiry: Expiry,
-    /// No job of these queues is left up to this position in the order of finishing.
+    /// All jobs of these queues have been deleted up to this position in `finish_order`.
     pub(crate) after_seq: i64,
 }
 
-/// Whether only the log deletes finished jobs.
+/// Returns whether finished jobs only expire through log entries.
 pub(crate) fn are_logged(db: &impl Database) -> rusqlite::Result<bool> {
     db.has_table(TABLE)
 }
@@ -73,7 +74,8 @@ pub(crate) fn replace(tx: &Transaction<'_>, all: &[ExpiryCursor]) -> rusqlite::R
     Ok(())
 }
 
-/// A corrupt row is left out. It could delete any job, and the next entry for its queues replaces it.
+/// Reads the table, skipping corrupt rows. Such a row could delete any job, and the next entry for its queues replaces
+/// it.
 pub(crate) fn read(db: &impl Database) -> rusqlite::Result<Vec<ExpiryCursor>> {
     if !are_logged(db)? {
         return Ok(Vec::new());
@@ -88,7 +90,7 @@ pub(crate) fn read(db: &impl Database) -> rusqlite::Result<Vec<ExpiryCursor>> {
     })
 }
 
-/// The position up to which no job of these queues is left.
+/// Returns the position up to which all jobs of these queues have been deleted.
 pub(crate) fn after_seq(all: &[ExpiryCursor], queues: &Queues) -> i64 {
     all.iter().find(|known| known.expiry.queues == *queues).map_or(0, |known| known.after_seq)
 }

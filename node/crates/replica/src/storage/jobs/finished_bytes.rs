@@ -1,11 +1,11 @@
-//! The bound on the disk space of finished jobs: how much they take, and which of them go.
+//! Limits the disk space of finished jobs: measures their size, and chooses which to delete.
 //!
-//! A bound that the user has set covers all finished jobs. The default bound covers only completed jobs of queues without their own
-//! retention, because a default must never delete work that was not done, or override a setting.
+//! A limit set by the user covers all finished jobs. The default limit only covers completed jobs in queues without
+//! their own retention, because a default must never delete work that was not done, or override a setting.
 //!
-//! Counting begins only when the whole database is larger than the bound, so a cluster that is far from it pays nothing. The table
-//! `finished_bytes` then has the sum of the covered jobs up to a position in the order of finishing. They are counted again if that
-//! sum is corrupt, or if the bound now covers other jobs.
+//! We only start counting when the whole database exceeds the limit, so a cluster far below it pays nothing. The table
+//! `finished_bytes` then holds the total size of the covered jobs up to a position in `finish_order`. We count again if
+//! that total is corrupt, or if the limit now covers different jobs.
 
 use std::{collections::BTreeSet, ops::ControlFlow};
 
@@ -27,16 +27,17 @@ use crate::storage::{
     transaction::{Database, Transaction},
 };
 
-/// What the rows of a job take beside its record, its payload and its names.
+/// The overhead of a job's rows, on top of its record, payload and names.
 const ROW_BYTES: u64 = 64;
 
-/// A step counts so many jobs more than were just written.
+/// How many jobs a step counts, on top of those just written.
 const COUNTED_JOBS: usize = 5_000;
 
-/// A deletion ends this far below the bound, so that not every write needs an entry.
+/// We delete down to this far below the limit, so that not every write needs a log entry.
 const HEADROOM_PERCENT: u64 = 5;
 
-/// The newest jobs stay, up to this share of the bound. So results can be read even if failed jobs take all the rest.
+/// The newest jobs are kept, up to this share of the limit, so that results stay readable even if failed jobs fill the
+/// rest.
 const NEWEST_PERCENT: u64 = 10;
 const NEWEST_JOBS_MAX: usize = 10_000;
 
@@ -48,26 +49,27 @@ fn completed_in(queues: Queues) -> Queues {
     Queues::CompletedIn(Box::new(queues))
 }
 
-/// The jobs that count towards the bound, and that it may delete.
+/// Returns the jobs that count towards the limit and may be deleted for it.
 fn covered_jobs(keep: &JobSettings) -> Queues {
     if keep.keep_finished_mb.is_some() { all_jobs() } else { completed_in(general_queues(keep)) }
 }
 
 struct Sum {
-    /// It has a table of its own, because release 0.6.0 may get this database as a snapshot, and writes rows without it.
+    /// Stored in a separate table, because release 0.6.0 may receive this database as a snapshot and writes rows
+    /// without this field.
     covered: Queues,
     through_seq: i64,
     bytes: u64,
 }
 
 impl Sum {
-    /// Release 0.6.0 always covers all jobs. To that release, any other sum looks corrupt.
+    /// Release 0.6.0 always covers all jobs. This checksum makes any other sum look corrupt to that release.
     fn checksum(&self) -> u32 {
         let covered = if self.covered == all_jobs() { Vec::new() } else { encode_record(&self.covered) };
         crc32fast::hash(&[&self.through_seq.to_le_bytes()[..], &self.bytes.to_le_bytes(), &covered].concat())
     }
 
-    /// `None` if nothing is counted, or the row is corrupt.
+    /// Reads the sum. Returns `None` if counting has not started or the row is corrupt.
     fn read(db: &impl Database) -> rusqlite::Result<Option<Sum>> {
         if !db.has_table("finished_bytes")? {
             return Ok(None);
@@ -85,7 +87,7 @@ impl Sum {
         Ok(db.first_row("select through_seq, bytes, crc from finished_bytes", [], |row| Ok(intact(row)))?.flatten())
     }
 
-    /// As [`Sum::read`], but also `None` if it was counted for other settings.
+    /// Like [`Sum::read`], but also returns `None` if the sum was counted under different settings.
     fn read_for(db: &impl Database, keep: &JobSettings) -> rusqlite::Result<Option<Sum>> {
         Ok(Sum::read(db)?.filter(|sum| sum.covered == covered_jobs(keep)))
     }
@@ -131,7 +133,7 @@ enum Order {
     NewestFirst,
 }
 
-/// Visits the jobs from one position to another. It reads the lengths of their payloads, and not the payloads.
+/// Visits the jobs in a range of positions. Only the lengths of payloads are read, not their contents.
 fn scan(
     db: &impl Database,
     seqs: [i64; 2],
@@ -177,7 +179,7 @@ fn until(is_done: bool) -> ControlFlow<()> {
     if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }
 
-/// Adds the next jobs to the sum, if the bound is near. Returns whether more are left.
+/// Adds the next jobs to the sum, if the database exceeds the limit. Returns whether more jobs remain.
 pub(crate) fn count_next(
     tx: &Transaction<'_>,
     keep: &JobSettings,
@@ -227,8 +229,9 @@ pub(crate) fn subtract(tx: &Transaction<'_>, seqs: impl Iterator<Item = i64>) ->
     sum.write(tx)
 }
 
-/// Finds the next jobs that must go for the bound. A bound that the user has set takes completed jobs before failed ones, and of each,
-/// those without a rule of their own first. It looks at up to `jobs_max` for each of these kinds.
+/// Finds the next jobs to delete to get under the limit, examining up to `jobs_max` jobs of each kind. A limit set by
+/// the user deletes completed jobs before failed ones, and in each case starts with queues that have no rule of their
+/// own.
 pub(crate) fn expired(
     conn: &Connection,
     keep: &JobSettings,
@@ -264,7 +267,7 @@ pub(crate) fn expired(
             }
             until(found_bytes >= surplus_bytes || searched == jobs_max)
         })?;
-        // An entry that deletes nothing still lets the next search begin behind the jobs of other kinds.
+        // Even an entry that deletes nothing is useful: the next search can skip the jobs of other kinds.
         if searched > 0 {
             expired.expiries.push(Expiry { queues: queues.clone(), through_seq, before_ms: 0 });
         }
@@ -275,7 +278,7 @@ pub(crate) fn expired(
     Ok(expired)
 }
 
-/// About how many jobs a bound deletes from a database that has had none.
+/// Estimates how many jobs a new limit would delete from a database that had no limit.
 pub(crate) fn count_beyond(conn: &Connection, keep: &JobSettings, bytes_max: u64) -> rusqlite::Result<u64> {
     if DatabaseSize::of(conn)?.used_bytes <= bytes_max {
         return Ok(0);
@@ -295,7 +298,7 @@ pub(crate) fn count_beyond(conn: &Connection, keep: &JobSettings, bytes_max: u64
     Ok(if bytes > bytes_max { jobs } else { 0 })
 }
 
-/// The position from which on the jobs take so many bytes.
+/// Returns the first position of the newest jobs that together take `bytes_min`, up to [`NEWEST_JOBS_MAX`] jobs.
 fn first_of_newest(conn: &Connection, bytes_min: u64) -> rusqlite::Result<i64> {
     let mut first_seq = 0;
     let mut bytes = 0;

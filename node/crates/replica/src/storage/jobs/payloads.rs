@@ -1,8 +1,9 @@
-//! The long payloads of jobs. Each has a row in `payloads`, and the digest in the job's record is its checksum.
+//! Stores long job payloads. Each has a row in `payloads`, and the digest in the job's record serves as its checksum.
 //!
-//! SQLite fills whole overflow pages with a long row, and keeps the remainder in a leaf page, which it shares only with rows that
-//! fit in whole. A remainder of just over half a page would waste the other half. So a large remainder is cut off, and stored as
-//! small *pieces* in `payload_pieces`. That table exists once every member reads it.
+//! SQLite fills whole overflow pages with a long row, and puts the remainder in a leaf page. That page can only be
+//! shared with rows that fit entirely, so a remainder of just over half a page would waste the other half. We therefore
+//! cut off a large remainder and store it as small *pieces* in `payload_pieces`. That table is created once every
+//! member can read it.
 
 use std::ops::RangeInclusive;
 
@@ -23,16 +24,15 @@ pub(crate) const PIECES: &str = "payload_pieces";
 /// The first byte of a payload that is not compressed.
 const PLAIN: u8 = 0;
 
-/// A row that has pieces begins with this byte and their number.
+/// The first byte of a row that has pieces. The second byte is their number.
 const HAS_PIECES: u8 = 0xC3;
 
-/// So many pieces fill a page.
 const PIECES_PER_PAGE: usize = 6;
 
-/// The row ids that each job has for its pieces. It is part of the format.
+/// The number of row ids reserved for each job's pieces. This is part of the stored format.
 pub(crate) const PIECE_IDS_PER_JOB: i64 = 8;
 
-/// The maximum that a row takes beside its bytes.
+/// Maximum overhead of a row, on top of its bytes.
 const ROW_OVERHEAD_BYTES: usize = 18;
 
 /// Decides where the payloads of one database are cut.
@@ -51,12 +51,13 @@ impl Layout {
         self.page_bytes / PIECES_PER_PAGE - ROW_OVERHEAD_BYTES
     }
 
-    /// Returns how many of so many bytes stay in the payload's own row. The numbers are those of SQLite's file format, section 1.6.
+    /// Returns how many of a payload's `bytes` stay in its own row. The numbers come from SQLite's file format, section
+    /// 1.6.
     fn row_bytes(self, bytes: usize) -> usize {
         let leaf_min = (self.page_bytes - 12) * 32 / 255 - 23;
         let overflow_bytes = self.page_bytes - 4;
         let surplus = (bytes + ROW_OVERHEAD_BYTES).saturating_sub(leaf_min) % overflow_bytes;
-        // A remainder that no leaf holds goes to one more overflow page, and almost fills it.
+        // A remainder too large for a leaf goes to one more overflow page and almost fills it, so it wastes little.
         let wastes_space = (self.piece_bytes()..self.page_bytes).contains(&(leaf_min + surplus));
         if self.has_pieces && wastes_space { bytes - surplus } else { bytes }
     }
@@ -85,7 +86,7 @@ pub(crate) fn digest(tx: &Transaction<'_>, job: JobId) -> rusqlite::Result<Optio
 pub(crate) fn insert(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlite::Result<()> {
     assert_eq!(job.absent_bytes, 0, "job {} would lose its payload", job.id);
     let id = job.id.0.cast_signed();
-    // A payload is still plain if it comes from an older entry, a schedule or a stored record.
+    // A payload may still be uncompressed if it comes from an older entry, a schedule or a stored record.
     let payload = job.payload.compressed();
     let form = if payload.is_compressed() { COMPRESSED } else { PLAIN };
     let mut bytes = [&[form], payload.stored()].concat();
@@ -115,7 +116,7 @@ pub(crate) fn delete(tx: &Transaction<'_>, jobs: Vec<i64>) -> rusqlite::Result<(
     Ok(())
 }
 
-/// The caller must compare the result with the digest: that also shows a missing piece.
+/// Reads a job's payload. The caller must verify it against the digest, which also detects a missing piece.
 pub(crate) fn read(db: &impl Database, job: JobId) -> Result<Option<Payload>, StorageError> {
     let id = job.0.cast_signed();
     let mut rows =

@@ -1,8 +1,9 @@
-//! The rules for how long finished jobs are kept: one for each queue under `[jobs.queues]`, and one for all other queues together.
+//! The retention rules for finished jobs: one for each queue under `[jobs.queues]`, and a general rule for all others.
 //!
-//! A queue with a rule of its own does not count towards the general rule, so its jobs neither push out those of other queues nor
-//! are pushed out by them. While there are such queues, the table `retention` has a row for each rule: the number of its jobs,
-//! which triggers keep current, and how far its deletion has come. Without them there is no table, and writes pay nothing.
+//! A queue with its own rule does not count towards the general rule, so its jobs and those of other queues never push
+//! each other out. If there are such queues, the table `retention` has a row for each rule, with its job count
+//! (maintained by triggers) and the progress of its deletion. Otherwise the table does not exist, and writes pay
+//! nothing.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +23,11 @@ pub(crate) struct Rule<'a> {
     settings: &'a JobSettings,
     name: &'a str,
     pub(crate) jobs: u64,
-    /// How many of them are beyond the limit.
+    /// How many of the jobs exceed the limit.
     pub(crate) surplus: u64,
     /// How long a job is kept, in log time.
     pub(crate) age_ms: u64,
-    /// No job of this rule is left up to this position in the order of finishing.
+    /// All jobs of this rule have been deleted up to this position in `finish_order`.
     pub(crate) after_seq: i64,
 }
 
@@ -61,7 +62,7 @@ pub fn general_queues(settings: &JobSettings) -> Queues {
     Queues::AllBut(settings.queues.keys().map(Into::into).collect())
 }
 
-/// Lets the table count the jobs of the queues that have their own rules in these settings.
+/// Makes sure that the table counts the jobs of each queue that has its own rule in `settings`.
 pub(crate) fn count_for(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlite::Result<()> {
     if counts_for(&read_table(tx)?, settings) { Ok(()) } else { rebuild_table(tx, settings) }
 }
@@ -70,7 +71,8 @@ fn counts_for(rows: &BTreeMap<String, RetentionRow>, settings: &JobSettings) -> 
     rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys())
 }
 
-/// Returns the rules for a database with `stored` finished jobs. There are none before [`count_for`] these settings.
+/// Returns the rules for a database with `stored` finished jobs. Returns none until [`count_for`] has run with these
+/// settings.
 pub(crate) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule<'a>>> {
     let mut rows = read_table(db)?;
     if !counts_for(&rows, settings) {
@@ -87,7 +89,7 @@ pub(crate) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u
     Ok(queues.chain([(GENERAL, QueueSettings::default())]).map(rule).collect())
 }
 
-/// How many jobs a rule keeps, and for how many milliseconds.
+/// Returns how many jobs a rule keeps, and for how many milliseconds.
 pub(crate) fn limits(settings: &JobSettings, own: QueueSettings) -> (u64, u64) {
     let days = own.keep_finished_days.unwrap_or(settings.keep_finished_days);
     (own.keep_finished.unwrap_or(settings.keep_finished), u64::from(days) * DAY_MS)

@@ -1,4 +1,5 @@
-//! The record of a job in a row: whole and perhaps compressed, or a *head* whose payload is among the [`payloads`].
+//! Encodes a job as a row: either as a whole record, possibly compressed, or as a *head* whose payload is in
+//! [`payloads`].
 
 use std::borrow::Cow;
 
@@ -17,13 +18,13 @@ use crate::storage::{
 /// The first byte of a head. Other records begin with [`COMPRESSED`] or with their format version.
 const HEAD: u8 = 0xC2;
 
-/// The record of a job with its payload.
+/// Encodes a job together with its payload.
 pub(crate) fn whole_record(tx: &Transaction<'_>, job: &Job) -> Result<Vec<u8>, StorageError> {
     let record = whole(tx, job)?.encode();
     Ok(compress(&record).unwrap_or(record))
 }
 
-/// Writes the payload of a job unless it is there, and returns the head.
+/// Writes a job's payload unless it is already stored, and returns the head.
 pub(crate) fn write_head(tx: &Transaction<'_>, layout: Layout, job: &Job) -> Result<Vec<u8>, StorageError> {
     let written = match payloads::digest(tx, job.id).map_err(StorageError::sqlite(STATE))? {
         None => payloads::insert(tx, layout, &*whole(tx, job)?),
@@ -38,7 +39,7 @@ pub(crate) fn head(job: &Job) -> Vec<u8> {
     [&[HEAD], &job.encode_head()[..]].concat()
 }
 
-/// Completes a job whose texts are absent from what was written of it before.
+/// Returns the job with its error and history, reading them from its stored row if they were evicted from memory.
 pub(crate) fn with_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
     if !job.lacks_notes() {
         return Ok(Cow::Borrowed(job));
@@ -50,7 +51,7 @@ pub(crate) fn with_notes<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a,
     }
 }
 
-/// As [`with_notes`], also for an absent payload.
+/// Like [`with_notes`], but also loads an evicted payload.
 pub(crate) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>, StorageError> {
     let job = with_notes(db, job)?;
     if job.absent_bytes == 0 {
@@ -71,7 +72,7 @@ pub(crate) fn whole<'a>(db: &impl Database, job: &'a Job) -> Result<Cow<'a, Job>
     whole.map(Cow::Owned).ok_or_else(|| corrupt(format!("the payload of job {} is missing or altered", job.id)))
 }
 
-/// Reads the columns `record` and `crc`, and the payload of a head.
+/// Decodes the columns `record` and `crc`, and loads the payload if the record is a head.
 pub(crate) fn read_whole(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
     let job = read_job(row)?;
     if job.absent_bytes == 0 && !job.lacks_notes() { Ok(job) } else { whole(conn, &job).map(Cow::into_owned) }
@@ -93,7 +94,7 @@ pub(crate) fn decode(record: &[u8], crc: u32) -> Result<Job, StorageError> {
     }
 }
 
-/// The bytes of the column `record`, if they match `crc` and contain the payload as it is.
+/// Returns the column `record` if it matches `crc` and contains the payload uncompressed.
 pub(crate) fn plain_record<'a>(row: &'a Row<'_>) -> Option<&'a [u8]> {
     let record = blob(row, 0).ok()?;
     let is_plain = !matches!(record, [HEAD | COMPRESSED, ..]);

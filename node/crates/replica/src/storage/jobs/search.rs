@@ -1,7 +1,7 @@
-//! Finds the jobs that match a query, the newest first, in bounded steps on the thread of the state database.
+//! Finds the jobs that match a query, newest first, in bounded steps on the state database's thread.
 //!
-//! A step merges an [`Excerpt`] of the jobs in memory with the finished jobs on disk. The excerpt is taken first, and wins where both
-//! have a job. So a job that finishes meanwhile is found exactly once.
+//! Each step merges an [`Excerpt`] of the jobs in memory with the finished jobs on disk. The excerpt is taken first,
+//! and wins if both contain a job. A job that finishes in between is therefore found exactly once.
 
 use std::{
     collections::BTreeSet,
@@ -23,7 +23,7 @@ use crate::storage::{
     sqlite::{blob, read_with},
 };
 
-/// A step ends after so many jobs or bytes, because a write may wait meanwhile.
+/// Maximum jobs and bytes per step. Steps are short because a write may be waiting.
 const STEP_JOBS: u64 = 4096;
 const STEP_BYTES: usize = 4 << 20;
 
@@ -32,11 +32,12 @@ const STEP_BYTES: usize = 4 << 20;
 pub struct Searched {
     /// The next step continues below this id. `None` if no job is left.
     pub next: Option<JobId>,
-    /// The number of jobs that it has looked at.
+    /// The number of jobs examined.
     pub jobs: u64,
 }
 
-/// Gives `found` each matching job, perhaps without its payload, until it breaks or the step is over. Ages count from `now_ms`.
+/// Calls `found` with each matching job, possibly without its payload, until it breaks or the step ends. Ages are
+/// relative to `now_ms`.
 ///
 /// # Errors
 /// The disk failed, or a record is corrupt.
@@ -78,7 +79,8 @@ pub fn step(
     }
 }
 
-/// The newest finished job on disk with an id below `before`, perhaps without its payload. It may have been deleted.
+/// Returns the newest finished job on disk with an id below `before`. The job may lack its payload, and may be awaiting
+/// deletion.
 ///
 /// # Errors
 /// As [`step`].
@@ -91,7 +93,7 @@ pub fn newest_finished(conn: &Connection, before: JobId) -> Result<Option<Job>, 
     Ok(read_with(conn, sql, vec![Value::Integer(row_id(before))], read)?.pop())
 }
 
-/// The statement for the finished jobs that may be in these states. Only the rare states have an index.
+/// Builds the query for finished jobs that may be in these states. Only the rare states are indexed.
 fn select_finished(states: &[JobState]) -> String {
     let select = "select record, crc, id, state, queue, handler from finished where id >= ?1 and id < ?2";
     let of_state = |state: &JobState| format!("{select} and state = {} and state > {COMPLETED}", state.number());
@@ -121,7 +123,7 @@ struct Step<'a> {
     deleted: Vec<FinishedJobs>,
     /// The size of the records and payloads that were read.
     bytes: usize,
-    /// The ids of the live rows that were screened last, and those of them that have none of the texts of the query.
+    /// The id range of the live rows that we screened last, and the jobs in it that contain none of the query's texts.
     screened: Range<u64>,
     without_text: BTreeSet<JobId>,
 }
@@ -131,7 +133,7 @@ type Visited = Result<ControlFlow<()>, StorageError>;
 const SKIPPED: Visited = Ok(ControlFlow::Continue(()));
 
 impl Step<'_> {
-    /// Most rows are passed over by their columns or their raw bytes, without being decoded.
+    /// Visits a finished job. Most rows can be rejected by their columns or raw bytes, without decoding.
     fn visit_row(&mut self, id: JobId, row: &Row<'_>, found: &mut dyn FnMut(&Job) -> ControlFlow<()>) -> Visited {
         let error = StorageError::sqlite(STATE);
         let text = |column| row.get_ref(column).map(|value| value.as_str().unwrap_or_default()).map_err(&error);
@@ -167,7 +169,7 @@ impl Step<'_> {
         if self.matches(&job, lacks_text)? { Ok(found(&job)) } else { SKIPPED }
     }
 
-    /// With `lacks_text`, the payload is known to have none of the texts of the query.
+    /// Returns whether a job matches the query. `lacks_text` means that its payload contains none of the query's texts.
     fn matches(&mut self, job: &Job, lacks_text: bool) -> Result<bool, StorageError> {
         let fields = job.fields();
         self.bytes += fields.error.len();
@@ -186,7 +188,8 @@ impl Step<'_> {
         Ok(stored.is_some_and(|stored| self.query.matches_payload(&fields, &stored.payload.to_bytes())))
     }
 
-    /// Screens the rows of a whole block at once, which takes a fraction of the time for reading each by its id.
+    /// Returns whether a live row is known to lack the query's texts. Screens a whole block at once, which is much
+    /// faster than reading each row by id.
     fn live_row_lacks_text(&mut self, id: JobId) -> Result<bool, StorageError> {
         if !self.screened.contains(&id.0) {
             let ids = Block::ids_around(id);

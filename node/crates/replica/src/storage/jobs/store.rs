@@ -1,7 +1,8 @@
-//! The jobs in the state database: live ones, of which memory may lack the payloads, and finished ones, which are only here.
+//! Stores jobs in the state database. Live jobs are also in memory, though possibly without their payloads. Finished
+//! jobs are only stored here.
 //!
-//! A record is a blob with a checksum (`job_rows`). Finished jobs also have the columns by which lists are filtered. Finished jobs
-//! that were deleted (see `deletion`) are still counted, so that a check notices if another one is missing.
+//! Each job is a blob with a checksum (see `rows`). Finished jobs also have columns for filtering lists. We keep count
+//! of deleted jobs (see `deletion`), so that a check can notice if any other job is missing.
 
 use std::borrow::Cow;
 
@@ -21,7 +22,7 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// Most finished jobs are completed: only the others have an index by state.
+/// Most finished jobs are completed, so only the other states are indexed.
 pub(crate) const COMPLETED: u8 = JobState::Completed.number();
 
 pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
@@ -49,7 +50,8 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     deletion::make_tables(tx)
 }
 
-/// A job whose stored payload or texts are corrupt is written without them, and stays unreadable until it is repaired or deleted.
+/// Writes the changed jobs. If a job's stored payload or texts are corrupt, the job is written without them, and stays
+/// unreadable until it is repaired or deleted.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
     let purging = || records.deleted.iter().try_for_each(|which| deletion::begin_purge(tx, which));
     withdraw(tx, &records.withdrawn)?;
@@ -60,8 +62,8 @@ pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), St
     purging().map_err(StorageError::sqlite(STATE))
 }
 
-/// Deletes the records of jobs that went back to their queue, or were deleted by id. One that is no longer there was counted when
-/// it was deleted.
+/// Deletes the records of jobs that went back to their queue or were deleted by id. A job that is already gone was
+/// counted when it was deleted.
 fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageError> {
     let mut records = Vec::new();
     let mut corrupt = Vec::new();
@@ -77,7 +79,7 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
         deletion::delete_unread(tx, &corrupt).map_err(StorageError::sqlite(STATE))?;
     }
     deletion::withdraw(tx, &records, withdrawn).map_err(StorageError::sqlite(STATE))?;
-    // Only the payloads of jobs that were stored as live ones are left.
+    // Delete the remaining payloads, which belong to jobs that were stored as live.
     payloads::delete(tx, withdrawn.jobs.iter().map(|id| id.0.cast_signed()).collect())
         .map_err(StorageError::sqlite(STATE))
 }
@@ -88,7 +90,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
         payloads::allow_pieces(tx).map_err(&error)?;
     }
     let layout = Layout::of(tx).map_err(&error)?;
-    // Most jobs of a short queue finish before they are written, and most payloads are short.
+    // Skip needless deletes: in a short queue, most jobs finish before they are written, and most payloads are short.
     let last_live: Option<i64> = tx.value("select max(id) from live").map_err(&error)?;
     let last_payload: Option<i64> = tx.value("select max(id) from payloads").map_err(&error)?;
     let mut live_gone = Vec::new();
@@ -135,7 +137,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
     [live, finished, order].into_iter().try_for_each(Inserts::finish).map_err(&error)
 }
 
-/// Gives the live jobs to `take`, one at a time, without the payloads that have rows of their own.
+/// Streams the live jobs to `take`, without the payloads that have their own rows.
 pub(crate) fn read_live<T>(
     conn: &Connection,
     take: impl FnOnce(&mut dyn Iterator<Item = Job>) -> T,
@@ -150,7 +152,7 @@ pub(crate) fn read_live<T>(
     failure.map(|()| taken)
 }
 
-/// The records of these jobs, live or finished, as far as they are there.
+/// Reads these jobs, live or finished, skipping any that do not exist.
 pub(crate) fn find_all(conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, StorageError> {
     let sql =
         "select record, crc from live where id = ?1 union all select record, crc from finished where id = ?1 limit 1";
@@ -162,8 +164,8 @@ pub(crate) fn find_all(conn: &Connection, ids: &[JobId]) -> Result<Vec<Job>, Sto
     Ok(found)
 }
 
-/// Reads every record. Returns the live jobs in short, how many jobs have finished, and the sum of their digests, with those that
-/// were deleted.
+/// Reads every record. Returns a summary of the live jobs, and the count and digest sum of all finished jobs, including
+/// deleted ones.
 pub(crate) fn check(conn: &Connection) -> Result<(LiveSummary, u64, u64), StorageError> {
     let mut live = LiveSummary::default();
     for_each_job(conn, "select record, crc from live", &[], |job| {
@@ -197,7 +199,7 @@ pub(crate) fn find_corrupt(conn: &Connection) -> Result<Vec<JobId>, StorageError
     Ok(corrupt)
 }
 
-/// Calls `look` with one job after the other, because all of them may not fit into memory, until it returns false.
+/// Calls `look` with each job until it returns false. Jobs are streamed because they may not all fit in memory.
 fn for_each_job(
     conn: &Connection,
     sql: &str,
@@ -215,14 +217,14 @@ fn for_each_job(
     Ok(())
 }
 
-/// One job, finished or live, as last written.
+/// Returns a job, live or finished, as last written.
 pub(crate) fn find(conn: &Connection, id: JobId) -> Result<Option<Job>, StorageError> {
     let mut found = find_all(conn, &[id])?;
     let purges = deletion::purges(conn).map_err(StorageError::sqlite(STATE))?;
     Ok(found.pop().filter(|job| !purges.iter().any(|purge| purge.contains(job))))
 }
 
-/// How many jobs have failed for good and are still there, up to a limit.
+/// Counts the stored jobs in `queues` that have failed permanently, looking at no more than `limit` jobs.
 pub(crate) fn count_discarded(conn: &Connection, queues: &[String], limit: u32) -> Result<u64, StorageError> {
     let discarded = JobState::Discarded.number();
     let newest =

@@ -1,17 +1,17 @@
-//! The mark: a small file that records how far the log on disk must reach.
+//! The *mark* ([`DurableWatermark`]) is a small file that records how far the log on disk must reach.
 //!
-//! SQLite can lose committed transactions without reporting an error. The mark makes that visible when the node starts.
+//! SQLite can lose committed transactions without reporting an error. The mark lets a node detect this at startup.
 //!
-//! After a write of the log, the mark is written too, and synced with a short delay ([`DurableWatermark::sync`]): an acknowledgement
-//! needs one flush, not two. Only a change of term or vote, and a truncation, wait for the mark. A truncation lowers the
-//! mark first, to the last entry that stays, and then removes entries. So at every moment the log reaches at least as
-//! far as the newest readable slot says; a log that does not has lost something that was acknowledged.
+//! We write the mark after each log write, but sync it after a short delay ([`DurableWatermark::sync`]), so that an
+//! acknowledgement needs one flush instead of two. Only truncations and changes of term, vote or damage wait for the
+//! sync. A truncation first lowers the mark to the last entry that stays, and then removes entries. The log therefore
+//! always reaches at least as far as the newest readable slot says. If it does not, it has lost acknowledged data.
 //!
-//! What remains undetected: the entries of the last tenth of a second are lost or corrupt although they were flushed, and the
-//! power failed before the mark was synced. If only the process ends, the operating system still has the mark.
+//! One case goes undetected: flushed entries from the last tenth of a second are lost or corrupt, and the power failed
+//! before the mark was synced. If only the process dies, the operating system still has the mark.
 //!
 //! The file has three slots, each with a counter and a checksum: one is on disk, one is being synced, and one is being
-//! written. A crash can tear the last two, never the first. A slot has one record for each Raft group.
+//! written. A crash can tear the last two, but never the first. A slot has one record for each Raft group.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -25,8 +25,8 @@ use raftdeck_raft::{Damage, HardState, Index, NodeId, Term};
 
 use crate::storage::{checksum::Chain, error::StorageError};
 
-/// The pause between a write of the log and the sync of its mark. All writes in between share that sync. With a much shorter
-/// pause, each entry under light load would cost a second flush.
+/// The delay between a log write and the sync of the mark. All writes in between share that sync. With a much shorter
+/// delay, each entry would cost a second flush under light load.
 pub const MARK_SYNCED_AFTER_MS: u64 = 100;
 
 const MAGIC: [u8; 8] = *b"RDMARK\0\x02";
@@ -36,12 +36,12 @@ const BODY_BYTES: usize = 8 + 8 + 8 + 8 + 8 + 16 + 8 + 8 + 8 + 8;
 /// A body with its checksum.
 const RECORD_BYTES: usize = BODY_BYTES + 4;
 
-/// Format 1, from before release 0.1.0. It has no damage, because a damaged node did not start.
+/// Format 1, from before release 0.1.0. It has no damage fields, because a damaged node could not start then.
 const MAGIC_1: [u8; 8] = *b"RDMARK\0\x01";
 const BODY_BYTES_1: usize = BODY_BYTES - 16;
 
-/// The end of the log as the mark records it: the last entry with the hash chain up to there, and term and vote. A log
-/// that does not reach this entry has lost acknowledged entries.
+/// The end of the log as recorded in the mark: the last entry, its hash chain, and the term and vote. A log that does
+/// not reach this entry has lost acknowledged entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogEnd {
     pub(crate) last: Index,
@@ -50,7 +50,7 @@ pub(crate) struct LogEnd {
     pub(crate) hard: HardState,
 }
 
-/// The file of a mark. The simulator implements it in memory.
+/// The file that stores the mark. The simulator implements it in memory.
 pub trait MarkFile: Send + Sync + std::fmt::Debug {
     /// Reads the whole file; empty if it is new.
     ///
@@ -64,19 +64,19 @@ pub trait MarkFile: Send + Sync + std::fmt::Debug {
     /// The file cannot be written.
     fn write(&self, offset: usize, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes durable what was written before the call.
+    /// Makes all earlier writes durable.
     ///
     /// # Errors
     /// The file cannot be synced.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// The file of a mark in a real directory.
+/// A [`MarkFile`] in a real directory.
 #[derive(Debug)]
 pub struct FileMark(File);
 
 impl FileMark {
-    /// Opens and locks the file, or makes it. The lock is that of the whole data directory: it is taken before SQLite
+    /// Opens or creates the file, and locks it. The lock protects the whole data directory, and is taken before SQLite
     /// locks the databases.
     ///
     /// # Errors
@@ -103,10 +103,11 @@ impl FileMark {
     }
 }
 
-/// Closing the file is not enough: a child process that another thread is starting holds the lock until it runs its program.
+/// Unlocks explicitly. Closing the file is not enough, because a child process that another thread is spawning would
+/// hold the lock until it calls exec.
 impl Drop for FileMark {
     fn drop(&mut self) {
-        let _ = self.0.unlock(); // The lock then ends with the last descriptor.
+        let _ = self.0.unlock(); // If this fails, the lock is released with the last descriptor.
     }
 }
 
@@ -127,12 +128,12 @@ impl MarkFile for FileMark {
     }
 }
 
-/// A mark that is open.
+/// An open mark. See the module documentation.
 #[derive(Debug)]
 pub struct DurableWatermark {
     file: Box<dyn MarkFile>,
     slots: Mutex<Slots>,
-    /// Held during a sync. One that is asked for meanwhile comes after it.
+    /// Held during a sync, so that syncs run one at a time.
     syncing: Mutex<()>,
 }
 
@@ -143,9 +144,10 @@ struct Slots {
     synced: usize,
     /// The slot for the next write.
     writing: usize,
-    /// The slot for the next write has content that is not synced.
+    /// True if the `writing` slot has unsynced content.
     is_dirty: bool,
-    /// A sync has failed. What is on disk is unknown, and a later sync could succeed without writing it.
+    /// True after a failed sync. The content on disk is then unknown, and a later sync could succeed without writing
+    /// it.
     has_failed: bool,
 }
 
@@ -154,7 +156,7 @@ struct Slots {
 pub(crate) enum Reading {
     /// The mark did not exist.
     Absent,
-    /// Neither slot can be read.
+    /// No slot can be read.
     Unreadable,
     /// The newest slot that can be read: the end of each group's log.
     Found(Vec<LogEnd>),
@@ -166,7 +168,7 @@ fn newest_slot(bytes: &[u8], groups: usize) -> Option<(usize, (u64, Vec<LogEnd>)
         .max_by_key(|(_, (counter, _))| *counter)
 }
 
-/// The last entry of each group that a node has acknowledged, by the contents of its mark.
+/// Decodes a mark file, and returns the last entry that the node has acknowledged in each group.
 #[must_use]
 pub fn acknowledged_in_mark(bytes: &[u8], groups: usize) -> Option<Vec<Index>> {
     let (_, (_, ends)) = newest_slot(bytes, groups)?;
@@ -174,7 +176,7 @@ pub fn acknowledged_in_mark(bytes: &[u8], groups: usize) -> Option<Vec<Index>> {
 }
 
 impl LogEnd {
-    /// Includes the entries that a damaged log has lost.
+    /// Returns the last acknowledged index, including entries that a damaged log has lost.
     pub(crate) fn acknowledged(&self) -> Index {
         self.hard.damage.map_or(self.last, |damage| damage.until.max(self.last))
     }
@@ -186,7 +188,7 @@ impl DurableWatermark {
         let bytes = file.read().map_err(&error)?;
         let (synced, counter, reading) = match newest_slot(&bytes, groups) {
             Some((slot, (counter, ends))) => {
-                // It may exist only in the page cache.
+                // Write the slot again, because it may exist only in the page cache.
                 file.write(offset(slot, groups), &encode_slot(counter, &ends)).map_err(&error)?;
                 file.sync().map_err(&error)?;
                 (slot, counter, Reading::Found(ends))
@@ -198,7 +200,8 @@ impl DurableWatermark {
         Ok((DurableWatermark { file, slots: Mutex::new(slots), syncing: Mutex::new(()) }, reading))
     }
 
-    /// Writes the mark. It survives the end of the process; [`DurableWatermark::sync`] makes it survive a power failure.
+    /// Writes the mark. The write survives a process crash. It only survives a power failure after
+    /// [`DurableWatermark::sync`].
     pub(crate) fn set(&self, ends: &[LogEnd]) -> Result<(), StorageError> {
         let mut slots = self.slots();
         slots.counter += 1;
@@ -244,7 +247,7 @@ impl DurableWatermark {
     }
 }
 
-/// Slots share no page, so that a torn write damages only one.
+/// Returns a slot's offset. Slots never share a page, so a torn write can only damage one of them.
 fn offset(slot: usize, groups: usize) -> usize {
     slot * (groups * RECORD_BYTES).next_multiple_of(PAGE_BYTES)
 }

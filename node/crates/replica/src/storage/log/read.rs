@@ -1,8 +1,8 @@
-//! The tables of `log.db`, and reading the log up to the first entry that is missing or corrupt.
+//! Defines the tables of `log.db`, and reads the log up to the first missing or corrupt entry.
 //!
-//! Every entry that is returned matches its checksum and the hash chain. If the file is damaged, the reason is returned
-//! beside the entries that were read. [`crate::storage::startup`] compares them with the mark and decides whether acknowledged
-//! entries are lost.
+//! Every returned entry matches its checksum and the hash chain. If the file is damaged, we return the reason along
+//! with the readable entries. [`crate::storage::startup`] compares those with the mark to decide whether acknowledged
+//! entries were lost.
 
 use std::borrow::Cow;
 
@@ -26,13 +26,13 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// The format of the whole data directory. It is stored in the owner's row, because every release reads that row first, and
-/// refuses a higher number before it changes a file. Without that guard, it would take newer records for corrupt ones.
+/// The format of the whole data directory. It is stored in the owner's row, which every release reads first. A release
+/// refuses a higher format before it changes any file. Otherwise it would mistake newer records for corrupt ones.
 ///
 /// Each release has its own number. Formats 2 and 3 only said whether the entries have the column `place`.
 pub(crate) const FORMAT: i64 = 6;
 
-/// How often a scan of a damaged file begins again.
+/// Maximum number of attempts to scan past damage in a file.
 const SCANS_MAX: usize = 150;
 
 /// Bits of the index in the key of an entry.
@@ -67,7 +67,7 @@ const ADDED: &str = "
     update identity set format = 2;
 ";
 
-/// The group and the index of an entry in one number. A row without a `place` has it as its key.
+/// Packs an entry's group and index into one number. A row without a `place` column uses this number as its key.
 pub(crate) fn place(group: GroupId, index: Index) -> i64 {
     assert!(index.0 < 1 << INDEX_BITS && group.0 < 1 << 15, "group {group} index {index} do not fit a key");
     i64::try_from(group.0 << INDEX_BITS | index.0).expect("15 and 48 bits fit an i64")
@@ -83,7 +83,7 @@ pub(crate) fn signed(number: u64) -> i64 {
 pub(crate) struct Owner {
     pub(crate) identity: Identity,
     pub(crate) storage_id: String,
-    /// A new member began the log: it belongs to no group until an entry makes it a member.
+    /// True if the log was started by a new member, which belongs to no group until an entry adds it.
     pub(crate) joins: bool,
     /// The storage id that the node had before it started as a new member; empty if it had none.
     pub(crate) instead_of: String,
@@ -130,19 +130,20 @@ pub(crate) struct LogRead {
     /// `None` if it was never written or cannot be read.
     pub(crate) hard: Option<HardState>,
     pub(crate) beginning: Beginning,
-    /// The chain of the beginning is to be taken from the row of its entry. The next entry proves it.
+    /// True if the chain at the beginning must be taken from that entry's row. The next entry then verifies it.
     pub(crate) lacks_first_chain: bool,
     pub(crate) entries: Vec<Entry>,
     pub(crate) memory: EntryMemory,
     /// The hash chain at each entry.
     pub(crate) chains: Vec<Chain>,
-    /// The rows of the entries, behind those from before the start that are still there.
+    /// The rows of the entries, preceded by any remaining rows from before the start of the log.
     pub(crate) rows: Vec<EntryRow>,
-    /// The damage that was found first. A damaged file must not be written to.
+    /// The first damage found. A damaged file must not be written to.
     pub(crate) trouble: Option<String>,
 }
 
-/// Bounds the memory of a log that is being read. The oldest entries are checked, and then *unloaded*: their commands stay on disk.
+/// Limits the memory used while reading a log. The oldest entries are verified and then *unloaded*: their commands stay
+/// on disk only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EntryMemory {
     bytes_max: Option<usize>,
@@ -170,7 +171,7 @@ impl LogRead {
         self.place(index).is_some_and(|place| place < self.memory.unloaded_entries)
     }
 
-    /// Where the log would begin after a compaction up to one of its entries.
+    /// Returns where the log would begin if it were compacted up to `index`.
     pub(crate) fn beginning_after(&self, index: Index) -> Option<Beginning> {
         let place = self.place(index)?;
         let membership = newest_membership(&self.beginning.start, &self.entries[..=place]).clone();
@@ -240,7 +241,7 @@ impl LogRead {
     }
 }
 
-/// Reads the log of each group, and makes the tables if there are none. `bytes_max` is for the [`EntryMemory`] of each.
+/// Reads each group's log, creating the tables if necessary. `bytes_max` limits each group's [`EntryMemory`].
 ///
 /// # Errors
 /// The file is in use, belongs to another node or has another number of groups, or the disk fails. Damage is not an error.
@@ -264,7 +265,7 @@ pub(crate) fn read_logs(
     Ok(reads)
 }
 
-/// Reads the log of one group, whichever node the file belongs to.
+/// Reads one group's log, without checking which node the file belongs to.
 pub(crate) fn read_any_log(conn: &mut Connection, group: GroupId) -> Result<LogRead, StorageError> {
     let mut read = LogRead::default();
     let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
@@ -296,7 +297,7 @@ fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Resu
     scan(conn, first, open, 0)
 }
 
-/// Reads a log as if it had been compacted up to `start`, so that no corruption before that matters.
+/// Reads a log as if it had been compacted up to `start`, ignoring any corruption before that.
 pub(crate) fn read_after(
     conn: &Connection,
     group: GroupId,
@@ -322,7 +323,7 @@ fn scan(
     mut open: Vec<Option<&mut LogRead>>,
     mut from: i64,
 ) -> Result<(), StorageError> {
-    // The rows of several groups are mixed. A page that cannot be read may have none of some groups, so the scan goes on behind it.
+    // The groups' rows are interleaved, and an unreadable page may not affect every group. Skip it and keep scanning.
     let (mut step, mut trouble) = (1, None);
     for _ in 0..if has_places(conn).unwrap_or(false) { SCANS_MAX } else { 1 } {
         let began = from;
@@ -347,8 +348,8 @@ fn has_places(conn: &Connection) -> tokio_rusqlite::rusqlite::Result<bool> {
     conn.query_row("select count(*) from pragma_table_info('entries') where name = 'place'", [], |r| r.get(0))
 }
 
-/// Migrates the tables of an earlier release, which refuses the directory from then on. Durable when it returns.
-/// Call it before any other file is changed.
+/// Upgrades the tables of an earlier release, which will refuse the directory from then on. Durable when it returns.
+/// Call this before changing any other file.
 pub(crate) fn upgrade(conn: &Connection, groups: usize) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let needs_places = groups > 1 && !has_places(conn).map_err(&error)?;
@@ -379,7 +380,7 @@ fn check_file(conn: &Connection, wanted: usize) -> Result<(), StorageError> {
     if found == 0 || found == wanted { Ok(()) } else { Err(StorageError::Groups { found, wanted }) }
 }
 
-/// Reads the owner, if there is one. Makes or migrates the tables, unless the log belongs to another node.
+/// Reads the owner, if any. Creates or migrates the tables, unless the log belongs to another node.
 fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let has_tables =
@@ -406,7 +407,7 @@ fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> R
     let select = "select cluster_id, node, storage_id, joins, instead_of, format, crc from identity";
     let row = conn.query_row(select, [], |r| Ok((owner_row(r)?, r.get::<_, i64>(5)?, r.get::<_, i64>(6)?)));
     let Some((owner, format, crc)) = row.optional().map_err(&error)? else { return Ok(()) };
-    // Every format computes this checksum in the same way. So a newer format can be distinguished from a corrupt row.
+    // All formats compute this checksum the same way, so we can tell a newer format from a corrupt row.
     if format > FORMAT && crc == i64::from(owner.checksum(format)) {
         return Err(StorageError::Format { file: LOG, found: format, newest: FORMAT });
     }
@@ -423,7 +424,7 @@ fn owner_row(row: &Row<'_>) -> tokio_rusqlite::rusqlite::Result<Owner> {
     Ok(Owner { identity, storage_id: row.get(2)?, joins: row.get::<_, i64>(3)? != 0, instead_of: row.get(4)? })
 }
 
-/// Gives a log to the same node in another cluster. Durable when it returns.
+/// Changes the cluster id of a log, keeping its node id. Durable when it returns.
 pub(crate) fn move_to_cluster(conn: &Connection, cluster_id: &str) -> Result<(), StorageError> {
     let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
     let moved = conn.query_row(select, [], owner_row).and_then(|mut owner| {
@@ -443,7 +444,7 @@ fn is_ours(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
     Err(StorageError::OtherNode { found: owner.identity.clone(), wanted: wanted.clone() })
 }
 
-/// Makes the tables, or migrates them from format 1 to format 2.
+/// Creates the tables, or migrates them from format 1 to format 2.
 fn migrate(conn: &mut Connection) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let tx = Transaction::begin(conn).map_err(&error)?;
@@ -496,7 +497,8 @@ fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>
     if crc == i64::from(beginning.checksum(group)) { Ok(Some(beginning)) } else { Err(corrupt()) }
 }
 
-/// Goes through the rows from a key on, and advances that key. A group is closed at its first entry that is missing or corrupt.
+/// Reads the rows starting at key `from`, and advances `from`. Stops reading a group at its first missing or corrupt
+/// entry.
 fn read_entries(
     conn: &Connection,
     first: GroupId,

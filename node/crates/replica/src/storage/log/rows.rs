@@ -1,7 +1,7 @@
-//! Which rows of `log.db` hold the log of each group.
+//! Tracks which rows of `log.db` belong to each group's log.
 //!
-//! Every row gets a greater key than those before it, whatever its group, so a write only appends to the table. The rows of several groups
-//! then share pages. Those that a compaction leaves behind are deleted later, in the order of their keys, when whole pages can go.
+//! Every new row gets a higher key than all earlier rows, whatever its group, so writes only append to the table. As a
+//! result, groups share pages. We therefore delete compacted rows later, in key order, when that frees whole pages.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,17 +13,17 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// What a row takes beside its payload.
+/// The overhead of a row, on top of its payload.
 const ROW_BYTES: u64 = 64;
 
-/// Most bytes that one transaction deletes late: the log's thread reads every page that it deletes.
+/// Maximum bytes of dead rows to delete per transaction, because the log thread reads every page that it deletes.
 const SWEPT_BYTES_MAX: u64 = 2 << 20;
 
-/// The same with one group. Only the archive of an earlier process leaves more at once.
+/// The same limit with a single group. Only an archive left by an earlier process can exceed it.
 const RETIRED_BYTES_MAX: u64 = 48 << 20;
 
-/// Free pages are kept for the next entries, up to this much or this share of the logs. The share is what the largest step
-/// of a compaction frees.
+/// We keep free pages for new entries, up to this size or this fraction of the logs. The fraction is what the largest
+/// compaction step frees.
 const FREE_BYTES_KEPT: u64 = 2 << 20;
 const FREE_SHARE_KEPT: u64 = 4;
 
@@ -45,7 +45,7 @@ pub(crate) struct Rows {
     live: Vec<VecDeque<EntryRow>>,
     /// For each group, the rows up to its start that followers still need.
     archived: Vec<VecDeque<EntryRow>>,
-    /// The other rows before the start of their group.
+    /// Compacted rows that nobody needs any more, waiting to be deleted.
     dead: BTreeMap<i64, (GroupId, u64)>,
     live_bytes: u64,
     dead_bytes: u64,
@@ -66,7 +66,7 @@ impl Rows {
         self.live.len() > 1
     }
 
-    /// The key of the entry that has so many others between the start and itself.
+    /// Returns the key of a group's entry at offset `after`. The first entry after the start has offset 0.
     pub(crate) fn key(&self, group: GroupId, after: u64) -> Option<i64> {
         Some(self.live[group.position()].get(usize::try_from(after).ok()?)?.key)
     }
@@ -76,7 +76,7 @@ impl Rows {
         self.live_bytes += row.bytes();
     }
 
-    /// The first rows of a group are no longer part of its log.
+    /// Moves a group's first `count` rows from its log to its archive.
     pub(crate) fn retire(&mut self, group: GroupId, count: usize) {
         for row in self.live[group.position()].drain(..count) {
             self.archived[group.position()].push_back(row);
@@ -84,7 +84,7 @@ impl Rows {
         }
     }
 
-    /// Only the newest of the retired rows of a group are still needed.
+    /// Keeps the newest `count` archived rows of a group, and marks the rest as dead.
     pub(crate) fn keep_archived(&mut self, group: GroupId, count: usize) {
         let archived = &mut self.archived[group.position()];
         for row in archived.drain(..archived.len().saturating_sub(count)) {
@@ -96,19 +96,19 @@ impl Rows {
         }
     }
 
-    /// The key of the entry that is so many before the start. The entry of the start itself is 0 before.
+    /// Returns the key of the archived entry that is `before` entries before the start. 0 is the start entry itself.
     pub(crate) fn archived_key(&self, group: GroupId, before: u64) -> Option<i64> {
         Some(self.archived[group.position()].iter().nth_back(usize::try_from(before).ok()?)?.key)
     }
 
-    /// Deletes the rows of a group's log, except the first ones.
+    /// Deletes the rows of a group's log, except for the first `kept`.
     pub(crate) fn truncate(&mut self, tx: &Transaction<'_>, group: GroupId, kept: usize) -> rusqlite::Result<()> {
         let gone = self.live[group.position()].split_off(kept);
         self.live_bytes -= gone.iter().map(|row| row.bytes()).sum::<u64>();
         delete_rows(tx, "entries", Vec::from_iter(gone.iter().map(|row| row.key)))
     }
 
-    /// Deletes all rows of a group, because its start goes back.
+    /// Deletes all rows of a group, because its start is moving backwards.
     pub(crate) fn clear(&mut self, tx: &Transaction<'_>, group: GroupId) -> rusqlite::Result<()> {
         self.keep_archived(group, 0);
         let gone = Vec::from_iter(self.dead.extract_if(.., |_, (own, _)| *own == group));
@@ -117,8 +117,8 @@ impl Rows {
         self.truncate(tx, group, 0)
     }
 
-    /// Deletes the oldest dead rows if they take half as much as the logs. With one group, they do not wait.
-    /// Returns whether the file has shrunk by much.
+    /// Deletes the oldest dead rows once they take half as much space as the logs, or immediately with a single group.
+    /// Returns whether the file has shrunk significantly.
     pub(crate) fn sweep(&mut self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
         let left = match self.live.len() {
             1 => self.dead_bytes.saturating_sub(RETIRED_BYTES_MAX),
@@ -137,7 +137,8 @@ impl Rows {
         Ok(swept_bytes > 0 && self.return_pages(tx, 2 * swept_bytes)? > FREE_BYTES_KEPT)
     }
 
-    /// Gives the space of an archive back to the file system, and returns its bytes. A file of release 0.4.0 or earlier cannot do that.
+    /// Returns surplus free pages to the file system, and reports how many bytes that freed. A file from release 0.4.0
+    /// or earlier cannot shrink.
     fn return_pages(&self, tx: &Transaction<'_>, bytes_max: u64) -> rusqlite::Result<u64> {
         let page_bytes = u64::from(tx.value::<u32>("pragma page_size")?);
         let free_pages = || tx.value::<u32>("pragma freelist_count").map(u64::from);

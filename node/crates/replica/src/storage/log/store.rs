@@ -1,12 +1,13 @@
 //! Writes the log, term and vote of each group to `log.db`.
 //!
 //! Invariants:
-//! - [`LogStore::append`] returns when everything it was given is on disk; it is one transaction, whatever the number of
-//!   writes and groups. The mark is written too, and durable if term, vote or damage changed;
-//! - the stored log is a start and the entries after it, without a gap. Rows up to the start may stay for a while, see `log_rows`.
+//! - [`LogStore::append`] returns once everything it was given is on disk. It uses one transaction for any number of
+//!   writes and groups. It also writes the mark, and syncs it if the term, vote or damage changed;
+//! - the stored log consists of a start and the entries after it, without gaps. Compacted rows may remain for a while
+//!   (see `rows`).
 //!
-//! After a compaction, the start keeps the hash chain of the last entry that was removed, so that the entries after it
-//! still match. After a snapshot, a new chain begins.
+//! After a compaction, the start keeps the hash chain of the last removed entry, so that the following entries still
+//! match. After a snapshot, a new chain begins.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -25,7 +26,7 @@ use crate::storage::{
     transaction::{Database, Transaction},
 };
 
-/// What was found on disk.
+/// The log of a group as found on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// The id of the data directory. A node that starts as a new member gets a new one.
@@ -36,7 +37,7 @@ pub struct Found {
     pub start: LogStart,
     /// All entries after the start.
     pub entries: Vec<Entry>,
-    /// The node is a new member: it belongs to no group until an entry makes it a member.
+    /// True if the node is a new member, which belongs to no group until an entry adds it.
     pub joins: bool,
 }
 
@@ -44,7 +45,7 @@ pub struct Found {
 #[derive(Clone, Debug)]
 struct Stored {
     beginning: Beginning,
-    /// What the mark records about it.
+    /// The end of the log, as recorded in the mark.
     end: LogEnd,
 }
 
@@ -55,7 +56,7 @@ impl Stored {
     }
 }
 
-/// The logs of all groups, open.
+/// The open logs of all groups.
 #[derive(Debug)]
 pub struct LogStore {
     mark: Arc<DurableWatermark>,
@@ -65,7 +66,7 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Continues logs that were read.
+    /// Creates a store that continues the logs that were read.
     pub(crate) fn resume(mark: DurableWatermark, reads: &[LogRead]) -> LogStore {
         let stored = reads.iter().map(|read| {
             let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
@@ -80,7 +81,7 @@ impl LogStore {
         LogStore { mark: Arc::new(mark), stored: stored.collect(), rows }
     }
 
-    /// Begins the log of each group in a file with empty tables. Writes everything in one transaction, then the mark.
+    /// Writes each group's initial log to a file with empty tables, in one transaction, and then writes the mark.
     pub(crate) fn begin<'a>(
         conn: &mut Connection,
         mark: DurableWatermark,
@@ -172,13 +173,14 @@ impl LogStore {
             self.mark.sync()?;
         }
         if has_shrunk {
-            // The pages that were moved have gone through the write-ahead log, which would keep that size.
+            // The moved pages went through the write-ahead log. Truncate it, or it would keep that size.
             conn.query_row("pragma wal_checkpoint(truncate)", [], |_| Ok(())).map_err(&error)?;
         }
         Ok(())
     }
 
-    /// Reads entries for a follower, also archived ones. `None` if one is gone or cannot be read: the follower then gets a snapshot.
+    /// Reads entries for a follower, including archived ones. Returns `None` if any is gone or unreadable, in which
+    /// case the follower gets a snapshot.
     pub fn read(&self, conn: &Connection, group: GroupId, indexes: &RangeInclusive<Index>) -> Option<Vec<Entry>> {
         let start = self.stored[group.position()].beginning.start.index.0;
         let read = |index: u64| {
@@ -191,8 +193,8 @@ impl LogStore {
         (indexes.start().0..=indexes.end().0).map(read).collect()
     }
 
-    /// Lowers the mark of each group whose entries a batch removes: to the last entry that stays, or to the old start if a
-    /// snapshot may replace all of them.
+    /// Lowers the mark of each group from which this batch removes entries. The mark moves to the last entry that
+    /// stays, or to the old start if a snapshot may replace all entries.
     fn lower_mark(&self, conn: &Connection, batch: &[(GroupId, impl AsRef<[Write]>)]) -> Result<(), StorageError> {
         let mut lowered = None;
         for (group, writes) in batch {
@@ -211,10 +213,10 @@ impl LogStore {
         lowered.map_or(Ok(()), |ends| self.mark.set(&ends).and_then(|()| self.mark.sync()))
     }
 
-    /// Deletes the log of a group whose replica has moved away, and returns its term and vote, which stay.
+    /// Deletes the log of a group whose replica has moved away. The term and vote are kept, and returned.
     ///
-    /// The replica counts as damaged from now on: it does not vote until a leader has resynced it. So a deletion can never lose
-    /// a committed entry, even if this node is wrong about the move.
+    /// The replica counts as damaged from now on, and does not vote until a leader has resynced it. A deletion
+    /// therefore cannot lose a committed entry, even if this node is wrong about the move.
     ///
     /// # Errors
     /// The disk failed: the process must end.
@@ -290,7 +292,7 @@ fn move_start(
     write_beginning(tx, group, &now.beginning)
 }
 
-/// What the mark records if the log ends at `index`.
+/// Returns what the mark would record if the log ended at `index`.
 fn end_at(
     db: &impl Database,
     rows: &Rows,

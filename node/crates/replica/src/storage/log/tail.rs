@@ -1,13 +1,13 @@
-//! The log of a group as a plain value, to be applied to a copy of a state.
+//! A group's log as a plain value, for replaying onto a copy of a state.
 
 use raftdeck_raft::{Entry, EntryKind, Index, LogStart, Membership, Raft, Term};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tail {
-    /// Its membership is empty if it is not known.
+    /// The start of the log. Its membership is empty if unknown.
     pub start: LogStart,
     pub entries: Vec<Entry>,
-    /// The storage id of the file that it was read from. The log of a running replica has none.
+    /// The storage id of the file that the log was read from. `None` for the log of a running replica.
     pub owner: Option<String>,
 }
 
@@ -18,22 +18,22 @@ impl Tail {
         Tail { start: log.start().clone(), entries: log.range(Index(0), log.last().0).to_vec(), owner: None }
     }
 
-    /// As in an election, the greater end has more of what was committed.
+    /// Returns the last term and index. As in an election, the log with the greater end is more up to date.
     pub(crate) fn end(&self) -> (Term, Index) {
         self.entries.last().map_or((self.start.term, self.start.index), |last| (last.term, last.index))
     }
 
-    /// The position of a state as of an entry; `None` if the log lacks that entry.
+    /// Returns the log position of a state at `index`, or `None` if the log lacks that entry.
     pub(crate) fn position_at(&self, index: Index) -> Option<LogStart> {
         let applied = self.entries.get(..usize::try_from(index.0.checked_sub(self.start.index.0)?).ok()?)?;
         let term = applied.last().map_or(self.start.term, |last| last.term);
         Some(LogStart { index, term, membership: newest_membership(&self.start, applied).clone() })
     }
 
-    /// The part after a state, if the two have the same history. `owner` is the storage id of the state.
+    /// Returns the part of this log after `state`, if the two share a history. `owner` is the state's storage id.
     pub(crate) fn after(&self, state: &LogStart, owner: Option<&str>) -> Option<Tail> {
         let own = self.position_at(state.index)?;
-        // A membership has the storage ids of the voters, so a file of another cluster does not match by chance.
+        // A membership includes the voters' storage ids, so a file from another cluster cannot match by chance.
         let is_related = self.owner.is_none() || self.owner.as_deref() == owner || own.membership == state.membership;
         if own.term != state.term || !is_related {
             return None;
@@ -43,7 +43,8 @@ impl Tail {
         Some(Tail { start, entries, owner: self.owner.clone() })
     }
 
-    /// As [`Tail::after`]. If the state is older than the start of this log, one of the `others` may lead there.
+    /// Like [`Tail::after`], but if the state is older than the start of this log, tries to bridge the gap with
+    /// `others`.
     pub(crate) fn bridged_after(&self, state: &LogStart, owner: Option<&str>, others: &[Tail]) -> Option<Tail> {
         let through = |other: &Tail| {
             let mut bridge = other.after(state, owner)?;

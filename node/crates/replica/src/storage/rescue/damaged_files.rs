@@ -1,4 +1,4 @@
-//! Keeps a file that a node gives up as `NAME.damaged`, the newest of each name. [`super::salvage`] reads them.
+//! Keeps a discarded file as `NAME.damaged`, replacing any earlier one. [`super::salvage`] reads these files.
 
 use super::read_errors::read_or_zeros;
 use crate::storage::{directory::Files, error::StorageError};
@@ -15,7 +15,8 @@ pub(crate) fn put_aside(files: &dyn Files, name: &str) -> Result<(), StorageErro
     if exists(files, name)? { put_aside_as(files, name, name) } else { remove(files, name) }
 }
 
-/// As [`put_aside`], but an empty database is removed if it would replace an earlier one, which may be the last copy.
+/// Like [`put_aside`], but deletes an empty database instead of letting it replace an earlier one, which may be the
+/// last copy.
 pub(crate) fn put_aside_unless_empty(
     files: &dyn Files,
     name: &str,
@@ -24,10 +25,10 @@ pub(crate) fn put_aside_unless_empty(
     if exists(files, &damaged(name))? && is_empty() { remove(files, name) } else { put_aside(files, name) }
 }
 
-/// Lets a file take the place of what was set aside under a name.
+/// Sets `file` aside as the damaged version of `name`, replacing any earlier one.
 ///
-/// The write-ahead log is copied before the database is renamed. So a crash leaves neither the old name nor the new one with a
-/// database that lacks its write-ahead log, and would look complete.
+/// We copy the write-ahead log before renaming the database. Otherwise a crash could leave a database, under either
+/// name, that lacks its write-ahead log but looks complete.
 pub(crate) fn put_aside_as(files: &dyn Files, file: &str, name: &str) -> Result<(), StorageError> {
     let (io, kept) = (StorageError::io("data directory"), damaged(name));
     remove(files, &kept)?;

@@ -1,4 +1,4 @@
-//! What a restored cluster does as soon as it runs.
+//! Predicts which jobs a restored cluster will run, expire or delete as soon as it starts.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +24,9 @@ pub struct RestoreForecast {
     pub due_jobs: u64,
     /// Schedules that are not paused.
     pub schedules: u64,
-    /// Jobs whose time to start has run out.
+    /// Jobs whose deadline to start has passed.
     pub expired_jobs: u64,
-    /// Finished jobs that are beyond retention by their age, number or size.
+    /// Finished jobs that exceed the retention limits on age, number or size.
     pub deleted_jobs: u64,
 }
 

@@ -1,7 +1,9 @@
 //! Gives a stopped node a state database that is [salvaged](super::salvage) from the files of several nodes.
 //!
-//! This is the way back when no node of a group has an intact state, so that none can send a snapshot. The nodes have kept their logs
-//! and votes, so no entry is lost. Invariant: the node's log continues the state that is installed. All other files are only read.
+//! Use this when no node of a group has an intact state, so that none can send a snapshot. The nodes still have their
+//! logs and votes, so no entry is lost.
+//!
+//! Invariant: the node's log continues from the installed state. All other files are only read.
 
 use raftdeck_raft::{GroupId, Index};
 
@@ -17,15 +19,15 @@ use crate::storage::{
 
 #[derive(Debug)]
 pub struct Merge<'a> {
-    /// The node's own is the first.
+    /// The data directories to read. The first is the node's own.
     pub directories: &'a [&'a dyn Files],
-    /// Gets copies of their databases.
+    /// A scratch directory for copies of their databases.
     pub scratch: &'a dyn Files,
-    /// Whether a state that lacks records is installed, too.
+    /// Whether to install a state even if it lacks records.
     pub accepts_losses: bool,
 }
 
-/// The state of a group.
+/// The merged state of a group.
 #[derive(Debug)]
 pub struct Merged {
     pub applied: Index,
@@ -41,10 +43,10 @@ pub struct GroupOutcome {
 }
 
 impl Merge<'_> {
-    /// Merges a state for each group of which the node has none.
+    /// Merges a state for each group whose state this node has lost.
     ///
     /// # Errors
-    /// The node runs, or its directory cannot be opened.
+    /// The node is running, or its directory cannot be opened.
     pub fn install(&self, groups: usize, identity: &Identity) -> Result<Vec<GroupOutcome>, StorageError> {
         if self.accepts_losses {
             give_up_unreadable_blocks(self.directories[0], groups)?;

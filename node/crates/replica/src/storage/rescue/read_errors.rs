@@ -1,7 +1,7 @@
-//! Blocks that the disk cannot read.
+//! Handles blocks that the disk cannot read.
 //!
-//! A bad sector, or a failed checksum of the file system, gives an error instead of wrong bytes. SQLite reports that error as
-//! corruption. But the error may be transient, so a node waits a little before it gives up a file that it cannot read.
+//! A bad sector or a failed file system checksum returns an error instead of wrong bytes, and SQLite reports that as
+//! corruption. The error may be transient, so a node waits briefly before it discards an unreadable file.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use crate::storage::{LOG, STATE, directory::Files, error::StorageError, group_fi
 /// File systems and disks fail in units of this size.
 pub(crate) const BLOCK_BYTES: u64 = 4096;
 
-/// Bytes that are tried at a time in a search for unreadable blocks.
+/// Bytes to read at a time when searching for unreadable blocks.
 const SCANNED_BYTES: usize = 1 << 20;
 
 /// How often a starting node tries an unreadable block again, with a [pause](Files::pause) before each attempt.
@@ -25,7 +25,7 @@ const READABLE_COPY: &str = "readable.tmp";
 /// `EIO`, which has this number on all systems.
 pub const UNREADABLE: i32 = 5;
 
-/// `EBADMSG` and `EUCLEAN`, with which file systems of Linux report a failed checksum.
+/// `EBADMSG` and `EUCLEAN`, which Linux file systems return for a failed checksum.
 const FAILED_CHECKSUM: [i32; 2] = [74, 117];
 
 fn is_unreadable(error: &io::Error) -> bool {
@@ -62,7 +62,7 @@ fn read_part(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io
     Ok(part)
 }
 
-/// As [`Files::read_at`], but an unreadable block reads as zeros. Only for callers that verify what they read.
+/// Like [`Files::read_at`], but returns zeros for unreadable blocks. The caller must verify what it reads.
 pub(crate) fn read_or_zeros(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
     read_part(files, name, offset, bytes_max).map(|part| part.bytes)
 }
@@ -80,7 +80,7 @@ pub(crate) fn unreadable_blocks(files: &dyn Files, name: &str) -> Result<Vec<u64
 /// Waits a little for a file that looked corrupt to become readable. Returns whether all of it can be read now.
 ///
 /// # Errors
-/// Most of the file cannot be read. Then the disk has failed as a whole, and the file may well be intact.
+/// Fails if most of the file is unreadable. The whole disk has then failed, and the file may well be intact.
 pub(crate) fn await_readable(files: &dyn Files, name: &'static str) -> Result<bool, StorageError> {
     let io = StorageError::io(name);
     let unreadable = unreadable_blocks(files, name)?;
@@ -98,7 +98,7 @@ pub(crate) fn await_readable(files: &dyn Files, name: &'static str) -> Result<bo
     Ok(false)
 }
 
-/// Reads bytes without which a node cannot start. It waits a little for a read error to end, and then names the way out.
+/// Reads bytes that the node needs to start. Retries a read error briefly, then fails with advice for the operator.
 pub(crate) fn read_at_start(files: &dyn Files, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
     for _ in 0..ATTEMPTS_AT_START {
         match files.read_at(name, offset, bytes_max) {
@@ -117,8 +117,8 @@ pub(crate) fn databases(groups: usize) -> impl Iterator<Item = String> {
     [LOG.to_owned()].into_iter().chain(GroupId::all(groups).map(|group| name_in(group, STATE)))
 }
 
-/// Replaces each database or write-ahead log that has unreadable blocks by a copy with zeros in their place. Only for an operator
-/// who has accepted the loss.
+/// Replaces each database or write-ahead log that has unreadable blocks with a copy in which they are zeros. Only call
+/// this if the operator has accepted the loss.
 pub(crate) fn give_up_unreadable_blocks(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
     let io = StorageError::io("data directory");
     let _lock = files.mark()?;

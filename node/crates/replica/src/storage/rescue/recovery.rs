@@ -1,6 +1,7 @@
-//! Makes the state database with which a group continues as a new generation. [`crate::group::recovery`] decides.
+//! Builds the state database from which a recovered group continues as a new generation. The decisions are made in
+//! [`crate::group::recovery`].
 //!
-//! The new database is installed like a snapshot. So a crash leaves the old replica or the new one.
+//! The new database is installed like a snapshot, so a crash leaves either the old replica or the new one.
 
 use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::Connection;
@@ -25,10 +26,11 @@ use crate::{
     },
 };
 
-/// The complete copy of a replica that is being replaced. It is set aside only afterwards, because it may take the place of the source.
+/// The finished copy of the replica being replaced. We only set it aside afterwards, because that may overwrite the
+/// recovery's source.
 const REPLACED: &str = "replaced.db";
 
-/// What the storage must know of the replica that is replaced.
+/// What storage needs to know about the replica being replaced.
 #[derive(Clone, Debug)]
 pub struct Before {
     tail: Tail,
@@ -52,7 +54,7 @@ pub struct Recovered {
     pub kept: Kept,
 }
 
-/// What a new generation has of its source.
+/// How much of its source a new generation has kept.
 #[derive(Debug)]
 pub struct Kept {
     /// The last entry of the source.
@@ -76,8 +78,8 @@ impl Recovered {
     }
 }
 
-/// Replaces the state database of a group. Runs on its thread. After a refusal or a trial, the replica is as it was.
-/// Otherwise it is set aside, unless the new one has all its data.
+/// Replaces a group's state database with the recovered one. Runs on the database's thread. A refusal or a trial leaves
+/// the replica unchanged. Otherwise the old replica is set aside, unless the new one has all of its data.
 ///
 /// # Errors
 /// The new database could not be put in place: the process must end.
@@ -108,7 +110,7 @@ pub fn install(
     Ok(prepared)
 }
 
-/// Ends an installation, also one that a crash has interrupted: sets the copy of the old replica aside if the new one is in place.
+/// Completes an installation, even after a crash: if the new replica is in place, sets aside the copy of the old one.
 pub(crate) fn settle(files: &dyn Files) -> Result<(), StorageError> {
     if !exists(files, REPLACED)? {
         return Ok(());
@@ -116,7 +118,7 @@ pub(crate) fn settle(files: &dyn Files) -> Result<(), StorageError> {
     if exists(files, INSTALLING)? { remove(files, REPLACED) } else { put_aside_as(files, REPLACED, STATE) }
 }
 
-/// Leaves the source as [`INSTALLING`].
+/// Salvages the order's source into the file [`INSTALLING`].
 fn salvage(files: &GroupFiles<&dyn Files>, order: &Order, before: &Before) -> Result<Option<Salvaged>, StorageError> {
     let mut salvage = Salvage::new(order.recovery.group, INSTALLING);
     match order.source {

@@ -1,14 +1,14 @@
 //! Rewrites one corrupt record of the state database from a peer's copy.
 //!
-//! The peer may be ahead or behind, so its copy may be another version of the record. Invariant: a copy is written only if
-//! something that this database has stored proves that it is the same version.
+//! The peer may be ahead or behind, so its copy may be a different version of the record. Invariant: we only write a
+//! copy if something stored in this database proves that it is the same version.
 //!
 //! | what is corrupt | the proof |
 //! |---|---|
 //! | the payload of a job | the digest in the job's record |
 //! | the texts of a job that was written without them | the numbers of its events; the error may be that of a later attempt |
 //! | the record of a finished job | its digest in the table `finish_order` |
-//! | the record of an unfinished job that a copy of the state has lost | its digest, which that has taken from memory |
+//! | the record of an unfinished job that was lost in a rewrite | its digest, which the rewrite took from memory |
 //! | any other record | the checksum of the row; or the stored bytes, if the checksum is what has changed |
 
 use std::sync::LazyLock;
@@ -51,7 +51,7 @@ pub(crate) static TABLES: LazyLock<Vec<Schema>> = LazyLock::new(|| {
 /// The state of a record after [`repair`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It was written again or deleted meanwhile.
+    /// The record has been overwritten or deleted in the meantime.
     Healthy,
     Repaired,
     Corrupt,
@@ -83,7 +83,7 @@ pub fn repair(conn: &Connection, record: &Record, copy: Option<&[u8]>) -> Result
     }
 }
 
-/// A peer names the table, so only a known one may become part of a query.
+/// Reads a row. The table name comes from a peer, so only known names may be put into the query.
 fn read_row(conn: &Connection, table: &str, key: &RowKey) -> Result<Option<Vec<u8>>, StorageError> {
     let Some(schema) = TABLES.iter().find(|schema| schema.table == table) else { return Ok(None) };
     let sql = format!("select record from {} where {} = ?", schema.table, schema.key);
@@ -104,7 +104,7 @@ fn repair_row(conn: &Connection, table: &str, key: &RowKey, copy: Option<&[u8]>)
     Ok(Verdict::Repaired)
 }
 
-/// Checks the record of a job, its payload, and the columns that repeat parts of the record. Returns the record.
+/// Checks a job's record, its payload, and the columns that duplicate parts of the record. Returns the job.
 pub(crate) fn check_job(conn: &Connection, row: &Row<'_>) -> Result<Job, StorageError> {
     let job = read_job(row)?;
     jobs::rows::whole(conn, &job)?;
@@ -154,7 +154,7 @@ fn repair_job(conn: &Connection, id: JobId, copy: Option<&[u8]>) -> Result<Verdi
     Ok(Verdict::Repaired)
 }
 
-/// `None` if the job is healthy or is not there.
+/// Reads what is left of a corrupt job. Returns `None` if the job is healthy or does not exist.
 fn read_remains(conn: &Connection, id: JobId) -> Result<Option<Remains>, StorageError> {
     let remains_of = |row: &Row<'_>| match check_job(conn, row) {
         Err(error) if error.is_corruption() => {

@@ -1,11 +1,12 @@
-//! Begins a new cluster with the state of another one: from a backup, or from the directory of a node whose cluster has
-//! lost its majority.
+//! Starts a new cluster from the state of an old one: either from a backup, or from the directory of a node whose
+//! cluster has lost its majority.
 //!
-//! The old cluster may still exist, or may have done more than this state shows. So the new cluster has another id, and
-//! the nodes of the two refuse each other's messages. It begins a new [epoch](raftdeck_state_machine::Machine::await_epoch): whatever lease,
-//! session or job a client still knows from the old cluster is never taken for one of the new.
+//! The old cluster may still exist, or may have got further than this state shows. The new cluster therefore has a
+//! different id, and nodes of the two clusters refuse each other's messages. It also begins a new
+//! [epoch](raftdeck_state_machine::Machine::await_epoch), so that a lease, session or job that a client remembers from
+//! the old cluster is never mistaken for a new one.
 //!
-//! No node starts on the directory of a restore that has not finished, and the next restore empties it.
+//! No node starts on the directory of an unfinished restore. The next restore empties it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,21 +49,21 @@ use crate::{
     },
 };
 
-/// Indexes that are left out: more than a cluster gives out in a week.
+/// How many indexes a restore skips. This is more than a cluster uses in a week.
 pub const SKIPPED: u64 = 1_000_000_000;
 
 /// How a restored cluster is to start.
 #[derive(Clone, Debug, Default)]
 pub struct Start {
     pub is_held: bool,
-    /// The retention and the time by which the [`RestoreForecast`] is made.
+    /// The retention settings and the time for the [`RestoreForecast`].
     pub keep: JobSettings,
     pub now_ms: u64,
-    /// The bound for the finished jobs of one group: by `keep_finished_mb`, or else by the disk.
+    /// The size limit for one group's finished jobs, from `keep_finished_mb` or else from the disk size.
     pub finished_bytes_max: Option<u64>,
 }
 
-/// What the directory of a node has, if that node is the only one left.
+/// A summary of the data directory of a cluster's only surviving node.
 #[derive(Clone, Debug)]
 pub struct Survivor {
     pub identity: Identity,
@@ -71,14 +72,15 @@ pub struct Survivor {
     pub last_term: Term,
     /// The entries up to here are certainly committed. Those after it may be.
     pub committed: Index,
-    /// All members as of the last entry; empty if the log has only the first ones.
+    /// All members as of the last entry. Empty if the log records no membership change.
     pub members: BTreeSet<NodeId>,
-    /// Its own disk has lost entries, too.
+    /// Set if this node's disk has lost entries too.
     pub damage: Option<Damage>,
     pub losses: Losses,
 }
 
-/// Returns the first members of each group of a new cluster, as one of its founders knows them: none where it has no replica.
+/// Returns each group's initial membership in a new cluster, as seen by the founder `node`. The membership is empty for
+/// groups in which that node has no replica.
 ///
 /// # Errors
 /// The groups cannot be placed on the founders.
@@ -90,8 +92,9 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
     Ok(table.groups().keys().map(|group| bootstrap::founders(&table, *group, node)).collect())
 }
 
-/// Prepares a new directory for one of the [`founders`] of a new cluster. All founders start with the same backup, which must
-/// have as many groups as the new cluster, unless it was made from a snapshot of etcd. Returns the forecast of its groups.
+/// Prepares a new directory for one of the [`founders`] of a new cluster, and returns the forecast for each of its
+/// groups. All founders must restore the same backup. The backup must have as many groups as the new cluster, unless it
+/// was made from an etcd snapshot.
 ///
 /// # Errors
 /// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
@@ -106,7 +109,7 @@ pub fn restore(
         return Err(BackupError::NotNew);
     }
     let io = StorageError::io(RESTORING);
-    let lock = directory.mark()?; // Fails beside another restore.
+    let lock = directory.mark()?; // Fails if another restore is running.
     directory.write_at(RESTORING, 0, &[]).and_then(|()| directory.sync(RESTORING)).map_err(&io)?;
     directory.remove_data();
     drop(lock);
@@ -131,7 +134,8 @@ fn restore_groups(
     })?;
     RestoredFrom::new(&headers, start.is_held).write(files)?;
     if headers[0].source() == BackupSource::Etcd {
-        // No client knows an id of this cluster, and all know its revisions. Other groups are founded as in a new cluster.
+        // Skip nothing: clients rely on etcd's revisions, and know none of our ids. The other groups bootstrap as
+        // usual.
         let term = take_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
         recovery::set_hold(&mut opened.groups[0].machine, start.is_held);
         begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?;
@@ -149,8 +153,8 @@ fn restore_groups(
     Ok(forecasts)
 }
 
-/// Begins a group with the database of a backup, which is in the file [`INSTALLING`]. `indexes` are the last entries of all
-/// groups in the backup. The simulator keeps each group as the first of a disk, so `files` may name another one.
+/// Starts a group from the backup database in the file [`INSTALLING`]. `indexes` holds each group's last index in the
+/// backup. `files.group` may differ from `group`, because the simulator stores each group as group 1 of its own disk.
 ///
 /// # Errors
 /// The database is damaged, or the disk fails.
@@ -169,7 +173,8 @@ pub fn restore_group(
         recovery::forget_config(&mut own.machine);
     }
     recovery::set_hold(&mut own.machine, is_held);
-    // With the term of its backup, a node that was given a later one by mistake could win an election and replace acknowledged entries.
+    // Start in term 1. With the backup's term, a node that was given a later backup by mistake could win an election
+    // and replace acknowledged entries.
     Ok(begin(opened, files.group, Term(1), members)?)
 }
 
@@ -184,7 +189,7 @@ fn take_state(files: &dyn Files, opened: &mut OpenedGroup) -> Result<Term, Backu
     Ok(position.start.term)
 }
 
-/// Begins an empty log [`SKIPPED`] after the state of a group, with these members.
+/// Starts an empty log with these members, skipping [`SKIPPED`] indexes after the group's state.
 fn begin(opened: &mut OpenedNode, group: GroupId, term: Term, members: Membership) -> Result<(), StorageError> {
     opened.groups[group.position()].machine.await_epoch(SKIPPED);
     begin_at_state(opened, group, term, members)
@@ -209,7 +214,7 @@ fn begin_at_state(
     log_store.set_mark()
 }
 
-/// Reads what a directory has. It needs room for a copy of the state, and repairs nothing.
+/// Inspects a directory without repairing anything. Needs disk space for a copy of the state.
 ///
 /// # Errors
 /// The directory is in use, or nothing can be recovered from it.
@@ -254,14 +259,14 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
         }
         Err(error) => error,
     };
-    // SQLite fails at a block that the disk cannot read. A copy has zeros there.
+    // SQLite fails on an unreadable block, so try a copy, which has zeros there.
     copy(files, LOG, (files, INSTALLING))?;
     let read = files.connect(INSTALLING).and_then(|mut conn| read_any_log(&mut conn, GroupId::FIRST));
     remove(files, INSTALLING)?;
     read.ok().and_then(|read| read.owner).map(|owner| owner.identity).ok_or(error)
 }
 
-/// Makes the node of a directory the only member of a new cluster, with everything that its log has.
+/// Makes the directory's node the only member of a new cluster, keeping everything in its log.
 ///
 /// # Errors
 /// The directory is in use, or the disk fails. The call can be repeated.

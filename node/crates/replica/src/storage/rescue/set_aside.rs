@@ -1,7 +1,7 @@
-//! The data that a node has given up: it keeps the files as `NAME.damaged`, the newest of each name.
+//! Sets aside data that a node discards, as `NAME.damaged`. Only the newest file of each name is kept.
 //!
-//! A node that starts as a new member sets aside its log and all state databases as they are. A single replica that is replaced
-//! leaves one state database, with its log applied. A [salvage](super::salvage) reads both.
+//! A node that restarts as a new member sets aside its log and all state databases unchanged. When a single replica is
+//! replaced, we set aside one state database with its log applied. A [salvage](super::salvage) can read both forms.
 
 use raftdeck_raft::{GroupId, Index, Origin};
 use tokio_rusqlite::rusqlite::Connection;
@@ -19,7 +19,8 @@ use crate::storage::{
 /// A copy that is about to be set aside.
 pub(crate) const ASIDE: &str = "aside.db";
 
-/// Keeps a copy of a replica that is about to be replaced. Runs on the thread of its state database; `files` are its group's.
+/// Sets aside a copy of a replica that is about to be replaced. Runs on the state database's thread. `files` are the
+/// group's files.
 ///
 /// # Errors
 /// A file operation failed. The replica has not changed.
@@ -33,7 +34,8 @@ pub fn keep(
     if copy_aside(conn, files, store, group, tail)? { put_aside_as(files, ASIDE, STATE) } else { Ok(()) }
 }
 
-/// Makes the copy for [`keep`], as [`ASIDE`]. Returns false for a replica without its state, which must not replace the corrupt one.
+/// Makes the copy for [`keep`], named [`ASIDE`]. Returns false if the replica has no state, because an empty copy must
+/// not replace a corrupt state that was set aside earlier.
 pub(crate) fn copy_aside(
     conn: &Connection,
     files: &dyn Files,
@@ -51,7 +53,7 @@ pub(crate) fn copy_aside(
     });
     match copied {
         Ok(false) => remove(files, ASIDE).map(|()| false),
-        // A salvage can still read most of it.
+        // Copy the raw file instead. A salvage can still read most of it.
         Err(error) if error.is_corruption() => copy(files, STATE, (files, ASIDE)).map(|()| true),
         copied => copied,
     }
@@ -69,7 +71,7 @@ pub(crate) fn make_room(
     if bytes.is_none_or(|bytes| bytes < lacking_bytes) || !origin.is_recorded() {
         return Ok(());
     }
-    // A file of another origin, or of an unknown one, may be the last copy of its jobs.
+    // A file with a different or unknown origin may be the last copy of its jobs.
     let is_covered = files.connect_frozen(&name).and_then(|conn| {
         let is_older = state::store::read_head(&conn)?.is_some_and(|head| Index(head.applied) <= snapshot);
         Ok(is_older && state::store::read_origin(&conn)? == origin)

@@ -5,13 +5,13 @@
 //!                15 |      1 |                           4 + 4 |
 //! ```
 //!
-//! The header is a [`BackupHeader`], as the node sends it before the database. It has the size and the hash of the
-//! database, so a file that is damaged or truncated is always noticed.
+//! The header is the [`BackupHeader`] that the node sends before the database. It includes the database's size and
+//! hash, so a damaged or truncated file is always detected.
 //!
 //! With several groups, all of this is repeated for each group, in the order of their ids.
 //!
-//! Format 2 adds to the header where a database comes from, and the cluster file. A release that reads only format 1 would
-//! restore such a backup without a word about either.
+//! Format 2 adds the database's source and the cluster file to the header. It needs its own number because a release
+//! that only reads format 1 would silently ignore both.
 
 use std::io::{self, Read};
 
@@ -46,13 +46,13 @@ const MAGIC: &[u8; 15] = b"raftdeck backup";
 /// The format that this release writes.
 const FORMAT: u8 = 2;
 
-/// Most bytes of a header.
+/// Maximum size of a header.
 const HEADER_BYTES_MAX: usize = 8 << 20;
 
-/// More ids than a group gives out on average, and few enough for the ids of a group to last for centuries.
+/// More ids per millisecond than a group issues on average, but few enough that its ids last for centuries.
 const LOST_IDS_PER_MS: u64 = 10;
 
-/// What a thousand restores leave out.
+/// The number of ids that a thousand restores skip.
 const RESTORED_IDS_MAX: u64 = 1_000 * crate::storage::rescue::restore::SKIPPED;
 
 /// Why a backup cannot be read or restored.
@@ -69,7 +69,7 @@ pub enum BackupError {
     Corrupt(&'static str),
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The directory that it is restored into has data.
+    /// The target directory already has data.
     #[error("the data directory is not new")]
     NotNew,
     /// The database cannot be stored.
@@ -77,8 +77,7 @@ pub enum BackupError {
     Storage(#[from] StorageError),
 }
 
-/// Copies the state database, which gives it new indexes. Calls `between` every few milliseconds, for reads that
-/// cannot wait.
+/// Copies the state database, rebuilding its indexes. Calls `between` every few milliseconds to serve urgent reads.
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
@@ -86,7 +85,7 @@ pub fn copy(conn: &Connection, files: &dyn Files, between: &dyn Fn()) -> Result<
     snapshot::copy_to(conn, files, BACKUP, between)
 }
 
-/// Begins the copy of a running replica without a quorum, on the thread of its database. [`finish_salvage`] must follow.
+/// Starts to copy a running replica that has no quorum. Runs on the database's thread. Call [`finish_salvage`] next.
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
@@ -103,7 +102,7 @@ pub fn begin_salvage(
     Ok(salvage)
 }
 
-/// A copy of all that could be read of a group.
+/// A copy of everything that could be read of a group.
 #[derive(Debug)]
 pub struct Exported {
     pub machine: Machine,
@@ -112,14 +111,14 @@ pub struct Exported {
     pub losses: Losses,
 }
 
-/// Makes the copy, for [`seal`]. Returns `None` if there are no entries.
+/// Finishes the copy, ready for [`seal`]. Returns `None` if there are no entries.
 ///
 /// # Errors
 /// No state can be read, or a file operation failed.
 pub fn finish_salvage(salvage: Salvage, files: &dyn Files, group: GroupId) -> Result<Option<Exported>, StorageError> {
     let Some(Salvaged { end, losses }) = salvage.run(Goal::Newest, files)? else { return Ok(None) };
     let mut state = StateCopy::open(files, group, BACKUP)?;
-    // In this format, the index of a copy counts one entry for each job that it lacks.
+    // In this format, a copy's index advances by one for each job that it lacks.
     for _ in 0..losses.job_count() {
         state.end.index = state.end.index.next();
         state.machine.apply_nothing(state.end.index.0);
@@ -127,7 +126,7 @@ pub fn finish_salvage(salvage: Salvage, files: &dyn Files, group: GroupId) -> Re
     Ok(Some(Exported { machine: state.close("")?, end, losses }))
 }
 
-/// Makes the copy of a group from any data directories, in `to`.
+/// Salvages a group from any number of data directories into a copy in `to`.
 ///
 /// # Errors
 /// As for [`finish_salvage`], or the directories belong to different clusters.
@@ -140,7 +139,7 @@ pub fn export(
     finish_salvage(Salvage::of_directories(directories, scope, group, (to, BACKUP))?, to, group)
 }
 
-/// Records in a header what its copy lacks.
+/// Records the losses of a copy in its header.
 #[must_use]
 pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
     BackupHeader {
@@ -151,10 +150,12 @@ pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
     }
 }
 
-/// Makes a copy for a group of which nothing is left at the time `at_ms`. `known` is the highest index of another group.
+/// Makes an empty copy for a group that is completely lost at time `at_ms`. `known` is the highest index of another
+/// group.
 ///
-/// No one knows which ids, tokens and revisions the group has given out. So they continue at a number that grows with the
-/// time, by ten a millisecond. Earlier restores have added the same to all groups, and `known` has that in its lower digits.
+/// Nobody knows which ids, tokens and revisions the group has issued, so we continue from a number that grows by ten
+/// per millisecond. Earlier restores added the same offset to all groups, and we take it from the lower digits of
+/// `known`.
 ///
 /// # Errors
 /// The copy cannot be written.
@@ -164,7 +165,7 @@ pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, known: u64) -> 
     write_copy(files, machine)
 }
 
-/// Makes a copy of a group 1 that has nothing but these keys.
+/// Makes a copy of group 1 that contains only these keys.
 ///
 /// # Errors
 /// The copy cannot be written.
@@ -176,7 +177,7 @@ pub fn make_of_keys(files: &dyn Files, keys: Keys) -> Result<(), StorageError> {
 
 fn write_copy(files: &dyn Files, mut machine: Machine) -> Result<(), StorageError> {
     let mut conn = files.connect(BACKUP)?;
-    state::store::read(&mut conn)?; // Makes the tables.
+    state::store::read(&mut conn)?; // Creates the tables.
     let changes = machine.take_changes();
     let start = LogStart { index: Index(changes.applied), term: Term(1), membership: Membership::default() };
     StateStore::new("").write(&mut conn, &changes, &start)?;
@@ -202,7 +203,7 @@ pub fn seal(files: &dyn Files) -> Result<(Sealed, BackupHeader), StorageError> {
     Ok((sealed, header))
 }
 
-/// The header of a backup, as far as it follows from its database.
+/// Returns the fields of a backup header that can be derived from the database.
 #[must_use]
 pub fn describe(sealed: &Sealed) -> BackupHeader {
     BackupHeader {
@@ -224,8 +225,8 @@ pub fn preface(header: &BackupHeader) -> Vec<u8> {
     [&MAGIC[..], &[FORMAT], &length.to_le_bytes(), &sum.to_le_bytes(), &header].concat()
 }
 
-/// Reads a backup and passes the database of each group to `take`, with the offset of each part. A checksum is verified at
-/// the end of its database, so the caller must discard the parts after an error.
+/// Reads a backup and passes each group's database to `take` in parts, with their offsets. A checksum is only verified
+/// at the end of its database, so the caller must discard the parts after an error.
 ///
 /// Returns the header of each group.
 ///

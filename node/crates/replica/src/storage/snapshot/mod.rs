@@ -1,15 +1,15 @@
-//! Receives a snapshot, which is the state database of a leader ([`sealed`]), and installs it.
+//! Receives and installs a snapshot. A snapshot is the leader's state database (see [`sealed`]).
 //!
 //! ```text
 //! ──chunks──> incoming.db ──checked, renamed──> installing.db ──adopted, synced──> state.db
 //! ```
 //!
-//! While a snapshot is being received, the file `incoming` says which one it is. So a node that restarts continues the
-//! transfer. A received snapshot is used only when the checksum of the whole file is right.
+//! During a transfer, the file `incoming` identifies the snapshot, so that a restarted node can resume it. We only use
+//! a received snapshot if the checksum of the whole file is correct.
 //!
 //! Invariants:
-//! - before the last rename, a crash leaves the state database as it was. After it, the database itself records that it
-//!   was installed as a snapshot, and `opening` begins the log after it;
+//! - a crash before the last rename leaves the state database unchanged. After the rename, the database itself records
+//!   that it was installed as a snapshot, and `startup` begins the log after it;
 //! - a snapshot with a corrupt record is not installed.
 
 pub mod backup;
@@ -41,7 +41,7 @@ const REWRITTEN: &str = "rewritten.db";
 const INCOMING: &str = "incoming.db";
 const INCOMING_OF: &str = "incoming";
 
-/// The content of the file `incoming`, which follows a checksum.
+/// The content of the file `incoming`. It is stored after a checksum.
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct IncomingOf {
     index: u64,
@@ -66,7 +66,7 @@ fn io(source: std::io::Error) -> StorageError {
     StorageError::Io { file: "snapshot", source }
 }
 
-/// Removes the copies that an earlier run was sending or installing. One that it was receiving stays.
+/// Removes the copies that an earlier run was sending or installing. A partly received snapshot is kept.
 pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
     for name in [INSTALLING, REWRITTEN, BACKUP, super::rescue::set_aside::ASIDE].into_iter().chain(OLD_COPIES) {
         for suffix in ["", "-journal", "-wal"] {
@@ -76,8 +76,8 @@ pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
     [INSTALLING, BACKUP].into_iter().try_for_each(|output| salvage::sweep(files, output))
 }
 
-/// Copies the state database. Runs on the thread of the database, so nothing is written to it meanwhile. Calls `between` every few
-/// milliseconds, for reads that cannot wait.
+/// Copies the state database. Runs on the database's thread, so there are no concurrent writes. Calls `between` every
+/// few milliseconds to serve urgent reads.
 ///
 /// # Errors
 /// The copy cannot be made. The state database has not changed.
@@ -97,8 +97,8 @@ pub(super) fn copy_to(
     })
 }
 
-/// Begins or continues to receive a snapshot. Returns how many bytes of it are stored already, in whole chunks of
-/// `chunk_bytes`. Removes what is stored of any other snapshot.
+/// Starts or resumes receiving a snapshot, and removes the remains of any other. Returns how many bytes are already
+/// stored, in whole chunks of `chunk_bytes`.
 ///
 /// # Errors
 /// A file operation failed.
@@ -121,7 +121,7 @@ pub fn begin(files: &dyn Files, meta: &SnapshotMeta, chunk_bytes: usize) -> Resu
     Ok(0)
 }
 
-/// Stores a chunk and returns how many bytes are stored now. Ignores a chunk with a wrong checksum, or without room.
+/// Stores a chunk and returns the total bytes stored. Ignores the chunk if its checksum is wrong or the disk is full.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -135,8 +135,8 @@ pub fn store(files: &dyn Files, chunk: &Chunk) -> Result<u64, StorageError> {
     }
 }
 
-/// Checks a snapshot that was received completely and prepares it for [`put_in_place`]. Returns the state machine that
-/// it contains; `None` if the snapshot is damaged, and was removed.
+/// Verifies a fully received snapshot and prepares it for [`put_in_place`]. Returns the state machine that it contains.
+/// If the snapshot is damaged, removes it and returns `None`.
 ///
 /// # Errors
 /// A file operation failed.
@@ -191,8 +191,8 @@ pub fn put_in_place(conn: &mut Connection, files: &dyn Files) -> Result<(), Stor
 
 fn replace_with(conn: &mut Connection, files: &dyn Files, name: &str) -> Result<(), StorageError> {
     let placeholder = Connection::open_in_memory().map_err(StorageError::sqlite(STATE))?;
-    // Closing the connection makes a checkpoint too, but does not report whether it failed. After half a checkpoint,
-    // the database is corrupt without its write-ahead log, which is removed below.
+    // Checkpoint explicitly, because closing the connection would not report a failed checkpoint. A half-checkpointed
+    // database is corrupt without its write-ahead log, which we remove below.
     checkpoint(conn)?;
     close(std::mem::replace(conn, placeholder))?;
     // SQLite would apply the write-ahead log of the old database to the new one.
@@ -225,11 +225,11 @@ pub(super) fn rewrite(conn: &mut Connection, files: &dyn Files, live: &[(JobId, 
 pub fn install_empty(conn: &mut Connection, files: &dyn Files) -> Result<(), StorageError> {
     sweep(files)?;
     remove_incoming(files)?;
-    // A checkpoint would need space.
+    // Skip the checkpoint on close, which would need disk space.
     let error = StorageError::sqlite(STATE);
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(&error)?;
     close(std::mem::replace(conn, Connection::open_in_memory().map_err(&error)?))?;
-    // An empty file is a database too, and SQLite ignores a write-ahead log beside it.
+    // An empty file is a valid database, and SQLite ignores any write-ahead log next to it.
     files.write_at(INSTALLING, 0, &[]).and_then(|()| files.sync(INSTALLING)).map_err(io)?;
     files.rename(INSTALLING, STATE).and_then(|()| files.remove(&format!("{STATE}-wal"))).map_err(io)?;
     *conn = files.connect(STATE)?;

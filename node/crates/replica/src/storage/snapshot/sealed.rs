@@ -1,7 +1,7 @@
-//! Sends the state database without a copy of it, as a snapshot or as a backup.
+//! Sends the state database as a snapshot or backup without copying it first.
 //!
-//! SQLite writes to a database file only in a checkpoint. So after one checkpoint, and until the next, `state.db` holds the
-//! state as of one entry and does not change: it is *frozen*. The node goes on writing, to the write-ahead log alone.
+//! SQLite only writes to a database file during a checkpoint. Between two checkpoints, `state.db` therefore holds the
+//! state at one index and does not change: it is *frozen*. The node keeps writing, but only to the write-ahead log.
 //!
 //! ```text
 //! freeze ──> seal: check every record, hash every chunk ──> read chunks ──> checkpoint in the background ──> thaw
@@ -27,12 +27,12 @@ use crate::storage::{
     transaction::Database as _,
 };
 
-/// Where the header of a database has its page size, its two journal modes, and the first page of its list of free pages.
+/// Offsets in the database header: the page size, the two journal modes, and the first page of the free list.
 const PAGE_SIZE_AT: usize = 16;
 const JOURNAL_MODES: Range<usize> = 18..20;
 const FREE_LIST_AT: usize = 32;
 
-/// The journal mode of a database that is one file.
+/// The journal mode of a database without a write-ahead log.
 const ROLLBACK_JOURNAL: u8 = 1;
 
 /// A database that was checked, and can be read in chunks.
@@ -72,11 +72,12 @@ pub fn freeze(conn: &Connection, files: &dyn Files) -> Result<u64, StorageError>
 pub fn thaw(conn: &Connection) -> Result<(), StorageError> {
     set_checkpoints(conn, true)?;
     checkpoint(conn)?;
-    // The seal may have found a corrupt page, of which this connection still has a good copy. A repair must see the file.
+    // The seal may have found a corrupt page of which we have a good copy cached. A repair must see what is in the
+    // file.
     drop_cache(conn)
 }
 
-/// Checks a frozen state database, or a copy of one. It has a connection of its own, so any thread may call it.
+/// Verifies and hashes a frozen state database or a copy. Opens its own connection, so any thread may call it.
 ///
 /// # Errors
 /// The database is corrupt or cannot be read.
@@ -119,7 +120,7 @@ impl Sealed {
         Ok(Some(Chunk { id: self.id, offset, checksum: crc32fast::hash(&bytes), bytes }))
     }
 
-    /// Writes all chunks. The checksum is of these bytes, which are not the same as those of the file.
+    /// Writes all chunks to `to`. The checksum covers these bytes, which differ from those in the file.
     ///
     /// # Errors
     /// The file cannot be read or has changed since the seal, or the write fails.
@@ -135,7 +136,7 @@ impl Sealed {
 }
 
 impl ChunkedFile {
-    /// Reads the chunk that begins at an offset, as the receiver gets it.
+    /// Reads the chunk at `offset` in the form in which we send it.
     fn read(&self, files: &dyn Files, offset: u64) -> Result<Vec<u8>, StorageError> {
         let mut chunk = files.read_at(self.name, offset, self.chunk_bytes).map_err(StorageError::io(STATE))?;
         if offset == 0
@@ -153,8 +154,8 @@ impl ChunkedFile {
     }
 }
 
-/// Follows the list of free pages (SQLite's file format, section 1.5). Each *trunk* page has the number of the next one, a
-/// count, and the numbers of that many free pages.
+/// Returns the unused byte ranges by following the free list (SQLite's file format, section 1.5). Each *trunk* page
+/// holds the number of the next trunk, a count, and that many free page numbers.
 fn unused_bytes(files: &dyn Files, name: &str) -> Result<Vec<Range<u64>>, StorageError> {
     let io = StorageError::io(STATE);
     let corrupt = || StorageError::Corrupt(format!("{STATE}: its list of free pages is corrupt"));

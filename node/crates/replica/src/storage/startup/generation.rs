@@ -1,18 +1,19 @@
-//! Detects a data directory that was replaced by an older copy of itself, and recognizes one that was here before.
+//! Detects a data directory that was replaced by an older copy of itself, and recognises a directory that returns.
 //!
-//! An old copy has forgotten votes and acknowledged entries, but its files look sound. So the node keeps a counter, the
-//! *generation*, in two files: one inside the directory and one beside it. It advances the counter at each start, and once a
-//! second while its log or term changes. A directory whose generation is below the one beside it is an old copy.
+//! An old copy looks intact, but has forgotten votes and acknowledged entries. The node therefore keeps a counter, the
+//! *generation*, in two files: one inside the directory and one next to it. It advances the counter at each start, and
+//! once a second while its log or term changes. If the inner counter is lower than the outer one, the directory is an
+//! old copy.
 //!
-//! Invariant: the file inside is durable before the one beside it is written. So a crash, a failed write or a corrupt file never
-//! makes a current directory look old.
+//! Invariant: the inner file is durable before the outer file is written. A crash, a failed write or a corrupt file
+//! therefore never makes a current directory look old.
 //!
-//! Two kinds of copies are not detected here: one that is restored together with the file beside it, such as a snapshot of a
-//! whole machine, and one from the last second before the node stopped. `group::comparison` finds the damage that they cause.
+//! We cannot detect a copy that is restored together with the outer file, such as a snapshot of a whole machine, or a
+//! copy from the last second before the node stopped. `group::comparison` finds the damage that those cause.
 //!
-//! A node that starts without its volume makes a second directory, the *stand-in*, on the empty mount point. So the file beside
-//! the directory has a record for each storage id that was here. From the second on, a [`Summary`] follows the records.
-//! That file is written in place and not synced, so a record never moves.
+//! A node that starts without its volume creates a second directory, the *stand-in*, on the empty mount point. The
+//! outer file therefore has a record for each storage id that has been used here. Once there are two, a [`Summary`]
+//! follows the records. The outer file is overwritten in place without a sync, so records must never move.
 
 use std::io;
 
@@ -24,10 +25,10 @@ use crate::storage::{
     log::mark::{DurableWatermark, LogEnd, MarkFile, Reading},
 };
 
-/// A record is the generation, and a checksum of it and the storage id.
+/// A record consists of the generation and a checksum over the generation and the storage id.
 const RECORD_BYTES: usize = 12;
 
-/// The parts of a summary are multiples of a record, so a corrupt summary reads as records of no storage id.
+/// Summary parts are multiples of the record size, so a corrupt summary reads as records that match no storage id.
 const PROMISE_BYTES: usize = 2 * RECORD_BYTES;
 const FOOTER_BYTES: usize = RECORD_BYTES;
 
@@ -40,7 +41,7 @@ pub(crate) struct Generations {
     summary: Option<Summary>,
 }
 
-/// What the directories of this node have promised, as of the last advance of a generation.
+/// The combined promises of all of this node's directories, as of the last time a generation advanced.
 struct Summary {
     /// One for each group.
     promises: Vec<Promise>,
@@ -63,7 +64,7 @@ pub fn advance_generation(files: &dyn Files, storage_id: &str) -> io::Result<()>
     Generations::read(files)?.advance(files, storage_id)
 }
 
-/// Advances the generation at a start, and begins the summary if another directory was here before.
+/// Advances the generation at startup, and starts a summary if another directory was here before.
 pub(crate) fn record_start(files: &dyn Files, storage_id: &str, groups: usize) -> io::Result<()> {
     let mut generations = Generations::read(files)?;
     if generations.beside.iter().any(|record| decode(record, storage_id).is_none()) {
@@ -73,7 +74,7 @@ pub(crate) fn record_start(files: &dyn Files, storage_id: &str, groups: usize) -
     generations.advance(files, storage_id)
 }
 
-/// Gives a storage id a record if it has none, as in a directory of a release without generations.
+/// Adds a record for a storage id that has none, such as one from a release without generations.
 pub(crate) fn remember(files: &dyn Files, storage_id: &str) -> io::Result<()> {
     let mut generations = Generations::read(files)?;
     if generations.was_here(storage_id) {
@@ -100,7 +101,7 @@ impl Generations {
         self.last_generation(storage_id).is_some()
     }
 
-    /// Returns whether the directory is one that was here before under another storage id than this.
+    /// Returns whether the directory was here before under a storage id other than `storage_id`.
     pub(crate) fn belongs_to_other(&self, storage_id: &str) -> bool {
         self.beside.contains(&self.inside) && decode(&self.inside, storage_id).is_none()
     }
@@ -110,12 +111,12 @@ impl Generations {
         let Some(beside) = self.last_generation(storage_id) else { return false };
         match decode(&self.inside, storage_id) {
             Some(inside) => inside < beside,
-            // A directory that was away has to show that it is current.
+            // The inner record is missing or corrupt. A directory that was away must prove that it is current.
             None => beside > 0 && self.missed_promises(storage_id).is_some(),
         }
     }
 
-    /// Returns the promise of each group if another directory has run since the one with this storage id did.
+    /// Returns each group's promise if another directory has run more recently than the one with this storage id.
     pub(crate) fn missed_promises(&self, storage_id: &str) -> Option<&[Promise]> {
         let summary = self.summary.as_ref()?;
         let was_away = self.was_here(storage_id) && summary.writer != crc32fast::hash(storage_id.as_bytes());
@@ -154,7 +155,7 @@ impl Generations {
 }
 
 impl Summary {
-    /// The promises come first. The footer has their number, the writer, and a checksum of all before it.
+    /// Encodes the promises, followed by a footer with their count, the writer, and a checksum of everything before it.
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         for Promise { term, log_end: (last_term, last) } in &self.promises {
@@ -166,7 +167,7 @@ impl Summary {
         bytes
     }
 
-    /// Splits a file into its records and its summary; `None` if it ends in no intact summary.
+    /// Splits a file into its records and its summary. Returns `None` if the file does not end in an intact summary.
     fn split_off(file: &[u8]) -> Option<(&[u8], Summary)> {
         let (body, footer) = file.split_last_chunk::<FOOTER_BYTES>()?;
         let fields = footer.as_chunks().0;

@@ -1,7 +1,7 @@
 //! Decides how a node starts from the files in its data directory.
 //!
-//! A node whose disk lost acknowledged entries still starts, but *damaged*: it does not vote until a leader has
-//! resynced its log ([`raftdeck_raft::Damage`] says why that is safe). The damage is stored beside term and vote.
+//! A node whose disk has lost acknowledged entries still starts, but as *damaged*: it does not vote until a leader has
+//! resynced its log ([`raftdeck_raft::Damage`] explains why that is safe). The damage is stored with the term and vote.
 //!
 //! | files | how the node starts |
 //! |---|---|
@@ -14,21 +14,23 @@
 //! | the mark is missing or unreadable, the directory was emptied or is an old copy, or the state of the only group differed from that of a majority | as a new member: with a new storage id, in term 0, in no group |
 //! | the files belong to another node or cluster or to a newer release, are in use, were never here, or are an old copy of the only voter | not at all: this is an error |
 //!
-//! Term and vote are taken from the mark or the log, whichever has the higher term. The mark is on disk before any vote
-//! is sent, and soon after each acknowledgement. So without a readable mark, the node cannot know what it has sent.
-//! It then starts under a new storage id, and the group adds it again as a learner.
+//! We take the term and vote from the mark or the log, whichever has the higher term. The mark is on disk before any
+//! vote is sent, and soon after each acknowledgement. Without a readable mark, the node cannot know what it has
+//! promised. It then starts under a new storage id, and the group adds it again as a learner.
 //!
-//! All groups share the log file, the mark and the storage id, so the last two rows concern them all. The others are decided for each group.
+//! All groups share the log file, the mark and the storage id, so the last two rows apply to the whole node. The other
+//! rows are decided per group.
 //!
-//! A directory that returns after a stand-in has run, such as a volume that was not mounted once, keeps its storage id and starts
-//! by the same table. [`Plan::inherit`] says why that is safe.
+//! A directory may return after a stand-in has run in its place, for example when a volume was not mounted for one
+//! start. It keeps its storage id, and the same table applies. [`Plan::inherit`] explains why that is safe.
 //!
-//! A file that is replaced is kept as `NAME.damaged`, the newest of each name that has data ([`super::rescue::set_aside`]).
+//! A replaced file is kept as `NAME.damaged`. We keep the newest non-empty file of each name
+//! ([`super::rescue::set_aside`]).
 //!
-//! Before the node answers any request, it writes the files that it found once more and syncs them. They may exist only
-//! in the page cache: after a failed fsync the pages count as clean, so the next process reads them as if they were on
-//! disk, no later fsync writes them, and a power cut loses them together with acknowledged entries (Rebello et al., ATC
-//! 2020, found this in five databases; the simulator found it here).
+//! Before answering any request, the node rewrites and syncs the files that it found, because they may exist only in
+//! the page cache. After a failed fsync, the kernel marks the pages as clean. The next process reads them as if they
+//! were on disk, but no fsync writes them, and a power cut loses them along with acknowledged entries. Rebello et al.
+//! (ATC 2020) found this bug in five databases, and our simulator found it here.
 
 pub(super) mod generation;
 pub(super) mod restored_from;
@@ -66,14 +68,13 @@ use super::{
 };
 use crate::group::Machine;
 
-/// A database file up to this size may be new. A new file has a few pages, and SQLite has made no checkpoint into it
-/// yet.
+/// A database file up to this size may be new: it has only a few pages, and has never been checkpointed.
 const NEW_DATABASE_BYTES_MAX: u64 = 256 << 10;
 
-/// Bytes that are read and written again at a time.
+/// Bytes to rewrite at a time.
 const REWRITE_BYTES: usize = 1 << 20;
 
-/// The id file as errors name it, see [`Files::storage_id`].
+/// How errors refer to the id file. See [`Files::storage_id`].
 const ID_FILE: &str = "the id file beside the data directory";
 
 /// How an operator makes a node accept an old copy, or a directory that was never here.
@@ -88,7 +89,7 @@ pub struct OpenedNode {
     pub groups: Vec<OpenedGroup>,
 }
 
-/// What a node has of one group. See [`Opened`] for the fields.
+/// The open state of one group. See [`Opened`] for the fields.
 #[derive(Debug)]
 pub struct OpenedGroup {
     pub state: Connection,
@@ -118,18 +119,18 @@ enum State {
     Corrupt(String),
 }
 
-/// What is to be done with the files.
+/// How to start one group from its files.
 #[derive(Default)]
 struct Plan {
     beginning: Beginning,
     entries: Vec<Entry>,
     hard: HardState,
-    /// Keep the state database; otherwise make a new one.
+    /// Whether to keep the state database instead of creating a new one.
     keeps_state: bool,
     lacks_state: bool,
-    /// Put `log.db` aside and make a new one.
+    /// Whether to set `log.db` aside and create a new one.
     replaces_log: bool,
-    /// What is wrong with the files, to be written to the node's own log.
+    /// What is wrong with the files, for a warning in the node's own log.
     why: Option<String>,
 }
 
@@ -141,7 +142,7 @@ pub fn open_groups(files: &dyn Files, groups: usize, identity: &Identity) -> Res
     open_with_budget(files, groups, identity, usize::MAX)
 }
 
-/// As [`open_groups`], but loads no more than `log_bytes` of each log, unless its state database lacks more. A longer log is compacted.
+/// Like [`open_groups`], but compacts each log to `log_bytes` in memory, as far as its state database allows.
 ///
 /// # Errors
 /// See [`open_groups`].
@@ -186,6 +187,7 @@ fn open_files(
     identity: &Identity,
     log_bytes: usize,
 ) -> Result<OpenedNode, StorageError> {
+    // Lock the directory and read the log. A read error looks like damage but may be transient, so retry once.
     let is_new = is_new(files)?;
     let mark = files.mark()?; // Locks the directory.
     write_again(files, groups)?;
@@ -208,10 +210,12 @@ fn open_files(
         .try_for_each(|files| recovery::settle(&files).and_then(|()| snapshot::sweep(&files)))?;
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).or(known_id.clone());
     if read.owner.is_none() && known_id.as_ref().is_some_and(|known_id| generations.belongs_to_other(known_id)) {
-        // With the storage id of its stand-in, this directory would be trusted for promises that it does not have.
+        // Under its stand-in's storage id, this directory would be trusted to keep promises that it knows nothing
+        // about.
         drop(log);
         return start_anew(files, &reads, identity, id, "an earlier data directory is back without its log");
     }
+    // Without a mark we don't know what we have promised, and must start as a new member, unless this is a first start.
     let (marked, is_first_start) = match reading {
         Reading::Found(ends) => (ends, false),
         Reading::Absent | Reading::Unreadable => {
@@ -232,12 +236,13 @@ fn open_files(
         drop(log);
         return start_anew(files, &reads, identity, None, "no file has the storage id of this directory");
     };
+    // Decide how to start each group.
     let states: Vec<State> =
         GroupFiles::all(files, groups).map(|files| open_state(&files, files.group, &id)).collect::<Result<_, _>>()?;
     let mut plans = Vec::new();
     for (at, group) in GroupId::all(groups).enumerate() {
         let mut plan = plan_group(files, group, &reads[at], &marked[at], &states[at])?;
-        // A state that an earlier run has set aside is complete only with its log.
+        // A state that an earlier run set aside is only complete with its log, so set the log aside too.
         plan.replaces_log |= plan.lacks_state
             && exists(&GroupFiles { files, group }, &damaged(STATE))?
             && !exists(files, &damaged(LOG))?;
@@ -245,6 +250,7 @@ fn open_files(
         plan.load_entries(files, log.as_ref(), group, &reads[at])?;
         plans.push(plan);
     }
+    // An old copy has forgotten its promises. A directory that was merely away takes over those of its stand-in.
     if generations.is_old_copy(&id) {
         if plans.iter().any(|plan| plan.membership().voters.iter().eq([&identity.node])) {
             return Err(StorageError::Replaced(format!(
@@ -275,6 +281,7 @@ fn open_files(
         joins: false,
         instead_of: String::new(),
     });
+    // Carry out the plans, starting with the log.
     let (log, log_store) = carry_out_log(files, (log, mark, &reads), &owner, &plans)?;
     write_id_file(files, &id)?;
     let parts = GroupFiles::all(files, groups).zip(plans).zip(states);
@@ -282,7 +289,7 @@ fn open_files(
     Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })
 }
 
-/// Lets the id file name this directory, or refuses a directory that was never here.
+/// Points the id file at this directory, or refuses the directory if it has never been here.
 fn accept_directory(
     files: &dyn Files,
     owner: &Owner,
@@ -293,7 +300,7 @@ fn accept_directory(
     if here == known_id {
         return Ok(());
     }
-    // An earlier run may have begun this log as a new member, and ended before it wrote the id file.
+    // An earlier run may have created this log as a new member, and crashed before it wrote the id file.
     let is_successor = owner.instead_of == known_id;
     if generations.was_here(here) {
         warn!("the data directory with storage id {here} is back; the last start used the one with {known_id}");
@@ -306,7 +313,7 @@ fn accept_directory(
     write_id_file(files, here)
 }
 
-/// Keeps the state database of a group, or makes a new one, as the plan says.
+/// Keeps a group's state database or creates a new one, as the plan says.
 fn carry_out_state(
     files: &GroupFiles<&dyn Files>,
     owner: &Owner,
@@ -353,7 +360,7 @@ fn new_id() -> String {
     uuid::Uuid::new_v4().simple().to_string()
 }
 
-/// Writes the id file, unless it is right already. The directory that it named before can return.
+/// Writes the id file if it is out of date. Remembers the previous storage id, so that its directory can return.
 fn write_id_file(files: &dyn Files, id: &str) -> Result<(), StorageError> {
     let error = StorageError::io(ID_FILE);
     match files.storage_id().map_err(&error)? {
@@ -403,7 +410,7 @@ pub(super) fn open_log(
         return Ok((None, vec![LogRead { trouble: Some("log.db is missing".into()), ..LogRead::default() }; groups]));
     }
     let mut conn = files.connect(LOG)?;
-    // Closing the file would make a checkpoint. A damaged file is put aside as it is, so there must be none.
+    // Disable the checkpoint on close for now, so that a damaged file can be set aside unchanged.
     let keep = |conn: &Connection, on| conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, on);
     keep(&conn, true).map_err(StorageError::sqlite(LOG))?;
     let reads = read_logs(&mut conn, groups, identity, bytes_max)?;
@@ -414,7 +421,7 @@ pub(super) fn open_log(
     Ok((Some(conn), reads))
 }
 
-/// A read error looks like corruption, so a database that looks corrupt gets a second chance.
+/// Opens a state database. If it looks corrupt, tries once more, because a transient read error looks the same.
 fn open_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, StorageError> {
     match read_state(files, group, id)? {
         State::Corrupt(_) if await_readable(files, STATE)? => read_state(files, group, id),
@@ -436,12 +443,13 @@ fn read_state(files: &dyn Files, group: GroupId, id: &str) -> Result<State, Stor
     }
 }
 
-/// The storage id in a state database has no checksum. But ids are random, so that of another directory differs in most places.
+/// Tells a corrupt storage id, which has no checksum here, from another directory's. Ids are random, so two different
+/// ids differ in most bytes.
 fn differs_in_one_byte(one: &str, other: &str) -> bool {
     one.len() == other.len() && one.bytes().zip(other.bytes()).filter(|(one, other)| one != other).count() == 1
 }
 
-/// As [`plan`], but a corrupt entry that the state database has applied costs nothing.
+/// Like [`plan`], but skips over corrupt entries that the state database has already applied.
 fn plan_group(
     files: &dyn Files,
     group: GroupId,
@@ -464,7 +472,7 @@ fn plan_group(
     Ok(plan(read, mark, state))
 }
 
-/// The file is to be set aside as it is, so this connection makes no checkpoint.
+/// Opens a damaged log without checkpointing it, because the file must be set aside unchanged.
 fn connect_to_damaged_log(files: &dyn Files) -> Result<Connection, StorageError> {
     let conn = files.connect(LOG)?;
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true).map_err(StorageError::sqlite(LOG))?;
@@ -472,7 +480,7 @@ fn connect_to_damaged_log(files: &dyn Files) -> Result<Connection, StorageError>
     Ok(conn)
 }
 
-/// Decides how to start, by the table at the head of this file.
+/// Decides how to start, following the table in the module documentation.
 fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
     let holds = read.holds(mark);
     let mut plan = Plan {
@@ -487,7 +495,7 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
     // The last acknowledged entry, if acknowledged entries are missing.
     let mut lost = (!holds).then_some(mark.last);
     let end = read.end().last;
-    // A vote is of no use to the only voter.
+    // The only voter gains nothing by keeping its vote and waiting for a snapshot.
     let has_peers = read.membership().voters.len() > 1;
     match state {
         State::Corrupt(why) if read.beginning.start.index == Index(0) => {
@@ -519,8 +527,8 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
                         plan.beginning = Beginning::after(position.start.clone());
                         plan.entries = Vec::new();
                         plan.replaces_log |= !position.installed;
-                        // A snapshot has all committed entries up to its index. Stored entries that contradict it were
-                        // never committed.
+                        // A snapshot contains all committed entries up to its index, so stored entries that contradict
+                        // it were never committed.
                         let whole = (mark.last, mark.last_term) == (applied, position.start.term)
                             || (position.installed && (holds || mark.last <= applied));
                         lost = (!whole).then_some(mark.last.max(applied));
@@ -557,7 +565,7 @@ impl Plan {
         }
     }
 
-    /// Loads the entries that are needed although they did not fit.
+    /// Loads the entries that we need even though they exceed the memory budget.
     fn load_entries(
         &mut self,
         files: &dyn Files,
@@ -579,15 +587,17 @@ impl Plan {
         Ok(())
     }
 
-    /// Takes over what a stand-in has promised, if the group may not tell the two directories apart.
+    /// Takes over a stand-in's promises, if the group might be unable to tell the two directories apart.
     ///
-    /// A membership that binds this node to a storage id counts one directory only, also while it is joint. To Raft, the two are
-    /// then different servers, and this one was merely down: if the group has taken in the stand-in, the leader replaces that
-    /// like any lost disk. A directory that has such a membership committed votes only for candidates that have it, too.
+    /// A membership that binds this node to a storage id only counts that one directory, even while it is joint. Raft
+    /// then sees two different servers, and this one was merely down. If the group has admitted the stand-in, the
+    /// leader replaces it like any lost disk. A directory that has committed such a membership only votes for
+    /// candidates that have it too.
     ///
-    /// Without one, a candidate may count this directory where another has counted the stand-in. So it gives no new vote in
-    /// the terms of the stand-in, and none at all while it lacks entries that the stand-in has acknowledged.
-    /// The promise is as old as the last generation, so it may lack the last second of the stand-in, or more after a power cut.
+    /// Without such a membership, one candidate may count this directory where another counted the stand-in. We
+    /// therefore cast no new vote in the stand-in's terms, and no vote at all while we lack entries that it
+    /// acknowledged. The promise dates from the last generation, so it may miss the stand-in's last second, or more
+    /// after a power cut.
     fn inherit(&mut self, promise: &Promise, state: &State, node: NodeId) {
         let applied = match state {
             State::Healthy(_, state) if self.keeps_state => state.position.as_ref(),
@@ -600,7 +610,7 @@ impl Plan {
         if !counts_any_directory(committed) && !counts_any_directory(self.membership()) {
             return;
         }
-        // A vote for itself uses up the vote of a term, and elects no one: a campaign begins a new term.
+        // Voting for ourselves uses up the term's vote without electing anyone, because a campaign starts a new term.
         if promise.term > self.hard.term {
             self.hard.term = promise.term;
             self.hard.voted_for = Some(node);
@@ -619,7 +629,8 @@ impl Plan {
         }
     }
 
-    /// Keeps the log, and so the vote. A state database with data is set aside together with a copy of the log.
+    /// Plans to wait for a snapshot, keeping the log and the vote. A non-empty state database is set aside with a copy
+    /// of the log.
     fn await_snapshot(&mut self, why: &str, has_data: bool) {
         self.lacks_state = true;
         self.keeps_state = !has_data;
@@ -636,7 +647,8 @@ impl Plan {
         self.why.get_or_insert(why.to_owned());
     }
 
-    /// Takes term and vote from the log or the mark, whichever is newer, and adds to the damage what is lost now.
+    /// Takes the term and vote from the log or the mark, whichever is newer, and adds any newly lost entries to the
+    /// damage.
     fn settle_hard(&mut self, read: &LogRead, mark: &LogEnd, lost: Option<Index>) {
         let (stored, marked) = (read.hard.unwrap_or_default(), mark.hard);
         let mut hard = match stored.term.cmp(&marked.term) {
@@ -644,7 +656,7 @@ impl Plan {
             std::cmp::Ordering::Equal => HardState { voted_for: marked.voted_for.or(stored.voted_for), ..stored },
             std::cmp::Ordering::Less => marked,
         };
-        // The last entry may have a higher term. This node has sent no vote in that term: it would be in the mark.
+        // The last entry may have a higher term. We cannot have voted in that term, or the mark would show it.
         let term = self.entries.last().map_or(self.beginning.start.term, |e| e.term);
         if term > hard.term {
             hard = HardState { term, voted_for: None, damage: None };
@@ -671,14 +683,15 @@ impl Plan {
     }
 }
 
-/// Makes `log.db` and the mark what the plans say.
+/// Updates or replaces `log.db` and the mark according to the plans.
 fn carry_out_log(
     files: &dyn Files,
     (log, mark, reads): (Option<Connection>, DurableWatermark, &[LogRead]),
     owner: &Owner,
     plans: &[Plan],
 ) -> Result<(Connection, LogStore), StorageError> {
-    // An earlier start may have made this log, and ended before it wrote the mark. What it has set aside must stay.
+    // An earlier start may have created this log and crashed before writing the mark. Don't overwrite what it set
+    // aside.
     let has_earlier = exists(files, &damaged(LOG))?;
     let stays = |(read, plan): (&LogRead, &Plan)| {
         !plan.replaces_log || (has_earlier && read.entries.is_empty() && read.beginning == plan.beginning)
@@ -689,7 +702,7 @@ fn carry_out_log(
             drop(log);
             put_log_aside(files, reads)?;
             let mut conn = files.connect(LOG)?;
-            read_logs(&mut conn, 1, &owner.identity, None)?; // Makes the tables.
+            read_logs(&mut conn, 1, &owner.identity, None)?; // Creates the tables.
             (conn, true)
         }
     };
@@ -715,7 +728,8 @@ fn carry_out_log(
                 .push(write(Some(beginning.start.clone()), entries.last().map_or(beginning.start.index, |e| e.index)));
         }
     }
-    // A new start may lower the mark of all groups to what the log has. So the log must first get what only the mark knows.
+    // Write the hard states first. Moving a log's start may lower every group's mark to what the log has, which would
+    // lose anything that only the mark knows.
     for writes in [hards, starts].iter().filter(|writes| !writes.is_empty()) {
         store.append_groups(&mut conn, writes)?;
     }
@@ -723,10 +737,10 @@ fn carry_out_log(
     Ok((conn, store))
 }
 
-/// Writes the files that were found once more and syncs them, because they may exist only in the page cache.
+/// Rewrites and syncs the files that we found, because they may exist only in the page cache.
 ///
-/// This is needed for write-ahead logs and for new database files. In an older database file, every page that a
-/// checkpoint wrote was synced, or is still in the write-ahead log.
+/// Only write-ahead logs and new database files need this. In an older database file, every page that a checkpoint
+/// wrote has either been synced or is still in the write-ahead log.
 fn write_again(files: &dyn Files, groups: usize) -> Result<(), StorageError> {
     let io = StorageError::io("data directory");
     for database in databases(groups) {
@@ -756,8 +770,8 @@ fn rewrite(files: &dyn Files, name: &str, size: u64) -> io::Result<()> {
     files.sync(name)
 }
 
-/// Lets the next start begin as a new member, because the state as of an entry is wrong. Returns the error with which the
-/// process is to end.
+/// Makes the node start as a new member next time, because its state at `index` is wrong. Returns the error with which
+/// the process must exit.
 pub fn give_up(files: &dyn Files, index: Index) -> StorageError {
     put_aside(files, MARK).err().unwrap_or(StorageError::Diverged(index))
 }
@@ -782,7 +796,7 @@ fn start_anew(
     put_log_aside(files, reads)?;
     let (mark, _) = DurableWatermark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
-    read_logs(&mut log, 1, identity, None)?; // Makes the tables.
+    read_logs(&mut log, 1, identity, None)?; // Creates the tables.
     let log_store = LogStore::begin(&mut log, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;
     write_id_file(files, &owner.storage_id)?;
     let groups = GroupFiles::all(files, groups).map(|files| carry_out_state(&files, &owner, Plan::default(), None));

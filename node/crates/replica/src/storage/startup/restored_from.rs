@@ -1,6 +1,6 @@
 //! Records which backup a directory was restored from.
 //!
-//! Raft assumes that the founders of a cluster begin with the same state. Each machine is restored by a command of its own, so
+//! Raft assumes that a cluster's founders start from the same state. Each machine is restored by a separate command, so
 //! nodes compare this record before they exchange any message.
 
 use raftdeck_shared::wire::BackupHeader;
@@ -10,21 +10,22 @@ use crate::storage::{
     state::store::{pack, unpack},
 };
 
-/// More than the record with its checksum has.
+/// An upper bound on the size of the record and its checksum.
 const FILE_BYTES_MAX: usize = 64;
 
-/// A digest of what decides the first state. It is 0 for a directory that was not restored, or by a release before 0.6.0.
+/// A digest of the inputs that determine the initial state. It is 0 if the directory was not restored, or was restored
+/// by a release before 0.6.0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestoredFrom(pub u64);
 
 impl RestoredFrom {
-    /// Two files with the same entries count as the same backup, whichever node has copied them.
+    /// Computes the digest. Two files with the same entries count as the same backup, whichever node made them.
     pub(crate) fn new(headers: &[BackupHeader], is_held: bool) -> RestoredFrom {
         let groups = Vec::from_iter(headers.iter().map(|header| (&header.cluster_id, header.index, header.jobs)));
         RestoredFrom(raftdeck_state_machine::digest(&(groups, is_held)))
     }
 
-    /// A file that cannot be read must not keep its node out of the cluster.
+    /// Reads the record. Returns 0 if the file is unreadable, because that must not keep the node out of the cluster.
     #[must_use]
     pub fn read(files: &dyn Files) -> RestoredFrom {
         let bytes = files.read_at(RESTORED_FROM, 0, FILE_BYTES_MAX).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Copies a state database row by row, so that the copy has new pages and indexes.
 //!
-//! A job or a payload on an unreadable page becomes a row that fails its checksum. So a broken table turns into single
-//! corrupt records, which [`repair`](crate::storage::rescue::repair) gets from a peer.
+//! A job or payload on an unreadable page becomes a row that fails its checksum. This turns a broken table into
+//! individual corrupt records, which [`repair`](crate::storage::rescue::repair) fetches from a peer.
 
 use raftdeck_jobs::{JobId, JobState, limits::PAYLOAD_ROW_BYTES_MIN};
 use tokio_rusqlite::{
@@ -19,12 +19,13 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// What a copy does at a time.
+/// Bytes to copy between two calls of `between`.
 const COPIED_BYTES_MAX: usize = 1 << 20;
 
-/// Does what `vacuum into` does, and calls `between` after each few rows. The copy is not synced.
+/// Copies a database like `vacuum into`, calling `between` every few rows. The copy is not synced.
 ///
-/// Without `live`, the ids and digests of the unfinished jobs, an unreadable page of these is an error.
+/// `live` lists the ids and digests of the unfinished jobs. If it is empty, an unreadable page in their table is an
+/// error.
 pub(crate) fn copy_rows(
     from: &Connection,
     to: &Connection,
@@ -65,7 +66,8 @@ impl<'a> Copying<'a> {
     fn begin(from: &'a Connection, to: &'a Connection, between: &'a dyn Fn()) -> rusqlite::Result<Self> {
         to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off")?;
         let copying = Copying { from, tx: Transaction::begin(to)?, between };
-        // An index that is made afterwards would read a whole table without a break. Triggers must not run.
+        // Create indexes first, as building one later would scan a whole table without a break. Triggers must not fire
+        // yet.
         copying.make(["table", "index"])?;
         Ok(copying)
     }
@@ -75,7 +77,7 @@ impl<'a> Copying<'a> {
         self.tx.commit()
     }
 
-    /// Their names and definitions.
+    /// Returns the names and definitions of the schema objects of one kind.
     fn objects(&self, kind: &str) -> rusqlite::Result<Vec<(String, String)>> {
         let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' order by rowid";
         self.from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
@@ -87,7 +89,7 @@ impl<'a> Copying<'a> {
             .try_for_each(|kind| self.objects(kind)?.iter().try_for_each(|(_, sql)| self.tx.execute_batch(sql)))
     }
 
-    /// An error of the original does not end the transaction.
+    /// Copies the rows that match `condition`. An error in reading the original does not fail the transaction.
     fn rows(&self, table: &str, condition: &str) -> Result<(), StorageError> {
         let error = StorageError::sqlite(STATE);
         (self.between)();
@@ -125,7 +127,8 @@ impl<'a> Copying<'a> {
         }
     }
 
-    /// The digest in the place of a record proves a peer's copy.
+    /// Copies the remaining live jobs one by one. An unreadable job gets its digest as its record, to verify a peer's
+    /// copy.
     fn rest_of_live(&self, live: &[(JobId, u64)]) -> Result<(), StorageError> {
         for (id, digest) in live {
             let id = id.0.cast_signed();
@@ -176,7 +179,7 @@ impl<'a> Copying<'a> {
         Ok(())
     }
 
-    /// A payload that lacks a piece no longer matches its digest.
+    /// Copies the readable pieces. A payload that lacks a piece will fail its digest check.
     fn rest_of_pieces(&self, to: &Connection) -> Result<(), StorageError> {
         let error = StorageError::sqlite(STATE);
         let mut select = to.prepare("select id from payloads").map_err(&error)?;

@@ -1,4 +1,4 @@
-//! A copy of a state database that no replica uses, and to which log entries are applied.
+//! An offline copy of a state database, onto which log entries can be replayed.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::{
     storage::{STATE, directory::Files, error::StorageError, log::tail::Tail, sqlite::close, startup::new_machine},
 };
 
-/// The settings of the new cluster say which jobs are deleted, once it runs.
+/// Retention settings that delete nothing. The new cluster applies its own settings once it runs.
 pub(crate) const KEEP_ALL: JobSettings = JobSettings {
     keep_finished: u64::MAX,
     keep_finished_per: None,
@@ -54,11 +54,11 @@ impl StateCopy {
         Ok(())
     }
 
-    /// Writes the state to the copy, as the snapshot of a directory. Durable when it returns.
+    /// Writes the state and marks the copy as a snapshot for the directory with `storage_id`. Durable when it returns.
     pub(crate) fn close(mut self, storage_id: &str) -> Result<Machine, StorageError> {
         self.write(storage_id)?;
         store::adopt(&self.conn, storage_id, &self.end)?;
-        // One file, as every other copy.
+        // Leave a single file without a write-ahead log, like every other copy.
         self.conn.execute_batch("pragma journal_mode = delete").map_err(StorageError::sqlite(STATE))?;
         close(self.conn).map(|()| self.machine)
     }

@@ -1,4 +1,4 @@
-//! Names one record of the state database, in the same way on every replica.
+//! Identifies a record of the state database, in the same way on every replica.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use raftdeck_shared::wire::StoredRecord;
 use serde::{Deserialize, Serialize};
 use tokio_rusqlite::rusqlite::types::Value;
 
-/// The unit of a repair. It is part of the messages between nodes, so new variants go to the end.
+/// The unit of repair. It is sent between nodes, so add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Record {
     /// A live or finished job, with its payload and its result.
@@ -33,7 +33,7 @@ impl RowKey {
 }
 
 impl Record {
-    /// The record as observers see it. The key of a row is left out, because it may be a user's text.
+    /// Converts the record for observers. A row's key is omitted, because it may contain user text.
     #[must_use]
     pub fn to_wire(&self) -> StoredRecord {
         match self {

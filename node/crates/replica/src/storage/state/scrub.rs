@@ -1,7 +1,7 @@
-//! Scrubbing: reads all records of the state database, a few at a time, to find corruption before a client needs them.
+//! Scrubbing reads all records of the state database, a few at a time, to find corruption before a client does.
 //!
-//! A pass also moves the long payloads that release 0.2.0 has stored inside of live records to rows of their own. Each step
-//! does that in one small transaction, which frees as much as it writes.
+//! Release 0.2.0 stored long payloads inside live records. A pass also moves those to their own rows, using one small
+//! transaction per step that frees as much space as it writes.
 
 use raftdeck_jobs::{Job, JobId, limits::PAYLOAD_ROW_BYTES_MIN};
 use raftdeck_state_machine::{KeyKind, Schema};
@@ -20,13 +20,13 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// What a row counts for beside its record, so that a step over short rows takes no longer than one over long rows.
+/// The fixed cost that we count per row, so that a step over short rows takes no longer than one over long rows.
 const ROW_BYTES: u64 = 200;
 
 /// Where a pass continues. The default is its beginning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
-    /// Counts the tables of jobs first, and then those of the services.
+    /// The current table. The job tables come first, followed by those of the services.
     table: usize,
     after: Option<RowKey>,
 }
@@ -40,7 +40,7 @@ pub struct Scrubbed {
     pub corrupt: Vec<Record>,
 }
 
-/// Checks about `bytes_max` of records. With `moves_payloads`, every member reads rows of payloads.
+/// Checks about `bytes_max` of records. Only set `moves_payloads` if every member can read payload rows.
 ///
 /// # Errors
 /// The disk failed, or a table is corrupt beyond single records.
@@ -71,7 +71,8 @@ pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: boo
     Ok(step.scrubbed)
 }
 
-/// An index has no checksum, and a list or a purge would silently miss what it lacks.
+/// Checks that a job is in the index by state. Indexes have no checksum, and a list or purge would silently miss the
+/// job.
 fn check_index(conn: &Connection, job: &Job) -> Result<(), StorageError> {
     if !job.state.is_final() || job.state.number() <= COMPLETED {
         return Ok(());
@@ -125,7 +126,7 @@ impl Step<'_> {
         })
     }
 
-    /// Visits the rows of a table in the order of their keys. Returns the last key, if the step is full before the end.
+    /// Visits a table's rows in key order. Returns the last key visited if the step's budget runs out first.
     fn walk(
         &mut self,
         select: &str,

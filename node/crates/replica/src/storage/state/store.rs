@@ -1,14 +1,14 @@
 //! The state database `state.db`: the state machine on disk.
 //!
-//! The state machine works in memory, and the database follows with a short delay. One transaction writes all changes
-//! since the last one, together with the index of the last applied entry. So the database always has the state after
-//! exactly that entry. The log is compacted only up to there, and has all later changes.
+//! The state machine runs in memory, and the database follows with a short delay. Each transaction writes all changes
+//! since the previous one, together with the index of the last applied entry. The database therefore always holds the
+//! state at exactly that index. The log is only compacted up to that index, and holds all later changes.
 //!
-//! Small tables are declared by the service that uses them ([`raftdeck_state_machine::Table`]): they are made, written and
-//! read here from their schema alone. Jobs have tables of their own (`job_store`).
+//! Services declare their own small tables ([`raftdeck_state_machine::Table`]), which we create, write and read based
+//! on their schema alone. Jobs have dedicated tables (see `storage::jobs`).
 //!
-//! The database also records where a log that continues from it begins: index, term and membership of the last applied
-//! entry. So a copy of it is a snapshot, and it can replace a log that was lost.
+//! The database also records the index, term and membership of the last applied entry, from which a log can continue. A
+//! copy of the database is therefore a snapshot, and can replace a lost log.
 
 use std::sync::Arc;
 
@@ -55,9 +55,9 @@ pub struct StateStore {
     storage_id: Arc<str>,
     /// How many finished jobs are kept.
     pub retention: Arc<JobSettings>,
-    /// The disk space that they may take.
+    /// The disk space that finished jobs may use.
     pub finished_bytes_max: Option<u64>,
-    /// Return the space of deleted jobs to the file system, instead of keeping some of it for the next jobs.
+    /// Whether to return all space of deleted jobs to the file system, instead of keeping some for new jobs.
     pub returns_all_pages: bool,
     /// See [`LogCompaction::deleted_bytes_max`].
     pub deleted_bytes_max: usize,
@@ -70,7 +70,7 @@ pub struct StateStore {
 pub(crate) struct Position {
     /// Where a log that continues from the database begins.
     pub(crate) start: LogStart,
-    /// The database was installed as a snapshot, and the stored log may still be the one before it.
+    /// True if the database was installed as a snapshot. The stored log may then still be the old one.
     pub(crate) installed: bool,
 }
 
@@ -85,7 +85,7 @@ struct PositionRecord {
 /// What the state database holds.
 #[derive(Debug)]
 pub(crate) struct StateRead {
-    /// The storage id of the log it was written beside; `None` if it was never written.
+    /// The storage id of the log that the database belongs with. `None` if it was never written.
     pub(crate) owner: Option<String>,
     /// `None` if it was never written, or by a build before release 0.1.0.
     pub(crate) position: Option<Position>,
@@ -93,7 +93,7 @@ pub(crate) struct StateRead {
     uses_blocks: bool,
 }
 
-/// Reads the machine that the database holds; a new machine if it is new.
+/// Loads the state machine from the database. Returns an empty machine if the database is new.
 ///
 /// # Errors
 /// `Corrupt` if the content is not what was written.
@@ -124,7 +124,7 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
 /// As [`read`], but does not change the file.
 pub(crate) fn read_prepared(conn: &Connection) -> Result<StateRead, StorageError> {
     if jobs::blocks::has_any(conn) {
-        // Blocks only repeat the records, and the state hash shows whether they do.
+        // Blocks only duplicate the records, and the state hash detects a mismatch, so we can fall back to the records.
         match read_machine(conn, true) {
             Err(error) if error.is_corruption() => warn!("{error}; reading the record of each job instead"),
             read => return read,
@@ -154,7 +154,7 @@ fn read_machine(conn: &Connection, uses_blocks: bool) -> Result<StateRead, Stora
     Ok(StateRead { owner: Some(owner), position, machine, uses_blocks })
 }
 
-/// A machine with the rows of its small tables, which has yet to be restored.
+/// Returns a machine with its small tables loaded. The caller must still restore it.
 pub(crate) fn load_tables(conn: &Connection) -> Result<Machine, StorageError> {
     let mut machine = Machine::new();
     for table in machine.tables().into_iter().filter(|table| table.is_loaded()) {
@@ -163,7 +163,7 @@ pub(crate) fn load_tables(conn: &Connection) -> Result<Machine, StorageError> {
     Ok(machine)
 }
 
-/// Gives a machine the values of keys that it lacks.
+/// Loads the key values that `absent` reports as missing from the machine.
 pub(crate) fn supply(
     conn: &Connection,
     machine: &mut Machine,
@@ -186,8 +186,8 @@ pub(crate) struct Checked {
     pub(crate) users: usize,
 }
 
-/// Checks all that [`check_records`] and [`read`] do. It holds one job or key at a time, because the node may have no memory for a
-/// second state.
+/// Runs all the checks of [`check_records`] and [`read`]. Only holds one job or key at a time, because the node may not
+/// have memory for a second state.
 pub(crate) fn check(conn: &Connection) -> Result<Checked, StorageError> {
     let live = check_records(conn)?;
     let Some(Head { applied, position, meta, .. }) = read_head(conn)? else { return Ok(Checked::default()) };
@@ -209,7 +209,7 @@ pub(crate) struct Head {
     meta: Meta,
 }
 
-/// Whether a closed database has no state, for certain. Does not change it.
+/// Returns true only if a closed database is certain to hold no state. Does not modify it.
 pub(crate) fn is_empty(files: &dyn Files) -> bool {
     let ask = |conn: Connection| -> rusqlite::Result<bool> {
         conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
@@ -229,7 +229,7 @@ pub(crate) fn is_empty(files: &dyn Files) -> bool {
     files.connect(STATE).is_ok_and(|conn| ask(conn).unwrap_or(false))
 }
 
-/// `None` if the database was never written.
+/// Reads the head. Returns `None` if the database was never written.
 pub(crate) fn read_head(conn: &Connection) -> Result<Option<Head>, StorageError> {
     let error = StorageError::sqlite(STATE);
     let meta: Option<(String, i64, Vec<u8>)> = conn
@@ -293,7 +293,7 @@ fn read_table(
 }
 
 /// Checks all pages, indexes and job records, and that no finished job is missing. Nothing else would notice a missing
-/// one, because the state machine does not need finished jobs.
+/// finished job, because the state machine does not need them.
 pub(crate) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageError> {
     let check: String =
         conn.query_row("pragma integrity_check(1)", [], |r| r.get(0)).map_err(StorageError::sqlite(STATE))?;
@@ -354,8 +354,8 @@ impl StateStore {
         put_aside(files, STATE)
     }
 
-    /// Deletes the next finished jobs, if some are to be deleted. Each [`StateStore::write`] does that, too: this is for a
-    /// node that has nothing to write. Returns whether there is more to delete.
+    /// Deletes the next batch of finished jobs that are due for deletion, and returns whether more remain. This is for
+    /// a node with nothing to write, as [`StateStore::write`] does the same.
     ///
     /// # Errors
     /// As [`StateStore::write`].
@@ -378,15 +378,15 @@ impl StateStore {
         check_records(conn).and_then(|_| jobs::blocks::check(conn))
     }
 
-    /// Writes all changes as one transaction, and where a log that continues from them begins. Durable when it returns.
-    /// Returns whether there are more finished jobs to delete.
+    /// Writes all changes, and the position from which the log continues, in one transaction. Durable when it returns.
+    /// Returns whether more finished jobs remain to be deleted.
     ///
     /// # Errors
     /// The disk failed, or the database is damaged. Nothing was written.
     pub fn write(&self, conn: &mut Connection, changes: &Changes, start: &LogStart) -> Result<bool, StorageError> {
         assert_eq!(start.index, Index(changes.applied), "the state and the start of the log are of different entries");
         let error = StorageError::sqlite(STATE);
-        // The connection is replaced with each snapshot.
+        // Set this every time, because installing a snapshot replaces the connection.
         set_cache(conn, self.cache_bytes).map_err(&error)?;
         let tx = Transaction::begin(conn).map_err(&error)?;
         jobs::store::write(&tx, &changes.records)?;
@@ -405,7 +405,8 @@ impl StateStore {
         Ok(step)
     }
 
-    /// The file becomes shorter only with a checkpoint, which SQLite makes when much has been written.
+    /// Forces a checkpoint if the step freed pages. Only a checkpoint shrinks the file, and SQLite would wait for more
+    /// writes.
     fn return_space(conn: &Connection, step: deletion::Step) -> Result<bool, StorageError> {
         if step.has_shrunk && !is_frozen(conn)? {
             checkpoint(conn)?;
@@ -420,7 +421,7 @@ impl StateStore {
         )
     }
 
-    /// One job, finished or live, as last written.
+    /// Returns a job, live or finished, as last written.
     ///
     /// # Errors
     /// The disk failed, or the record is damaged.
@@ -428,7 +429,7 @@ impl StateStore {
         jobs::store::find(conn, id)
     }
 
-    /// The records of jobs whose payloads are wanted, as last written.
+    /// Returns these jobs with their payloads, as last written.
     ///
     /// # Errors
     /// As [`StateStore::job`].
@@ -436,7 +437,7 @@ impl StateStore {
         jobs::store::find_all(conn, ids)
     }
 
-    /// The changes of keys at these places, as far as they are there.
+    /// Returns the key changes at these places, skipping any that do not exist.
     ///
     /// # Errors
     /// As [`StateStore::job`].
@@ -461,7 +462,7 @@ impl StateStore {
         Ok(found)
     }
 
-    /// The entries of the audit log before a position, the newest first.
+    /// Returns the audit log entries before a position, newest first.
     ///
     /// # Errors
     /// As [`StateStore::job`].
@@ -481,13 +482,13 @@ impl StateStore {
         })
     }
 
-    /// The same store with other rules of retention.
+    /// Returns a copy of this store with different retention rules.
     #[must_use]
     pub fn with_retention(&self, retention: JobSettings) -> StateStore {
         StateStore { retention: Arc::new(retention), ..self.clone() }
     }
 
-    /// The finished jobs that the rules of this store no longer keep, after a write of so many jobs. It deletes none.
+    /// Finds the finished jobs that have expired, without deleting them. `written_jobs` is the size of the last write.
     ///
     /// # Errors
     /// The disk failed.
@@ -497,7 +498,7 @@ impl StateStore {
             .map_err(StorageError::sqlite(STATE))
     }
 
-    /// The finished jobs under the general rule of retention, with the times of the oldest ones.
+    /// Returns the number of finished jobs under the general retention rule, and the finish times of the oldest.
     ///
     /// # Errors
     /// The disk failed.
@@ -506,8 +507,8 @@ impl StateStore {
         deletion::kept(conn, &self.retention, finished, surplus).map_err(StorageError::sqlite(STATE))
     }
 
-    /// How many jobs have failed for good and are still there. It looks at `limit` of them, and counts those in `queues`, or
-    /// all if that is empty.
+    /// Counts the stored jobs that have failed permanently. Looks at no more than `limit` jobs, and only counts those
+    /// in `queues`, unless that is empty.
     ///
     /// # Errors
     /// As [`StateStore::job`].
@@ -553,7 +554,7 @@ fn write_position(tx: &Transaction<'_>, start: &LogStart, installed: bool) -> ru
     tx.execute("insert or replace into position values (1, ?)", [record])
 }
 
-/// Small records carry their checksum in front.
+/// Prefixes a small record with its checksum.
 fn pack_into(packed: &mut Vec<u8>, record: &[u8]) {
     packed.clear();
     packed.extend(crc32fast::hash(record).to_le_bytes());
@@ -566,7 +567,7 @@ pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     packed
 }
 
-/// The record behind its checksum.
+/// Verifies the checksum of a packed record, and returns the record.
 pub(crate) fn checked(packed: &[u8]) -> Result<&[u8], StorageError> {
     let record =
         packed.split_at_checked(CHECKSUM_BYTES).filter(|(sum, record)| crc32fast::hash(record).to_le_bytes() == *sum);

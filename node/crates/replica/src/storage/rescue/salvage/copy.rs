@@ -1,6 +1,7 @@
-//! A *salvaged copy* is a new database with every good row of a state database, and a record of where rows may be missing.
+//! A *salvaged copy* is a new database with every good row of a state database, plus a list of where rows may be
+//! missing.
 //!
-//! Its pages are intact, so the rest of a salvage is plain SQL. Tables that a node derives by itself are left out.
+//! Its pages are intact, so the rest of the salvage can use plain SQL. Tables that a node can derive are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,7 @@ use crate::storage::{
     transaction::{Database as _, Transaction},
 };
 
-/// Reads that cannot wait get their turn after so many rows.
+/// We yield to urgent reads after this many rows.
 const ROWS_AT_A_TIME: usize = 100;
 
 #[derive(Debug, Default)]
@@ -45,14 +46,14 @@ pub(super) struct SalvagedCopy {
     pub(super) corrupt_live: BTreeSet<JobId>,
 }
 
-/// The keys between two good rows.
+/// A range of keys between two good rows, in which rows may be missing.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gap {
     pub(super) after: Option<Value>,
     pub(super) before: Option<Value>,
 }
 
-/// Opens a file of a salvage. It is of no use after a crash, so nothing is synced.
+/// Opens a scratch database. It is useless after a crash, so nothing is synced.
 pub(super) fn connect_scratch(files: &dyn Files, name: &str) -> Result<Connection, StorageError> {
     let conn = files.connect(name)?;
     let pragmas = "pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off";
@@ -61,7 +62,8 @@ pub(super) fn connect_scratch(files: &dyn Files, name: &str) -> Result<Connectio
 }
 
 impl SalvagedCopy {
-    /// Transcribes a file that nobody writes to meanwhile. Calls `between` every few milliseconds. `None` if it holds no state.
+    /// Copies the good rows of a file, which must not be written meanwhile. Calls `between` every few milliseconds.
+    /// Returns `None` if the file holds no state.
     pub(super) fn make(
         pages: &Pages<'_>,
         (to, name): (&dyn Files, &str),
@@ -96,7 +98,8 @@ impl SalvagedCopy {
         Ok(Some(salvaged))
     }
 
-    /// The two rows of the head stand in for each other. Only in the position does the index have a checksum.
+    /// Reads the rows `meta` and `position`. Either gives the applied index, but we prefer `position`, which checksums
+    /// it.
     fn read_head(&mut self, conn: &Connection) -> Result<(), StorageError> {
         let meta = conn.first_row("select storage_id, applied, record from meta", [], |row| {
             <(String, i64, Vec<u8>)>::try_from(row)
@@ -150,7 +153,8 @@ impl Schema {
         Ok(schema)
     }
 
-    /// Makes the tables of the salvaged copy. Returns those that the original has or may have had, with their root pages there.
+    /// Creates the tables of the salvaged copy. Returns the tables that the original has or may have had, with their
+    /// root pages in the original.
     fn make_tables(&self, tx: &Transaction<'_>) -> rusqlite::Result<BTreeMap<String, Option<u32>>> {
         state::store::make_tables(tx)?;
         if self.roots.contains_key(PIECES) || self.has_gap {
@@ -160,7 +164,8 @@ impl Schema {
             .with_statement("select name, rootpage from sqlite_schema where type = 'table'", |select| {
                 select.query_map([], |row| row.try_into())?.collect()
             })?;
-        // Tables that were made in the same order have the same roots. That finds those whose names are lost.
+        // Tables created in the same order have the same root pages. This lets us find tables whose schema rows are
+        // lost.
         let has_same_roots = own.iter().all(|(table, root)| self.roots.get(table).is_none_or(|found| found == root));
         let with_root = |(table, own_root): (String, u32)| {
             let root = self.roots.get(&table).copied();
@@ -236,7 +241,8 @@ impl<'a> TableCopy<'a> {
         Ok(())
     }
 
-    /// The other columns of a job repeat its record, which alone has a checksum. Returns the key of a good row.
+    /// Copies a job and returns its key, if the row is good. We only trust the record, as the other columns have no
+    /// checksum.
     fn add_job(&mut self, id: Option<i64>, values: &[Value]) -> rusqlite::Result<Option<Value>> {
         let is_live = self.table == "live";
         let [.., Value::Blob(record), Value::Integer(crc)] = values else { return Ok(None) };
@@ -253,7 +259,7 @@ impl<'a> TableCopy<'a> {
         }
     }
 
-    /// Returns the key of a good row.
+    /// Copies a row and returns its key, if the row is good.
     fn add_row(&self, id: Option<i64>, mut values: Vec<Value>) -> rusqlite::Result<Option<Value>> {
         if values.len() != self.columns.len() {
             return Ok(None);
@@ -288,7 +294,7 @@ impl<'a> TableCopy<'a> {
     }
 }
 
-/// A row with the same key stays.
+/// Inserts a row, unless its key already exists.
 pub(super) fn insert_row(tx: &Transaction<'_>, table: &str, values: &[Value]) -> rusqlite::Result<()> {
     tx.execute(
         &format!("insert or ignore into {table} values ({})", vec!["?"; values.len()].join(", ")),

@@ -1,7 +1,7 @@
-//! Fills the gaps of one salvaged copy, the *base*, from the others, the *donors*, and from the logs.
+//! Fills the gaps in one salvaged copy, the *base*, from the other copies, the *donors*, and from the logs.
 //!
-//! A donor may be as of another entry. So it gives no job that the base has finished or deleted, and a payload only by its digest.
-//! For other rows, the state hash tells afterwards whether they were the right versions.
+//! A donor may be at a different index. We therefore take no job that the base has finished or deleted, and only take a
+//! payload if its digest matches. For other rows, the state hash shows afterwards whether we got the right versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,17 +28,17 @@ pub(super) struct Donor<'a> {
 
 pub(super) struct Donors<'a> {
     pub(super) base: &'a SalvagedCopy,
-    /// The nearest to the base first.
+    /// Sorted by their distance from the base's index, nearest first.
     pub(super) all: Vec<Donor<'a>>,
 }
 
 impl Donors<'_> {
-    /// The donors that are as of the same entry as the base.
+    /// Returns the donors at the same index as the base.
     pub(super) fn twins(&self) -> impl Iterator<Item = &SalvagedCopy> {
         self.all.iter().map(|donor| donor.salvaged).filter(|donor| donor.applied == self.base.applied)
     }
 
-    /// Takes the rows in the gaps of a table, until a donor has had all of its own.
+    /// Fills the gaps in a table from each donor in turn, stopping after a donor whose table is complete.
     pub(super) fn fill(&self, tx: &Transaction<'_>, table: &str, key: &str) -> rusqlite::Result<()> {
         let Some(gaps) = self.base.gaps.get(table) else { return Ok(()) };
         for donor in &self.all {
@@ -65,7 +65,8 @@ impl Donors<'_> {
         Ok(())
     }
 
-    /// Takes the finished jobs that the order of finishing names, each with its position there.
+    /// Copies the finished jobs that the base lacks. `missing` has those that `finish_order` lists, with their
+    /// positions.
     pub(super) fn fill_finished(
         &self,
         tx: &Transaction<'_>,
@@ -88,7 +89,8 @@ impl Donors<'_> {
         Ok(())
     }
 
-    /// Takes the unfinished jobs that the base lacks. Returns those that may have been finished and deleted since their donor was written.
+    /// Copies the unfinished jobs that the base lacks. Returns those that may have finished and been deleted since
+    /// their donor was written.
     pub(super) fn fill_live(
         &self,
         tx: &Transaction<'_>,
@@ -126,7 +128,7 @@ impl Donors<'_> {
         Ok(doubtful)
     }
 
-    /// Gives jobs their payloads back, from a donor or from the entry that submitted them.
+    /// Restores corrupt payloads from a donor, or from the log entry that submitted the job.
     pub(super) fn repair_payloads(&self, conn: &Connection, logs: &[Tail]) -> Result<(), StorageError> {
         let corrupt = jobs::store::find_corrupt(conn)?;
         let mut heads = Vec::new();
@@ -184,7 +186,7 @@ pub(super) fn for_each_job(
     })
 }
 
-/// The payloads with these digests that the logs still have.
+/// Returns the payloads with these digests that are still in the logs.
 fn logged_payloads(logs: &[Tail], digests: &BTreeSet<u64>) -> BTreeMap<u64, Payload> {
     let mut found = BTreeMap::new();
     for entry in logs.iter().flat_map(|log| &log.entries) {

@@ -1,26 +1,27 @@
-//! The records of which a salvage has found no good copy.
+//! The records for which a salvage found no good copy.
 
 use std::collections::BTreeSet;
 
 use raftdeck_jobs::JobId;
 
-/// The maximum of ids in the header of a backup, or in a reply.
+/// Maximum number of ids listed in a backup header or a reply.
 const LISTED_IDS_MAX: usize = 1_000;
 
-/// The tables that say, or may say, which ids, tokens and revisions were issued.
+/// The tables that record, or may record, which ids, tokens and revisions have been issued.
 const COUNTERS: [&str; 4] = ["meta", "epoch", "key_numbers", "unknown"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     pub jobs: BTreeSet<JobId>,
-    /// Further jobs, whose ids were lost with them.
+    /// The number of additional lost jobs whose ids are unknown.
     pub unnamed_jobs: u64,
-    /// The tables that may lack rows, or have rows as of another entry. `unknown` means that only the state hash shows a difference.
+    /// The tables that may lack rows or have rows from a different index. `unknown` means that only the state hash
+    /// shows a difference.
     pub tables: BTreeSet<String>,
 }
 
 impl Losses {
-    /// Whether the state is verified.
+    /// Returns whether nothing was lost, which means that the state is verified.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Losses::default()
@@ -36,7 +37,7 @@ impl Losses {
         self.jobs.iter().take(LISTED_IDS_MAX).map(|job| job.0).collect()
     }
 
-    /// With such a loss, the state is safe only in a new epoch.
+    /// Returns a lost table of counters, if any. The state is then only safe to use in a new epoch.
     pub(crate) fn table_of_counters(&self) -> Option<&'static str> {
         COUNTERS.into_iter().find(|table| self.tables.contains(*table))
     }
@@ -51,7 +52,7 @@ impl Losses {
         }
     }
 
-    /// The smaller loss is the better one.
+    /// Returns a key for comparing losses. Smaller is better.
     #[must_use]
     pub fn weight(&self) -> impl Ord + use<> {
         (self.job_count(), self.tables.len())

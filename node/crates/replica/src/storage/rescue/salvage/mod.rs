@@ -1,15 +1,17 @@
-//! The one way to read a group from files that may be corrupt. Every form of `recover`, and a backup without a quorum, calls it.
+//! Reads a group from files that may be corrupt. Every form of `recover` uses this, as does a backup without a quorum.
 //!
 //! ```text
 //! state databases ──pages──> salvaged copies ──donors, rebuild──> a consistent state ──the longest log──> the result, and its losses
 //! ```
 //!
-//! Each state is a candidate, and so is the empty one. Those that a log continues furthest are tried, until one loses nothing.
+//! Every state database is a candidate, as is the empty state. We try the candidates that a log takes furthest, until
+//! one loses nothing.
 //!
 //! Invariants:
 //! - the sources are only read;
-//! - the result passes the check of a snapshot, so a group that continues from it can commit;
-//! - a result without [`Losses`] had the state hash that a node wrote. The caller decides whether one with losses is used.
+//! - the result passes the same check as a snapshot, so a group that continues from it can commit;
+//! - a result without [`Losses`] matched the state hash that a node wrote. The caller decides whether to use a result
+//!   with losses.
 
 mod copy;
 mod donors;
@@ -42,12 +44,12 @@ pub enum Scope {
     All,
 }
 
-/// Up to where the log is applied.
+/// How far to apply the logs.
 #[derive(Clone, Copy)]
 pub(crate) enum Goal<'a> {
-    /// To the end of the longest one. Without a quorum, no replica can tell which entries were acknowledged.
+    /// To the end of the longest log. Without a quorum, no replica can tell which entries were acknowledged.
     Newest,
-    /// To where this log continues. Entries up to the start of any log are committed.
+    /// Far enough for this log to continue. Entries up to the start of any log are committed.
     StartOf(&'a Tail),
 }
 
@@ -62,10 +64,10 @@ pub struct Salvaged {
 #[derive(Debug)]
 pub struct Salvage {
     group: GroupId,
-    /// The name of the result. The other files of the scratch directory are named after it.
+    /// The file name of the result. The other scratch files are named after it.
     output: &'static str,
     states: Vec<SalvagedCopy>,
-    /// The last entry of the newest state, as SQLite would read it.
+    /// The applied index of the newest state, as SQLite would read it.
     flushed: Index,
     pub(crate) logs: Vec<Tail>,
     /// The clusters to which the logs belong.
@@ -79,7 +81,7 @@ struct Candidate<'a> {
     tail: Tail,
 }
 
-/// Removes the scratch files of a salvage, also of one that a crash has interrupted.
+/// Removes the scratch files of a salvage, including one that a crash interrupted.
 pub(crate) fn sweep(scratch: &dyn Files, output: &str) -> Result<(), StorageError> {
     let mut names = vec![draft_of(output)];
     while exists(scratch, &copy_name(output, names.len() - 1))? {
@@ -96,7 +98,8 @@ fn copy_name(output: &str, number: usize) -> String {
     format!("{output}.{number}")
 }
 
-/// Ids and indexes mean the same only in logs with the same origin. A state from before the first client has none.
+/// Ids and indexes are only comparable between logs with the same origin. A state has no origin before its first
+/// client.
 fn may_share_history(one: Origin, other: Origin) -> bool {
     one == other || !one.is_recorded() || !other.is_recorded()
 }
@@ -125,7 +128,7 @@ impl Salvage {
         Ok(salvage)
     }
 
-    /// Adds a state database to which nobody writes meanwhile. Calls `between` every few milliseconds.
+    /// Adds a state database, which must not be written meanwhile. Calls `between` every few milliseconds.
     pub(crate) fn add_state(
         &mut self,
         (from, name): (&dyn Files, &str),
@@ -139,12 +142,12 @@ impl Salvage {
 
     fn add_pages(&mut self, pages: &Pages<'_>, scratch: &dyn Files, between: &dyn Fn()) -> Result<(), StorageError> {
         let made = SalvagedCopy::make(pages, (scratch, &copy_name(self.output, self.states.len())), between);
-        // If the disk is full, the log needs the space.
+        // Clean up on failure: if the disk is full, the log needs the space.
         self.states.extend(made.inspect_err(|_| drop(sweep(scratch, self.output)))?);
         Ok(())
     }
 
-    /// Adds the files of data directories. Those of another history than the first are not used.
+    /// Adds the files of data directories. Files with a different history from the first are not used.
     pub(crate) fn add_directories(
         &mut self,
         directories: &[GroupFiles<&dyn Files>],
@@ -167,7 +170,8 @@ impl Salvage {
         Ok(())
     }
 
-    /// Adds a state database once more, with what follows a corrupt frame of its write-ahead log, if no log can replace those writes.
+    /// Adds a state database again, this time including the writes after a corrupt frame in its write-ahead log. Only
+    /// does so if no log can replace those writes.
     pub(crate) fn add_state_past_bad_frame(
         &mut self,
         (from, name): (&dyn Files, &str),
@@ -182,7 +186,8 @@ impl Salvage {
         Ok(())
     }
 
-    /// A log is compacted only as far as its state was flushed. So no torn write explains a state that is behind the log's start.
+    /// Returns whether the newest state is behind the start of a log. A torn write cannot explain that, because a log
+    /// is only compacted up to its flushed state.
     fn lacks_flushed_state(&self) -> bool {
         self.logs.iter().any(|log| log.start.index > self.flushed)
     }
@@ -216,7 +221,8 @@ impl Salvage {
             self.cluster_ids.extend(log.owner.as_ref().map(|owner| owner.identity.cluster_id.clone()));
         }
         if log.trouble.is_some() {
-            // A corrupt entry that a state has applied costs nothing.
+            // A corrupt entry does not matter if a state has applied it, so also read the log from each state's
+            // position.
             let positions = self.states.iter().filter_map(|state| state.position.clone());
             let rests = positions.filter_map(|position| read_after(&conn, group, position, &log).ok());
             self.logs.extend(rests.filter(|rest| !rest.entries.is_empty()).map(LogRead::into_tail));
@@ -226,7 +232,7 @@ impl Salvage {
         remove(scratch, &draft)
     }
 
-    /// The last entry of the first state.
+    /// Returns the applied index of the first state.
     pub(crate) fn applied(&self) -> Index {
         self.states.first().and_then(|state| state.applied).unwrap_or_default()
     }
@@ -268,7 +274,8 @@ impl Salvage {
         }
     }
 
-    /// The best first: by the end of their entries, and then by how few of them they need.
+    /// Returns the candidates, best first: those whose entries reach furthest, and then those that need the fewest
+    /// entries.
     fn candidates(&self, goal: Goal<'_>) -> Vec<Candidate<'_>> {
         let states = self.states.iter().filter(|state| may_share_history(state.origin, self.origin()));
         let with_tail = |base: Option<_>| Some(Candidate { base, tail: self.tail_of(base, goal)? });
@@ -298,7 +305,7 @@ impl Salvage {
         }
     }
 
-    /// A state that has lost its position gets it from its own log.
+    /// Returns a state's position in the log. If the state has lost it, we look it up in the state's own log.
     fn position_of(&self, state: &SalvagedCopy) -> Option<LogStart> {
         let index = state.applied?;
         let mut own_logs = self.logs.iter().filter(|log| log.owner.is_none() || log.owner == state.owner);
@@ -306,13 +313,14 @@ impl Salvage {
         Some(position.unwrap_or(LogStart { index, ..LogStart::default() }))
     }
 
-    /// Makes the draft.
+    /// Builds the draft result from a candidate.
     fn build(&self, candidate: &Candidate<'_>, scratch: &dyn Files) -> Result<Salvaged, StorageError> {
         let draft = draft_of(self.output);
         remove(scratch, &draft)?;
         let (mut state, mut losses) = match candidate.base {
             Some(base) => {
-                // The only salvaged copy is needed once, so a running node has a single copy on its disk.
+                // A single salvaged copy is only needed once. Rename it, so that a running node needs space for only
+                // one copy.
                 if self.states.len() == 1 {
                     scratch.rename(&base.name, &draft).map_err(StorageError::io(STATE))?;
                 } else {

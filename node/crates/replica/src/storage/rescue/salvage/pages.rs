@@ -1,6 +1,7 @@
-//! Reads the rows of a database file without SQLite, which ends a scan at the first bad page and writes to the files that it opens.
+//! Reads the rows of a database file directly. We cannot use SQLite, because it stops a scan at the first bad page and
+//! writes to the files that it opens.
 //!
-//! The layouts are those of SQLite's file format. Nothing here is trusted: the caller checks each row.
+//! The layouts follow SQLite's file format. Nothing here is trusted, so the caller must check each row.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,14 +25,14 @@ const TABLE_INTERIOR: u8 = 5;
 const INDEX_LEAF: u8 = 10;
 const TABLE_LEAF: u8 = 13;
 
-/// An entry of a pointer map has the kind of a page, and the number of its parent.
+/// A pointer map entry holds a page's kind and the number of its parent.
 const POINTER_BYTES: usize = 5;
 const POINTER_OF_CHILD: u8 = 5;
 
-/// SQLite leaves out the page at this offset.
+/// SQLite does not use the page at this offset.
 const LOCK_BYTES_AT: usize = 1 << 30;
 
-/// No real tree is deeper, and no real row is larger.
+/// Sanity limits that no real tree or row exceeds.
 const DEPTH_MAX: usize = 20;
 const ROW_BYTES_MAX: usize = 64 << 20;
 
@@ -39,18 +40,18 @@ pub(super) const SCHEMA_ROOT: u32 = 1;
 
 /// What a walk through a table finds, in the order of the keys.
 pub(super) enum Found {
-    /// A column that is the row id is null.
+    /// A row. If a column is the row id, its value is null.
     Row { id: Option<i64>, values: Vec<Value> },
     /// Rows may be missing here.
     Gap,
-    /// Rows follow whose place in the order is unknown.
+    /// The following rows may be out of order.
     Disorder,
 }
 
 /// How to treat a frame of the write-ahead log whose checksum or salt is wrong.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BadFrame {
-    /// Like SQLite, which takes it for a write that a crash has torn.
+    /// Stop reading, like SQLite, which assumes that a crash tore the write.
     EndsLog,
     IsRead,
 }
@@ -61,11 +62,11 @@ pub(super) struct Pages<'a> {
     files: &'a dyn Files,
     name: &'a str,
     wal: String,
-    /// Where the write-ahead log has the newest committed version of a page.
+    /// For each page in the write-ahead log, the offset of its newest committed version.
     frames: BTreeMap<u32, u64>,
     has_bad_frame: bool,
     count: u32,
-    /// The children of each page by the pointer maps. They lead past a bad page to those below it.
+    /// The children of each page according to the pointer maps. They let us reach the pages below a bad page.
     children: BTreeMap<u32, Vec<u32>>,
 }
 
@@ -74,7 +75,8 @@ impl<'a> Pages<'a> {
         Pages::read(files, name, BadFrame::EndsLog)
     }
 
-    /// Also takes the transactions from a corrupt frame of the write-ahead log on. `None` if there is no such frame.
+    /// Like `open`, but keeps reading past a corrupt frame in the write-ahead log. Returns `None` if there is no such
+    /// frame.
     pub(super) fn past_bad_frame(files: &'a dyn Files, name: &'a str) -> Result<Option<Pages<'a>>, StorageError> {
         let pages = Pages::read(files, name, BadFrame::IsRead)?;
         Ok(pages.has_bad_frame.then_some(pages))
@@ -119,12 +121,12 @@ impl<'a> Pages<'a> {
             if frame.len() < FRAME_BYTES {
                 break;
             }
-            // If the header is lost, the first frame that is left has its salt.
+            // If the header is lost, take the salt from the first surviving frame.
             if salt == NO_SALT && bad_frame == BadFrame::IsRead {
                 salt = frame[8..16].to_vec();
             }
-            // A frame with another salt is usually left from before the last checkpoint, like all frames after it. If a frame with the
-            // right salt follows, it was damaged instead.
+            // A frame with a different salt is usually left over from before the last checkpoint, as are all later
+            // frames. But if a frame with the right salt follows, this frame was damaged.
             if frame[8..16] != salt || salt == NO_SALT {
                 if bad_frame == BadFrame::EndsLog {
                     break;
@@ -147,7 +149,8 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
-    /// The first map is page 2, and each describes the pages up to the next one. A file of release 0.1.0 has none.
+    /// Reads the pointer maps. The first is page 2, and each covers the pages up to the next. Files from release 0.1.0
+    /// have none.
     fn read_pointer_maps(&mut self) -> Result<(), StorageError> {
         let first = self.page(SCHEMA_ROOT)?;
         let largest_root = u32_at(&first, 52);
@@ -167,7 +170,7 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
-    /// A page that does not exist is empty, and one that cannot be read has zeros.
+    /// Reads a page. Returns no bytes if the page does not exist, and zeros if it is unreadable.
     fn page(&self, number: u32) -> Result<Vec<u8>, StorageError> {
         if !(1..=self.count).contains(&number) {
             return Ok(Vec::new());
@@ -193,7 +196,7 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
-    /// Visits all rows that can be found of the table with this root page.
+    /// Visits every row that we can find in the table with this root page.
     pub(super) fn walk(&self, root: u32, visit: Visit<'_>) -> Result<(), StorageError> {
         self.descend(root, 0, &mut BTreeSet::new(), visit)
     }
@@ -251,9 +254,9 @@ impl<'a> Pages<'a> {
 /// A page of a B-tree.
 struct Node<'a> {
     kind: u8,
-    /// Each from its first byte to the end of the page.
+    /// Each cell extends from its first byte to the end of the page.
     cells: Vec<&'a [u8]>,
-    /// A leaf has none.
+    /// `None` for a leaf.
     last_child: Option<u32>,
 }
 
@@ -299,7 +302,7 @@ impl Cell<'_> {
     }
 }
 
-/// A record has the length of its header, the type of each column, and then their values. No table has real numbers.
+/// Decodes a record: the header length, each column's type, and then the values. Our tables contain no floats.
 fn columns(record: &[u8]) -> Option<Vec<Value>> {
     let header_bytes = usize::try_from(varint(&mut &*record)?).ok()?;
     let (mut types, mut body) = record.split_at_checked(header_bytes)?;

@@ -1,4 +1,5 @@
-//! Makes a salvaged copy a consistent state: with the help of donors the one that was written, or else one without the lost records.
+//! Turns a salvaged copy into a consistent state. If the donors allow, this is exactly the state that was written.
+//! Otherwise it is that state without the lost records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,10 +32,10 @@ use crate::{
     },
 };
 
-/// Tables that follow from the jobs, and are counted again.
+/// Tables that are derived from the jobs, and that we recompute.
 const DERIVED: [&str; 4] = ["queues", "idle_queues", "recent", "finished_numbers"];
 
-/// Tables that a start reads, and whose loss the state hash does not show.
+/// Tables that startup reads, but that the state hash does not cover.
 const UNHASHED: [&str; 2] = ["origins", "log_format"];
 
 pub(super) struct Rebuild<'a> {
@@ -44,7 +45,8 @@ pub(super) struct Rebuild<'a> {
 }
 
 impl Rebuild<'_> {
-    /// `position` is that of the base. Jobs that only lack their payloads stay, see [`give_up_payloads`].
+    /// Rebuilds the base, which is at `position`. Jobs that only lack their payloads are kept until
+    /// [`give_up_payloads`].
     pub(super) fn run(self, group: GroupId, position: &LogStart) -> Result<(StateCopy, Losses), StorageError> {
         let written = self.donors.base.meta.or_else(|| self.donors.twins().find_map(|twin| twin.meta));
         let meta = written.map_or_else(|| self.infer_meta(group), Ok)?;
@@ -57,6 +59,7 @@ impl Rebuild<'_> {
                 load(&self.conn, position, &meta, Mode::AsWritten)?.machine.state_hash() == meta.state_hash,
             )
         };
+        // Donor rows may be other versions, so only take them if the base alone does not match the state hash.
         let mut is_verified = is_exact()?;
         if !is_verified {
             self.fill_tables(true)?;
@@ -74,6 +77,7 @@ impl Rebuild<'_> {
         self.write(|tx| self.complete_payloads(tx))?;
         self.donors.repair_payloads(&self.conn, self.logs)?;
 
+        // Load the result, dropping whatever refers to lost records, and work out the losses.
         let lost_values = self.lost_values()?;
         let mode =
             if is_verified && lost_values.is_empty() { Mode::AsWritten } else { Mode::WithoutLost(&lost_values) };
@@ -100,7 +104,7 @@ impl Rebuild<'_> {
         Transaction::run(&self.conn, write).map_err(StorageError::sqlite(STATE))
     }
 
-    /// The counters of a state whose row of them is lost. Its log time continues with the next entry.
+    /// Infers the counters of a state that has lost its `meta` row. Log time resumes with the next entry.
     fn infer_meta(&self, group: GroupId) -> Result<Meta, StorageError> {
         let last = |sql: &str| {
             self.conn
@@ -120,7 +124,8 @@ impl Rebuild<'_> {
         Ok(Meta { next_id: JobId(last_job + 1), now_ms: 0, finish_seq, finished_digest: 0, state_hash: 0 })
     }
 
-    /// The order of finishing names the finished jobs that are missing. It has no checksum, so it is then made again from the records.
+    /// Restores the missing finished jobs that `finish_order` lists. That table has no checksum, so we then rebuild it
+    /// from the records.
     fn complete_finished(&self, tx: &Transaction<'_>, meta: &Meta) -> rusqlite::Result<Losses> {
         let base = self.donors.base;
         let missing: BTreeMap<JobId, u64> = tx.with_statement(
@@ -161,7 +166,7 @@ impl Rebuild<'_> {
         Ok(losses)
     }
 
-    /// The unfinished jobs of which the base has traces, but no good record.
+    /// Returns the unfinished jobs for which the base has traces but no good record.
     fn suspects(&self) -> rusqlite::Result<BTreeSet<JobId>> {
         let base = self.donors.base;
         let orphans = orphans(&self.conn)?.into_iter().map(|id| JobId(id.cast_unsigned()));
@@ -177,7 +182,7 @@ impl Rebuild<'_> {
                     self.donors.fill(tx, schema.table, schema.key)?;
                 }
             }
-            // The stored records may need any format, from the one on that has this table.
+            // The records may need any format since the one that added `expiries`, so assume the newest.
             if self.donors.base.has_gap("log_format") && expiries::are_logged(tx)? {
                 tx.execute("insert or ignore into log_format values (1, ?)", [pack(&LogFormat::NEWEST)])?;
             }
@@ -198,7 +203,7 @@ impl Rebuild<'_> {
         tx.execute_batch(&format!("delete from {VALUE_TABLE} where id not in (select id from {CHANGE_TABLE})"))
     }
 
-    /// The places of the changes of keys whose long values are missing.
+    /// Returns the ids of the key changes whose long values are missing.
     fn lost_values(&self) -> Result<Vec<u64>, StorageError> {
         let sql = format!("select id, record from {CHANGE_TABLE} where id not in (select id from {VALUE_TABLE})");
         let mut places = Vec::new();
@@ -211,7 +216,7 @@ impl Rebuild<'_> {
         Ok(places)
     }
 
-    /// The tables with a gap that neither the state hash nor a donor as of the same entry accounts for.
+    /// Returns the tables with a gap that neither the state hash nor a donor at the same index accounts for.
     fn incomplete_tables(&self, is_verified: bool) -> Vec<String> {
         let mut incomplete = Vec::new();
         for table in Machine::new().tables() {
@@ -228,7 +233,7 @@ impl Rebuild<'_> {
         self.donors.base.has_gap(table) && self.donors.twins().all(|twin| twin.has_gap(table))
     }
 
-    /// `missing_jobs` is their number by the counts of the queues.
+    /// Adds the lost unfinished jobs to `losses`. `missing_jobs` is their number according to the queue counts.
     fn add_lost_live(
         &self,
         losses: &mut Losses,
@@ -242,7 +247,8 @@ impl Rebuild<'_> {
             }
         }
         losses.unnamed_jobs += missing_jobs.saturating_sub(named);
-        // Without the counts, the number of lost jobs is unknown. A donor as of another entry may have given another version of one.
+        // Without the counts, the number of lost jobs is unknown. A donor at another index may also have supplied the
+        // wrong version of a job.
         if self.is_unfilled("live") && (self.is_unfilled("queues") || missing_jobs == 0) {
             losses.tables.insert("live".to_owned());
         }
@@ -270,8 +276,8 @@ fn orphans(db: &impl Database) -> rusqlite::Result<Vec<i64>> {
     db.with_statement(sql, |select| select.query_map([], |row| row.get(0))?.collect())
 }
 
-/// Deletes the jobs that have no payload, and ends the waits for all lost ones. This comes after the log, because without these jobs
-/// its claims would take others than they did.
+/// Deletes the jobs that have no payload, and ends all waits for lost jobs. This must run after the log is replayed, or
+/// the log's claims would take different jobs than they originally did.
 pub(super) fn give_up_payloads(mut state: StateCopy, losses: &mut Losses) -> Result<StateCopy, StorageError> {
     state.write("")?;
     let corrupt = jobs::store::find_corrupt(&state.conn)?;
@@ -298,17 +304,17 @@ pub(super) fn give_up_payloads(mut state: StateCopy, losses: &mut Losses) -> Res
 enum Mode<'a> {
     /// Changes nothing that the state hash covers.
     AsWritten,
-    /// Drops what refers to lost records, and the changes of keys at these places.
+    /// Drops everything that refers to lost records, and the key changes with these ids.
     WithoutLost(&'a [u64]),
 }
 
 struct Loaded {
     machine: Machine,
-    /// How many more unfinished jobs the queues had counted.
+    /// How many more unfinished jobs the queues had counted than we found.
     missing_jobs: u64,
 }
 
-/// Reads a state as a start does, but accepts any state hash.
+/// Loads a state as at startup, but accepts any state hash.
 fn load(conn: &Connection, position: &LogStart, meta: &Meta, mode: Mode<'_>) -> Result<Loaded, StorageError> {
     let census: Census = jobs::store::read_live(conn, |jobs| jobs.collect())?;
     let tables = state::store::load_tables(conn)?;
