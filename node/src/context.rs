@@ -1,4 +1,4 @@
-//! What the services use: [`NodeContext`] exists once per node, and [`GroupContext`] once per group.
+//! State shared by the services. There is one [`NodeContext`] per node, and one [`GroupContext`] per group.
 
 use std::{
     ops::Deref,
@@ -34,22 +34,22 @@ use crate::{
     status::last_backup::LastBackup,
 };
 
-/// Time for another node to send its status.
+/// Timeout for fetching another node's status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The parts of a node that all its groups share.
+/// The components shared by all of a node's groups.
 #[derive(Debug)]
 pub struct NodeContext {
-    /// The cluster file as it was at the start.
+    /// The cluster file as loaded at startup.
     pub cluster: Arc<ClusterFile>,
-    /// The cluster file as it was read last. A reload replaces it.
+    /// The most recently loaded cluster file. Replaced on every reload.
     pub current_file: tokio::sync::watch::Sender<Arc<ClusterFile>>,
     pub node: NodeId,
-    /// Of the data directory.
+    /// The unique ID of the data directory.
     pub storage_id: String,
     pub started: Instant,
     pub budget: Budget,
-    /// The settings and handlers in effect. Do not hold them across an await.
+    /// The settings and handlers in effect. Do not hold a borrow across an await.
     pub config: SharedConfig,
     pub observer: Arc<Observer>,
     pub journal: Arc<Journal>,
@@ -63,41 +63,42 @@ pub struct NodeContext {
     pub problems: Arc<Problems>,
     /// The busiest queues of the groups that this node leads, if there are several groups.
     pub led_queues: Arc<Mutex<Vec<wire::QueueStatus>>>,
-    /// For connections to other nodes.
+    /// Credentials for connecting to other nodes.
     pub credentials: ClusterCredentials,
-    /// The number of jobs that this node's executor runs.
+    /// The number of jobs that this node's executor is currently running.
     pub executing: Arc<AtomicU64>,
     pub unavailable_handlers: tokio::sync::watch::Sender<raftdeck_executor::Unavailable>,
     pub reloader: Arc<Reloader>,
-    /// The leader has confirmed that this node is no longer a member.
+    /// True once the leader has confirmed that this node is no longer a member.
     pub is_removed: tokio::sync::watch::Sender<bool>,
     pub is_stopping: Arc<AtomicBool>,
-    /// It stops, and its executor has not ended yet.
+    /// True while the node is shutting down and its executor has not finished yet.
     pub finishes_jobs: Arc<AtomicBool>,
-    /// The driver of group 1 publishes these two.
+    /// The placement table. Group 1's driver publishes both this and `standing`.
     pub table: SharedTable,
     pub standing: tokio::sync::watch::Sender<Standing>,
-    /// One for each group.
+    /// A handle to each group's replica.
     pub handles: Arc<[Handle]>,
 }
 
 impl NodeContext {
-    /// Whether the link to a peer is down. Only such a peer may leave with its replicas: one that hangs may still use them.
+    /// Returns whether our link to `peer` is down. A peer may only be removed together with its replicas if it is
+    /// disconnected, because a peer that merely hangs may still be using them.
     pub(crate) fn is_disconnected_from(&self, peer: NodeId) -> bool {
         peer != self.node && self.links.view(peer).0 == wire::LinkState::Down
     }
 
-    /// A time limit that follows the timing of the cluster. `default` is that for the default timing.
+    /// Scales a timeout to the cluster's timing settings. `default` is the timeout under the default timing.
     pub(crate) fn limit(&self, default: Duration) -> Duration {
         self.cluster.timing.stretch(default)
     }
 
-    /// This node's file, with the settings of the log in place of its own.
+    /// Returns this node's cluster file, with the settings stored in the Raft log overriding the file's own.
     pub(crate) fn effective_file(&self) -> Arc<ClusterFile> {
         self.config.borrow().effective()
     }
 
-    /// Asks another node for its status.
+    /// Fetches another node's status. Returns `None` if there is no response, or if the wrong node responds.
     pub(crate) async fn status_of(&self, node: NodeId) -> Option<wire::NodeStatus> {
         let dial = Dial::within(self.limit(STATUS_TIMEOUT)).to(node, self.book.is_remote_allowed());
         let (channel, round_trip) = self.credentials.connect(&self.book.find(node)?.api, dial).await.ok()?;
@@ -108,7 +109,7 @@ impl NodeContext {
     }
 }
 
-/// This node's replica of one group. It dereferences to the context of the node.
+/// The context of one group's replica on this node. Dereferences to the [`NodeContext`].
 #[derive(Debug)]
 pub struct GroupContext {
     pub shared: Arc<NodeContext>,
@@ -126,18 +127,18 @@ impl Deref for GroupContext {
 }
 
 impl GroupContext {
-    /// The rules for the finished jobs of this group.
+    /// Returns the retention rules for this group's finished jobs.
     pub(crate) fn retention(&self) -> JobSettings {
         let format = self.handle.replica_state().borrow().format;
         self.config.borrow().retention(format)
     }
 
-    /// Returns the node that a client should ask instead of this one, which believes that `leader` leads.
+    /// Returns the node to redirect a client to. `leader` is the leader according to the local replica.
     pub(crate) fn redirect(&self, leader: Option<NodeId>) -> Option<NodeId> {
         let table = self.table.borrow();
         let row = table.as_ref().and_then(|table| table.groups().get(&self.group));
         match row.filter(|row| !row.replicas.contains(&self.node) && !self.handle.replica_state().borrow().in_touch) {
-            // This node has no replica of the group. Any node that has one knows the leader.
+            // We have no replica of this group, so pick a reachable node that does. It will know the leader.
             Some(row) => [&row.leader]
                 .into_iter()
                 .chain(&row.replicas)

@@ -1,8 +1,8 @@
-//! Sends requests and messages from the rest of the process to the task that owns the replica.
+//! The channels through which the rest of the process talks to the task that owns a replica (the driver).
 //!
-//! Messages of peers and requests of clients have separate queues, both bounded. If there are too many requests, their
-//! queue is full and they are refused, but heartbeats are not delayed. The state that other tasks wait for, such as the
-//! applied index, is published as a [`ReplicaState`], so that they need not poll.
+//! Peer messages and client requests use separate bounded queues. Under overload, the request queue fills up and
+//! requests are refused, but heartbeats are not delayed. State that other tasks wait on, such as the applied index, is
+//! published as a [`ReplicaState`] so that they do not have to poll.
 
 use std::{
     any::Any,
@@ -32,38 +32,39 @@ use tokio_rusqlite::rusqlite::Connection;
 
 use crate::runtime::state_thread::StateThread;
 
-/// Most requests that wait for the replica; more are refused.
+/// Maximum number of requests queued for the replica. Further requests are refused.
 const REQUESTS_MAX: usize = 4096;
 
-/// Most messages of peers that wait for the replica. While the queue is full, nothing is read from the peers' streams.
+/// Maximum number of peer messages queued for the replica. While the queue is full, we stop reading from peers.
 const MESSAGES_MAX: usize = 1024;
 
-/// A function that reads the replica. It also gets the index up to which the state database is written.
+/// A closure that reads from the replica. Its second argument is the last index persisted to the state database.
 pub(crate) type Query = Box<dyn FnOnce(&Replica, Index) + Send>;
 
-/// A query that returns an answer of any type.
+/// A query with a type-erased result.
 type UntypedQuery = Box<dyn FnOnce(&Replica, Index) -> Box<dyn Any + Send> + Send>;
 
-/// The placement table as this node knows it; `None` with one group. The driver of group 1 publishes it.
+/// This node's view of the placement table, published by group 1's driver. `None` if there is only one group.
 pub type SharedTable = watch::Sender<Option<Table>>;
 
 /// A request to the task that owns the replica.
 pub(crate) enum FromCaller {
     Request(Request, Waiter),
-    /// The replica first keeps these values of keys, by their places.
+    /// Runs a query. The replica first caches the given key-value store values, each identified by its storage
+    /// position.
     Query(Vec<(u64, Bytes)>, Query),
 }
 
-/// The receiver of an outcome.
+/// Where to send the outcome of a request.
 #[derive(Debug)]
 pub(crate) enum Waiter {
     One(oneshot::Sender<Response>),
-    /// A stream of many calls, and the number of this one.
+    /// The call's sequence number, and the channel shared by all calls on the same stream.
     Stream(u64, mpsc::Sender<(u64, Outcome)>),
 }
 
 impl Waiter {
-    /// Sends the outcome. It is lost if the caller no longer waits or its queue is full.
+    /// Sends the outcome. It is dropped if the caller has stopped waiting or its queue is full.
     pub(crate) fn answer(self, outcome: Response) {
         match self {
             Waiter::One(caller) => drop(caller.send(outcome)),
@@ -86,55 +87,55 @@ fn applied(answer: Answer) -> Applied<Reply> {
     applied
 }
 
-/// An event of the transport.
+/// An event from the peer transport.
 #[derive(Debug)]
 pub(crate) enum FromPeer {
-    /// A message, with the unix time in milliseconds that the peer's clock showed when it was sent.
+    /// A Raft message, with the sender's clock at the time of sending (Unix milliseconds).
     Message(Envelope, u64),
     /// Whether the peer is low on disk space.
     DiskSpace(NodeId, Option<DiskSpace>),
-    /// The newest format of log entries that the peer reads, and its memory for jobs and keys; 0 if it does not say.
+    /// The newest log format that the peer can read, and its memory budget for jobs and keys (0 if not reported).
     Hello(NodeId, u32, u64),
     LinkLost(NodeId),
     Gone(NodeId),
     ForwardFailed(NodeId),
 }
 
-/// The state of the replica that other tasks wait for.
+/// The replica state that other tasks can wait on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaState {
-    /// The newest applied index.
+    /// The last applied index.
     pub applied: u64,
-    /// The state database has everything up to this index.
+    /// The last index persisted to the state database.
     pub persisted: u64,
-    /// This node leads.
+    /// Whether this node is the leader.
     pub leads: bool,
     /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
-    /// The present term.
+    /// The current term.
     pub term: u64,
-    /// This node hears its leader, or as leader a majority: what it has applied is not far behind.
+    /// We are hearing from the leader (or, as leader, from a majority), so our applied state is fairly recent.
     pub in_touch: bool,
-    /// The replica is empty or damaged, or waits for its vote: a majority cannot count on it yet.
+    /// The replica is empty, damaged or waiting for its voting rights, so it does not count towards a quorum yet.
     pub is_resyncing: bool,
-    /// The group was recovered without this replica, which has halted.
+    /// The group was recovered without this replica, so the replica has halted.
     pub is_superseded: bool,
-    /// Its own disk stores no entries.
+    /// Log writes to the local disk are stalled.
     pub is_disk_stalled: bool,
     pub is_commit_stalled: bool,
-    /// The replica was emptied while the node runs, and has not reached its earlier state again.
+    /// The replica was wiped while the node was running, and has not caught up to its earlier state yet.
     pub is_set_back: bool,
-    /// The entry that began an operation on keys which continues in pieces.
+    /// The log index that started a large key-value operation, while that operation is still being applied in pieces.
     pub keys_in_flight: Option<u64>,
     pub format: LogFormat,
     /// See [`Replica::replicates_audit`].
     pub replicates_audit: bool,
-    /// All nodes read records of certificates. In a log that was never used, this is so before `format` says it.
+    /// All nodes can read certificate records. With a brand-new log, this becomes true before `format` reflects it.
     pub records_certificates: bool,
     pub health: Health,
 }
 
-/// The part of [`ReplicaState`] that rarely changes. A task that watches it is not woken for each entry.
+/// The part of [`ReplicaState`] that rarely changes. Watching it avoids a wake-up for every log entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Leadership {
     pub(crate) leads: bool,
@@ -142,12 +143,12 @@ pub(crate) struct Leadership {
     pub(crate) term: u64,
 }
 
-/// Why a request has no answer.
+/// Why a request failed.
 #[derive(Clone, Debug, Error)]
 pub enum RequestError {
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// The replica never saw it.
+    /// The request never reached the replica.
     #[error("more than {REQUESTS_MAX} requests are waiting")]
     QueueFull,
     /// The outcome is unknown.
@@ -165,9 +166,9 @@ pub struct Handle {
     revision: watch::Receiver<i64>,
     users: watch::Receiver<Users>,
     key_auth: watch::Receiver<Auth>,
-    /// The queue of large operations on keys that wait for the one in flight.
+    /// Large key-value operations queue on this lock while another one is in flight.
     pub(crate) keys_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
-    /// The driver sets it before it answers a request.
+    /// The state database thread. The driver sets this before serving any request.
     pub(crate) state_db: Arc<OnceLock<StateThread>>,
     progress: Arc<AtomicU64>,
 }
@@ -182,8 +183,8 @@ impl std::fmt::Debug for FromCaller {
 }
 
 impl Handle {
-    /// Requests an operation and waits until it is applied here. There is no time limit: the caller must set one. A
-    /// claim gets no job when its caller has stopped waiting.
+    /// Submits an operation and waits until it is applied locally. The caller must set its own timeout. If the caller
+    /// stops waiting, a pending claim is not given a job.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -191,11 +192,11 @@ impl Handle {
         self.ask(proposal.into()).await.map(applied)
     }
 
-    /// Requests many operations. Their outcomes are sent to `to`, each with its number; an outcome is lost if `to` is
+    /// Submits a batch of operations. Each outcome is sent to `to` with its operation's number, or dropped if `to` is
     /// full.
     ///
     /// # Errors
-    /// None of them was requested.
+    /// On error, none of the operations were submitted.
     pub fn request_all(
         &self,
         proposals: Vec<(u64, Proposal)>,
@@ -211,8 +212,8 @@ impl Handle {
         Ok(())
     }
 
-    /// Requests something other than an operation. Returns the log index at which it was done. There is no time
-    /// limit: the caller must set one.
+    /// Submits a control request, such as a leadership transfer, and returns the log index at which it took effect. The
+    /// caller must set its own timeout.
     ///
     /// # Errors
     /// See [`RequestError`].
@@ -223,7 +224,7 @@ impl Handle {
         Ok(index)
     }
 
-    /// Continues the group from this node.
+    /// Recovers the group, using this node's replica as the starting point.
     pub(crate) async fn recover(&self, order: Order, lineage: Lineage) -> Result<Kept, RequestError> {
         let Answer::Recovered(kept) = self.ask(Request::Recover(Box::new((order, lineage)))).await? else {
             unreachable!("not the answer to a recovery")
@@ -231,7 +232,7 @@ impl Handle {
         Ok(kept)
     }
 
-    /// Freezes and checks the state database. It stays frozen until the result is dropped.
+    /// Freezes and verifies the state database. It stays frozen until the result is dropped.
     pub(crate) async fn freeze(&self) -> Result<Arc<Sealed>, RequestError> {
         let Answer::Backup(sealed) = self.ask(Request::Backup).await? else {
             unreachable!("not the answer to a backup")
@@ -239,7 +240,7 @@ impl Handle {
         Ok(sealed)
     }
 
-    /// Reads from the state database. If a record is corrupt, waits a moment for its repair and reads again.
+    /// Reads from the state database. If a record is corrupt, requests a repair, waits briefly for it and retries.
     pub(crate) async fn read_state<T: Send + 'static>(
         &self,
         mut read: impl FnMut(&Connection) -> Result<T, StorageError> + Send + 'static,
@@ -274,7 +275,7 @@ impl Handle {
         })
     }
 
-    /// Calls `query` with the replica and the index up to which the state database is written, and returns its result.
+    /// Runs `query` on the replica and returns the result. `query` also gets the last persisted index.
     ///
     /// # Errors
     /// The node is stopping.
@@ -285,7 +286,7 @@ impl Handle {
         self.query_with(Vec::new(), query).await
     }
 
-    /// As [`Handle::query`]. The replica has these values of keys during the call.
+    /// Like [`Handle::query`], but makes the given key-value store values available to the replica during the query.
     pub(crate) async fn query_with<T: Send + 'static>(
         &self,
         values: Vec<(u64, Bytes)>,
@@ -295,7 +296,7 @@ impl Handle {
         Ok(*answer.await?.downcast().expect("the query returns this type"))
     }
 
-    /// The part of a query that is compiled only once.
+    /// The non-generic part of a query, split out so that it is only compiled once.
     fn query_untyped(
         &self,
         values: Vec<(u64, Bytes)>,
@@ -311,12 +312,12 @@ impl Handle {
         })
     }
 
-    /// Offers the replica values of keys that may be read again soon.
+    /// Offers values to the replica's cache, since they may be read again soon.
     pub(crate) fn offer(&self, values: Vec<(u64, Bytes)>) {
-        let _ = self.send(FromCaller::Query(values, Box::new(|_, _| ()))); // A busy replica can do without.
+        let _ = self.send(FromCaller::Query(values, Box::new(|_, _| ()))); // Best effort: skipped if the queue is full.
     }
 
-    /// Delivers a message of a peer, with the time that its clock showed. Waits while the queue is full.
+    /// Delivers a peer's message, along with the peer's clock reading. Waits while the queue is full.
     pub async fn deliver(&self, message: Envelope, unix_ms: u64) {
         let _ = self.peers.send(FromPeer::Message(message, unix_ms)).await; // Fails only when the node stops.
     }
@@ -326,38 +327,38 @@ impl Handle {
         let _ = self.peers.send(FromPeer::DiskSpace(peer, low)).await; // As above.
     }
 
-    /// Reports the newest format of log entries that a peer reads, and its memory for jobs and keys.
+    /// Reports the newest log format that a peer can read, and its memory budget for jobs and keys.
     pub async fn hello_read(&self, peer: NodeId, format: u32, state_bytes: u64) {
         let _ = self.peers.send(FromPeer::Hello(peer, format, state_bytes)).await; // As above.
     }
 
-    /// Reports that the messages on their way to a peer are lost.
+    /// Reports that messages in flight to a peer were lost.
     pub async fn link_lost(&self, peer: NodeId) {
         let _ = self.peers.send(FromPeer::LinkLost(peer)).await; // As above.
     }
 
-    /// As [`Handle::link_lost`]: the peer, or its host, has closed the connection.
+    /// Like [`Handle::link_lost`], for when the peer or its host closed the connection.
     pub async fn peer_gone(&self, peer: NodeId) {
         let _ = self.peers.send(FromPeer::Gone(peer)).await; // As above.
     }
 
-    /// Reports that the api port of the leader does not answer.
+    /// Reports that the leader's API port is not responding.
     pub(crate) async fn forward_failed(&self, leader: NodeId) {
         let _ = self.peers.send(FromPeer::ForwardFailed(leader)).await; // As above.
     }
 
-    /// Counts the runs of the replica that have found no write of the log unfinished. The count stands still while the replica is
-    /// frozen or its log hangs, and while it sleeps: see [`Handle::wake`].
+    /// Returns a counter that increases whenever the replica runs with no log write outstanding. It stops if the
+    /// replica is frozen or a log write hangs. It also stops while the replica is idle, so call [`Handle::wake`] first.
     pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
     }
 
-    /// Lets an idle replica run.
+    /// Wakes the replica if it is idle.
     pub(crate) fn wake(&self) {
-        let _ = self.send(FromCaller::Query(Vec::new(), Box::new(|_, _| {}))); // With a full queue, it is not idle.
+        let _ = self.send(FromCaller::Query(Vec::new(), Box::new(|_, _| {}))); // If the queue is full, it is not idle.
     }
 
-    /// Watches the state that other tasks wait for.
+    /// Returns a receiver for the replica's published state.
     #[must_use]
     pub fn replica_state(&self) -> watch::Receiver<ReplicaState> {
         self.replica_state.clone()
@@ -367,32 +368,32 @@ impl Handle {
         self.leadership.clone()
     }
 
-    /// The users as this node knows them now. Do not hold them across an await.
+    /// Returns this node's current view of the users. Do not hold it across an await.
     #[must_use]
     pub fn users(&self) -> watch::Ref<'_, Users> {
         self.users.borrow()
     }
 
-    /// The users and roles of the keys as this node knows them now. Do not hold them across an await.
+    /// Returns this node's current view of the key-value store's users and roles. Do not hold it across an await.
     #[must_use]
     pub fn key_auth(&self) -> watch::Ref<'_, Auth> {
         self.key_auth.borrow()
     }
 
-    /// Watches the users.
+    /// Returns a receiver for changes to the users.
     #[must_use]
     pub fn watch_users(&self) -> watch::Receiver<Users> {
         self.users.clone()
     }
 
-    /// Watches the revision of the keys that this node has.
+    /// Returns a receiver for the local key-value store's revision.
     #[must_use]
     pub fn revision(&self) -> watch::Receiver<i64> {
         self.revision.clone()
     }
 }
 
-/// The other ends of a [`Handle`].
+/// The driver's side of a [`Handle`]'s channels.
 #[derive(Debug)]
 pub struct Inbox {
     pub(crate) requests: mpsc::Receiver<FromCaller>,
@@ -406,7 +407,7 @@ pub struct Inbox {
     pub(crate) progress: Arc<AtomicU64>,
 }
 
-/// A handle, and what the driver needs to serve it.
+/// Creates a handle and the matching inbox for the driver.
 #[must_use]
 pub fn channel() -> (Handle, Inbox) {
     let (requests, requests_inbox) = mpsc::channel(REQUESTS_MAX);

@@ -1,15 +1,17 @@
-//! The server of Raftdeck. It gives the replica of each Raft group (`raftdeck_replica`) a disk, a network and an api.
+//! The Raftdeck server. It connects each Raft group's replica (`raftdeck_replica`) to the disk, the network and the
+//! API.
 //!
-//! The clock, memory, disk space, telemetry and injected faults are in `raftdeck_platform`; the worker in every node is
-//! `raftdeck_executor`. From the bottom up; each part imports only those before it:
+//! The clock, memory and disk monitoring, telemetry and fault injection live in `raftdeck_platform`. The worker built
+//! into every node is `raftdeck_executor`. The modules of this crate, from the lowest layer to the highest:
 //!
-//! - [`handle`]: how the rest of the process reaches a replica; [`access`]: who calls, and what it may do;
-//! - [`journal`]: the events and figures of the last day;
-//! - [`net`]: listeners, and the transport between nodes;
-//! - [`reload`]: reads the cluster file and the certificates again;
-//! - [`context`]: all of the above in one value; [`status`]: status, health and metrics;
-//! - [`runtime`]: the task that owns a replica; [`api`]: the services;
-//! - [`process`]: the command line, the start and the stop.
+//! - [`handle`] lets the rest of the process send requests to a replica.
+//! - [`access`] authenticates callers and checks their permissions.
+//! - [`journal`] records the last day's events and statistics.
+//! - [`net`] has the listeners and the transport between nodes.
+//! - [`reload`] reloads the cluster file and the certificates.
+//! - [`context`] bundles all of the above, and [`status`] reports status, health and metrics.
+//! - [`runtime`] has the task that owns a replica, and [`api`] has the gRPC and HTTP services.
+//! - [`process`] has the command line, startup and shutdown.
 
 pub mod access;
 pub mod api;

@@ -1,7 +1,7 @@
-//! `raftdeck-node`: see [`raftdeck_node::process::cli`].
+//! The `raftdeck-node` binary. See [`raftdeck_node::process::cli`] for the command line.
 
-/// Any thread can use what another has freed. The allocator of glibc keeps it for the thread that had it, so each installed
-/// snapshot would add one state to the memory of a node.
+/// mimalloc lets any thread reuse memory that another thread has freed. glibc's allocator keeps freed memory for the
+/// thread that allocated it, so a node would grow by the size of its state with every snapshot it installs.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,6 +1,6 @@
-//! Reads the cluster file and the certificates again while the process runs.
+//! Reloads the cluster file and the certificates while the process is running.
 //!
-//! Invariants: a reload reads only files of this machine, and one that fails changes nothing.
+//! A reload only reads local files. A failed reload changes nothing.
 
 use std::{
     collections::BTreeSet,
@@ -21,19 +21,19 @@ use tracing::{error, info, warn};
 
 use crate::access::Tls;
 
-/// Where the settings of a process come from.
+/// Where a process reads its settings from.
 #[derive(Clone, Debug, Default)]
 pub struct FileSource {
     pub path: PathBuf,
-    /// The name or number of the node. A worker has none.
+    /// The node's name or ID, or `None` for a worker.
     pub node: Option<String>,
     pub given: Vec<Given>,
-    /// SIGHUP notifies this.
+    /// Notified on SIGHUP.
     pub reload: Arc<Notify>,
 }
 
 impl FileSource {
-    /// The file that this returns has an entry for the node.
+    /// Loads the cluster file and resolves its relative paths. Fails if the file has no entry for this node.
     pub(crate) fn load(&self) -> Result<ClusterFile, ClusterFileError> {
         let mut file = ClusterFile::load_with(&self.path, self.node.as_deref().unwrap_or_default(), &self.given)?;
         if let Some(tls) = &mut file.tls {
@@ -57,9 +57,9 @@ pub struct Reloader {
     started_with: Arc<ClusterFile>,
     current: watch::Sender<Arc<ClusterFile>>,
     tls: Option<Arc<Tls>>,
-    /// A worker has none.
+    /// `None` for a worker.
     config: Option<watch::Sender<ConfigSources>>,
-    /// Reloads take turns, so that an older file never replaces a newer one.
+    /// Serialises reloads, so that an older file never replaces a newer one.
     turn: Arc<tokio::sync::Mutex<()>>,
     error: Mutex<Option<String>>,
 }
@@ -75,21 +75,21 @@ impl Reloader {
         Arc::new(Reloader { source, started_with, current, tls, config, turn: Arc::default(), error: Mutex::default() })
     }
 
-    /// Says why the files of this machine are not in use.
+    /// Returns the error from the last reload of the cluster file or certificates, if it failed.
     pub(crate) fn error(&self) -> Option<String> {
         let error = self.error.lock().expect("no holder panics").clone();
         error.or_else(|| self.tls.as_ref()?.error())
     }
 
-    /// Reloads at each SIGHUP. Does not end.
+    /// Reloads on every SIGHUP. Never returns.
     pub(crate) async fn follow_signals(self: Arc<Self>) {
         loop {
             self.source.reload.notified().await;
-            let _ = Arc::clone(&self).reload().await; // The log has the outcome.
+            let _ = Arc::clone(&self).reload().await; // The outcome has already been logged.
         }
     }
 
-    /// A reload that has begun is completed and logged, also if its caller leaves.
+    /// Reloads the files. Once started, the reload completes and is logged even if the caller stops waiting.
     pub(crate) async fn reload(self: Arc<Self>) -> Result<ReloadReply, String> {
         let turn = Arc::clone(&self.turn).lock_owned().await;
         let reloading = task::spawn_blocking(move || {
@@ -109,12 +109,14 @@ impl Reloader {
     }
 
     fn replace(&self) -> Result<ReloadReply, String> {
+        // Do everything that can fail first, so that a failed reload changes nothing.
         let file = self.read().map_err(|error| error.to_string())?;
         if let Some(tls) = &self.tls {
             tls.read_again()?;
         }
         let file = Arc::new(file);
         let before = self.current.send_replace(Arc::clone(&file));
+        // Report what changed, and which changes have not taken effect yet.
         let mut reply =
             ReloadReply { needs_restart: needs_restart(&self.started_with, &file), ..ReloadReply::default() };
         for (name, handler) in &file.handlers {
@@ -150,14 +152,14 @@ impl Reloader {
     }
 }
 
-/// Names the changed settings that a process reads only at its start.
+/// Returns the names of the changed settings that only take effect after a restart.
 fn needs_restart(old: &ClusterFile, new: &ClusterFile) -> Vec<String> {
-    // The settings of the cluster never need a restart, so both files get the same ones.
+    // Cluster-wide settings never need a restart. Give both files the same values to exclude them from the diff.
     let of_cluster = ClusterSettings::of(old, RetentionScope::Cluster);
     let [old, new] = [old, new].map(|file| {
         let mut settings = serde_json::to_value(of_cluster.laid_over(file)).unwrap_or_default();
         settings["handlers"] = Value::Null;
-        // A node learns of new and removed members from the log.
+        // Added and removed members need no restart either, since the node learns about them from the log.
         let stay = file.nodes.iter().filter(|node| old.by_id(node.id).is_some() && new.by_id(node.id).is_some());
         settings["nodes"] = stay.map(|node| (node.name.clone(), serde_json::json!(node))).collect();
         settings

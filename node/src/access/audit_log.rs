@@ -1,8 +1,9 @@
-//! The part of the audit log that only this node has: requests that need no quorum, such as faults and backups, and all requests
-//! while a member is too old for [replicated entries](raftdeck_users::audit).
+//! The node-local part of the audit log. It records requests that need no quorum, such as faults and backups. It also
+//! records all requests while any member is too old for [replicated entries](raftdeck_users::audit).
 //!
-//! A request gets a line of JSON with an unknown outcome before it is executed, and a second line with the same id when its outcome
-//! is known. A full file becomes `*.old.jsonl`, and replaces the one before. A thread of its own writes and syncs the files.
+//! Before a request executes, we write a JSON line with an unknown outcome. A second line with the same ID records the
+//! outcome. A full file is rotated to `*.old.jsonl`, replacing the previous one. A dedicated thread writes and syncs
+//! the files.
 
 use std::{
     collections::HashMap,
@@ -23,15 +24,15 @@ use raftdeck_users::audit::{TRAIL_BYTES_MAX, Trail};
 use tokio::{sync::oneshot, time::timeout};
 use tracing::error;
 
-/// The outcome in a second line that removes the first: the request was not executed, or the replicated log has its entry.
+/// An outcome that cancels the request's first line, because it was not executed or is in the replicated log instead.
 pub(crate) const WITHDRAWN: &str = "withdrawn";
 
 const OLD_EXTENSION: &str = "old.jsonl";
 
-/// Maximum of the lines that wait to be written.
+/// Maximum number of lines queued for writing.
 const WAITING_MAX: usize = 16 << 10;
 
-/// A disk that hangs must not keep an operator from moving leadership away from it.
+/// Limits the wait for a flush, so that a hung disk cannot stop an operator from moving leadership off this node.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
@@ -44,14 +45,14 @@ pub struct Audit {
 #[derive(Debug)]
 enum Task {
     Append(Trail, String),
-    /// The sender is dropped when the lines before it are durable.
+    /// The sender is dropped once all earlier lines are durable.
     Flush {
         _done: oneshot::Sender<()>,
     },
 }
 
 impl Audit {
-    /// Continues the audit log of a data directory.
+    /// Opens the audit log in a data directory, for appending.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -64,7 +65,7 @@ impl Audit {
         Ok(audit)
     }
 
-    /// Tells the entries of one millisecond apart.
+    /// Returns a sequence number that distinguishes entries from the same millisecond.
     pub(crate) fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed)
     }
@@ -76,19 +77,19 @@ impl Audit {
         }
     }
 
-    /// Waits until all that was recorded is on disk, but not for long.
+    /// Waits until all recorded entries are on disk, for up to `FLUSH_TIMEOUT`.
     pub(crate) async fn flush(&self) {
-        let _ = timeout(FLUSH_TIMEOUT, self.flushed()).await; // The line is still written.
+        let _ = timeout(FLUSH_TIMEOUT, self.flushed()).await; // On timeout, the lines are still written later.
     }
 
     async fn flushed(&self) {
         let (done, is_done) = oneshot::channel();
         if self.tasks.try_send(Task::Flush { _done: done }).is_ok() {
-            let _ = is_done.await; // Nothing is ever sent.
+            let _ = is_done.await; // Completes when the sender is dropped.
         }
     }
 
-    /// Visits each entry of a trail once, in no order. Blocks.
+    /// Calls `visit` once for each entry in a trail, in no particular order. Does blocking I/O.
     ///
     /// # Errors
     /// A file cannot be read.

@@ -1,7 +1,7 @@
-//! Authenticates each call, by the certificate of its connection or by its token.
+//! Authenticates each call, using either the connection's certificate or a token.
 //!
-//! The replicated users have the last word: they override the role in a certificate, and can disable it. A stream is
-//! checked again with each message, and ends when its user has changed or its token is no longer valid.
+//! The replicated user records take precedence: they can override a certificate's role or disable it. Streams are
+//! checked again on every message, and end if the user has changed or the token is no longer valid.
 
 mod credentials;
 mod forwarded;
@@ -29,17 +29,17 @@ use crate::handle::Handle;
 
 const REMOVED: &str = "this node was removed, and cannot check users; ask another one";
 
-/// A call that waits compares the expiry of its token with the clock this often, because the clock may be set.
+/// How often a waiting call checks its token's expiry. A single sleep would miss changes to the system clock.
 const EXPIRY_EVERY: Duration = Duration::from_secs(5);
 
-/// What the callers of a listener with TLS are checked against.
+/// The state that a TLS listener needs to check its callers.
 #[derive(Debug)]
 pub(super) struct Checks {
-    /// Group 1, which has the users.
+    /// The handle of group 1, which stores the users.
     handle: Handle,
     groups: usize,
     book: Arc<AddressBook>,
-    /// Whether this node was removed, so that its users never change again.
+    /// Whether this node was removed from the cluster, in which case its copy of the users is no longer updated.
     is_removed: watch::Sender<bool>,
     quotas: Quotas,
     pub(super) refusals: Refusals,
@@ -58,41 +58,41 @@ impl Checks {
     }
 }
 
-/// The other end of a connection, or of one call on it.
+/// The client or node at the other end of a connection, or of a single call.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) principal: Principal,
     pub(crate) address: Option<SocketAddr>,
-    /// What a client of etcd has got for its password. The keys of its group decide whether it is valid.
+    /// The token that an etcd client got by logging in with a password. The group's key-value store validates it.
     pub(crate) login_token: Option<Arc<str>>,
-    /// Whether it came to the port for clients of etcd.
+    /// Whether the caller connected to the etcd client port.
     pub(crate) is_at_etcd_port: bool,
     /// `None` without TLS.
     checks: Option<Arc<Checks>>,
-    /// `None` unless it is a client.
+    /// How the caller authenticated. `None` unless the caller is a client.
     proof: Option<Proof>,
-    /// The entry of group 1 as of which it was authenticated.
+    /// Group 1's applied index when the caller was authenticated.
     users_index: u64,
-    /// The node that has passed its request on went by rights that it no longer has.
+    /// The node that forwarded this request used permissions that the caller no longer has.
     is_outdated: bool,
-    /// When its access token expires, if it has one.
+    /// When the caller's access token expires, if it uses one.
     expires_ms: Option<u64>,
     pub(super) certificate_expires_ms: Option<u64>,
-    /// `None` if another node has the connection of this caller.
+    /// Limits this connection's waiting claims. `None` if the caller is connected to another node.
     waiting: Option<Arc<Entrance>>,
     quota: Option<Arc<Quota>>,
-    /// The open calls of a connection share one permit for it.
+    /// The connection permit, shared by all of the connection's open calls.
     connection: Arc<Mutex<Weak<Permit>>>,
 }
 
-/// Leaves out the token.
+/// Omits the token.
 impl std::fmt::Debug for Caller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Caller").field("principal", &self.principal).finish_non_exhaustive()
     }
 }
 
-/// A call that was let in. It counts towards the quota of its user until this is dropped.
+/// An admitted call. It counts towards its user's quota until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Entered {
     pub(crate) caller: Caller,
@@ -119,22 +119,22 @@ impl Caller {
         }
     }
 
-    /// The caller of a request that has passed [`Caller::enter`]. Any other request may do nothing.
+    /// Returns the caller that [`Caller::enter`] attached to the request, or else a caller with no permissions.
     pub(crate) fn of<T>(request: &Request<T>) -> Caller {
         request.extensions().get::<Caller>().cloned().unwrap_or_else(Caller::nobody)
     }
 
-    /// A caller that may do nothing.
+    /// Returns a caller with no permissions.
     pub(crate) fn nobody() -> Caller {
         Caller::new(Principal::Unknown, None, None)
     }
 
-    /// Counts the waiting claims of this connection in the room of its port.
+    /// Makes this connection's waiting claims count towards the port's waiting room.
     pub(crate) fn waiting_in(self, room: &Arc<WaitingRoom>) -> Caller {
         Caller { waiting: self.address.map(|address| Entrance::new(Arc::clone(room), address.ip()).into()), ..self }
     }
 
-    /// Lets a claim wait if there is room. If not, sets its wait to 0.
+    /// Lets a claim wait if there is room. Otherwise, sets `wait_ms` to 0.
     pub(crate) fn begin_wait(&self, wait_ms: &mut u64) -> Wait {
         let Some(entrance) = self.waiting.as_ref().filter(|_| *wait_ms > 0) else { return Wait::Uncounted };
         let seat = entrance.take_seat(|| self.take(Resource::WaitingConnections, 1));
@@ -146,7 +146,7 @@ impl Caller {
         })
     }
 
-    /// Checks a request on this connection, and adds its caller to it.
+    /// Authenticates and authorises a request on this connection, and attaches the caller to the request.
     pub(crate) fn enter<T>(&self, request: &mut http::Request<T>) -> Result<Entered, Status> {
         let path = request.uri().path();
         let caller = self.logged(self.authenticate(request.headers())).map_err(|why| for_service(path, why))?;
@@ -156,12 +156,13 @@ impl Caller {
         Ok(Entered { _call: caller.take(Resource::Calls, 1)?, _connection: caller.take_connection()?, caller })
     }
 
-    /// Whether nothing but etcd's authentication lets this caller in. Each service of etcd must then find it among the users.
+    /// Returns whether the caller was only admitted because etcd authentication is on. If so, each etcd service must
+    /// verify that the caller is an etcd user.
     pub(crate) fn must_be_etcd_user(&self) -> bool {
         matches!(self.principal, Principal::Unknown | Principal::OfEtcd { is_trusted: false, .. })
     }
 
-    /// Whether a caller without a role may make a call, because the services of etcd check it.
+    /// Returns whether to admit a caller that has no role, leaving the permission check to the etcd services.
     fn is_left_to_etcd(&self, path: &str) -> bool {
         let Some(checks) = self.checks.as_ref().filter(|_| self.is_at_etcd_port) else { return false };
         let is_checked = || permissions::is_of_etcd(path) && checks.handle.key_auth().is_enabled;
@@ -175,7 +176,7 @@ impl Caller {
         }
     }
 
-    /// Checks that the caller may make a call.
+    /// Checks that the caller may call `path`.
     pub(crate) fn check(&self, path: &str) -> Result<(), Status> {
         if self.is_left_to_etcd(path) {
             return Ok(());
@@ -201,13 +202,13 @@ impl Caller {
         Ok(())
     }
 
-    /// The users of a removed node no longer change, so its denial may be out of date.
+    /// Replaces a denial with a "removed" error if this node was removed, since its copy of the users may be stale.
     fn unless_removed(&self, denial: Status) -> Status {
         let is_removed = self.checks.as_ref().is_some_and(|checks| *checks.is_removed.borrow());
         if is_removed { Status::failed_precondition(REMOVED) } else { denial }
     }
 
-    /// Checks that the grant with which a stream began still applies. If not, the client must call again.
+    /// Checks that the permissions a stream was opened with still apply. If not, the client must make a new call.
     pub(crate) fn check_unchanged(&self) -> Result<(), Status> {
         let (Some(checks), Some(name)) = (&self.checks, self.principal.certified_name()) else {
             return Ok(());
@@ -242,7 +243,8 @@ impl Caller {
         }
     }
 
-    /// Waits until a change of the users, or the expiry of the token, makes [`Caller::check_unchanged`] fail.
+    /// Waits until [`Caller::check_unchanged`] fails because the user changed or the token expired, and returns the
+    /// error.
     pub(crate) async fn changed(&self) -> Status {
         if let Some(checks) = &self.checks {
             let mut users = checks.handle.watch_users();
@@ -261,7 +263,7 @@ impl Caller {
         std::future::pending().await
     }
 
-    /// Runs a request that may wait, and drops it when the rights of this caller change.
+    /// Runs a request that may wait, and cancels it if the caller's permissions change.
     pub(crate) async fn while_unchanged<T>(
         &self,
         request: impl Future<Output = Result<T, Status>>,
@@ -273,12 +275,12 @@ impl Caller {
         }
     }
 
-    /// Takes from the quota of the user; `None` for a caller without one.
+    /// Takes `amount` from the user's quota. Returns `None` if the caller has no quota.
     pub(crate) fn take(&self, resource: Resource, amount: usize) -> Result<Option<Permit>, Status> {
         self.logged(self.quota.as_ref().map(|quota| quota.take(resource, amount)).transpose())
     }
 
-    /// Writes a refusal to the log of the node.
+    /// Logs `outcome` if it is a refusal, and returns it unchanged.
     pub(crate) fn logged<T>(&self, outcome: Result<T, Status>) -> Result<T, Status> {
         if let (Some(checks), Err(status)) = (&self.checks, &outcome) {
             checks.refusals.log(self.address, status.message());
@@ -294,7 +296,7 @@ impl Caller {
         Ok(self.take(Resource::Connections, 1)?.map(Arc::new).inspect(|permit| *shared = Arc::downgrade(permit)))
     }
 
-    /// Returns the caller of one call on this connection.
+    /// Authenticates a single call on this connection, and returns its caller.
     fn authenticate(&self, headers: &http::HeaderMap) -> Result<Caller, Status> {
         let mut caller = Caller { login_token: token::of_login(headers).map(Into::into), ..self.clone() };
         let Some(checks) = &self.checks else { return Ok(caller) };
@@ -306,7 +308,8 @@ impl Caller {
                     token.ok_or_else(|| Status::unauthenticated("expected a token of the form USER.SECRET"))?;
                 (name, Proof::Token(hash))
             }
-            // A certificate of another authority gets no role from a user with its name, but is locked out with it.
+            // A certificate from another CA does not get the role of a user with the same name, but is refused if that
+            // user is disabled.
             (Principal::OfEtcd { name, .. }, _) if self.check_unchanged().is_err() => {
                 return Err(denied(name, Denial::Disabled));
             }
@@ -315,7 +318,7 @@ impl Caller {
         let state = *checks.handle.replica_state().borrow();
         let users = checks.handle.users();
         let grant = users.authenticate(name, proof, wall_ms()).map_err(|denial| match denial {
-            // The token may be newer than the state of this node. The code makes the client ask another one.
+            // The token may be newer than our state. This status code makes the client try another node.
             Denial::InvalidToken if !state.in_touch => {
                 Status::failed_precondition("this node does not know the token, and has no leader")
             }
@@ -337,7 +340,7 @@ impl Caller {
     }
 }
 
-/// `FAILED_PRECONDITION` sends a client of jobs to another node, but is final for a client of etcd.
+/// Adapts a refusal for etcd clients. Job clients try another node on `FAILED_PRECONDITION`, but etcd clients give up.
 fn for_service(path: &str, refusal: Status) -> Status {
     if refusal.code() == tonic::Code::FailedPrecondition && permissions::is_of_etcd(path) {
         return Status::unavailable(format!("{}; etcdserver: no leader", refusal.message()));

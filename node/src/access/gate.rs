@@ -1,4 +1,4 @@
-//! Accepts a connection, reads the certificate of its other end, and refuses calls that are meant for another cluster.
+//! Admits connections, reads the client's certificate, and refuses calls that are meant for another cluster.
 
 use std::sync::Arc;
 
@@ -15,24 +15,24 @@ use super::{
 };
 use crate::handle::Handle;
 
-/// Establishes the principal of each connection to a listener.
+/// Determines the principal of each connection to a listener.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gate {
     tls: Option<(Arc<Tls>, Arc<Checks>)>,
-    /// The peer listener has none, because it checks the id in `Hello`.
+    /// `None` for the peer listener, which checks the cluster ID in `Hello` instead.
     cluster_id: Option<Arc<str>>,
     /// Only nodes may connect.
     is_for_nodes: bool,
-    /// Users of etcd may connect, too.
+    /// etcd users may connect too.
     is_for_etcd: bool,
-    /// While this is true, the listener serves no connection.
+    /// While this is true, the listener refuses all connections.
     is_closed: watch::Sender<bool>,
-    /// Where the listener records the calls that it refuses at a limit.
+    /// Records the calls that the listener refuses because a limit was reached.
     pub(crate) refusals: Arc<RecentRefusals>,
 }
 
 impl Gate {
-    /// The gate of the api listener.
+    /// Returns the gate for the API listener.
     pub(crate) fn for_clients(
         tls: Option<Arc<Tls>>,
         handles: &[Handle],
@@ -44,12 +44,12 @@ impl Gate {
         Gate { tls, refusals, ..Gate::default() }
     }
 
-    /// The gate of the peer listener.
+    /// Returns the gate for the peer listener.
     pub(crate) fn for_nodes(tls: Option<Arc<Tls>>, handles: &[Handle], book: Arc<AddressBook>) -> Gate {
         Gate { is_for_nodes: true, ..Gate::for_clients(tls, handles, book, watch::Sender::default(), Arc::default()) }
     }
 
-    /// The gate of the port for clients of etcd. Users have the same quotas at both.
+    /// Returns the gate for the etcd client port. It shares this gate's user quotas.
     pub(crate) fn for_etcd(&self) -> Gate {
         Gate { is_for_etcd: true, ..self.clone() }
     }
@@ -58,7 +58,7 @@ impl Gate {
         Gate { cluster_id: Some(cluster_id.into()), ..self }
     }
 
-    /// Refuses a call that names another cluster. One that names none passes.
+    /// Refuses a call whose header names another cluster. Calls without the header are allowed.
     pub(crate) fn check_cluster(&self, headers: &HeaderMap) -> Result<(), Status> {
         let (Some(own), Some(expected)) = (&self.cluster_id, headers.get(CLUSTER_HEADER)) else { return Ok(()) };
         if expected.as_bytes() == own.as_bytes() {
@@ -81,7 +81,7 @@ impl Gate {
         self.tls.is_some()
     }
 
-    /// Authenticates the caller of a connection. `None` if that caller is refused.
+    /// Authenticates a new connection. Returns `None` if it is refused.
     pub(crate) async fn admit(&self, stream: TcpStream) -> Option<(Stream, Caller)> {
         if *self.is_closed.borrow() {
             return None;
@@ -122,7 +122,7 @@ impl Gate {
     }
 }
 
-/// If a handshake has failed because the certificate of the caller has expired, returns when it did.
+/// Returns the certificate's expiry time, if the handshake failed because the caller's certificate has expired.
 fn expired_at_ms(error: &io::Error) -> Option<u64> {
     match error.get_ref()?.downcast_ref()? {
         rustls::Error::InvalidCertificate(rustls::CertificateError::ExpiredContext { not_after, .. }) => {
@@ -132,7 +132,7 @@ fn expired_at_ms(error: &io::Error) -> Option<u64> {
     }
 }
 
-/// Why a handshake failed.
+/// Describes why a handshake failed.
 fn reason(error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => "it does not speak TLS".into(),

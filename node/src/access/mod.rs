@@ -1,10 +1,10 @@
-//! Authentication and authorization: identifies the caller, and checks that it may make the call.
+//! Authentication and authorisation: identifies the caller and checks that it may make the call.
 //!
 //! Invariants:
-//! - each call passes `Caller::enter`;
-//! - a call that is not in the table is refused, so a new one is closed until its row names its callers;
-//! - without TLS, every caller may do everything. So a node without TLS listens on loopback addresses, unless its cluster file
-//!   sets both `allow_remote` and `allow_plaintext`.
+//! - Every call goes through `Caller::enter`.
+//! - Calls missing from the table in `permissions` are refused, so a new call is denied until it is listed there.
+//! - Without TLS, any caller can do anything. A node without TLS therefore only listens on loopback addresses, unless
+//!   its cluster file sets both `allow_remote` and `allow_plaintext`.
 
 pub mod audit_log;
 mod caller;

@@ -1,4 +1,5 @@
-//! The callers that are permitted for each call. Operations on jobs have theirs in [`raftdeck_shared::operations`](mod@raftdeck_shared::operations).
+//! Defines who may make each call. Permissions for job operations are in
+//! [`raftdeck_shared::operations`](mod@raftdeck_shared::operations).
 
 use std::fmt;
 
@@ -10,17 +11,17 @@ use raftdeck_users::Grant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Callers {
-    /// Also callers without a certificate.
+    /// Anyone, even without a certificate.
     All,
     Nodes,
     NodesAndAdmins,
     Roles(&'static [Role]),
 }
 
-/// Stands for a call of `Alarm` that raises or clears one.
+/// A pseudo-path for `Alarm` calls that raise or clear an alarm.
 pub(crate) const CHANGE_ALARM: &str = "/etcdserverpb.Maintenance/Alarm to change an alarm";
 
-/// Returns the permitted callers; `None` for an unknown call. `docs/reference/roles.md` has the same table.
+/// Returns who may call `path`, or `None` for an unknown call. `docs/reference/roles.md` has the same table.
 pub(super) fn callers(path: &str) -> Option<Callers> {
     Some(Callers::Roles(match path {
         _ if let Some(permission) = operation(path) => permission.roles,
@@ -105,7 +106,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | CHANGE_ALARM => OPERATORS,
         path if path.starts_with("/etcdserverpb.Auth/") => ADMINS,
         "/metrics" => READERS,
-        // They say little, and the gateway checks the call that a request becomes.
+        // These reveal little. Gateway requests are checked later, as the gRPC call that they translate to.
         "/version" | "/health" | "/readyz" | "/livez" => return Some(Callers::All),
         "/openapi.json" => return Some(Callers::All),
         path if path.starts_with("/v3/") || path.starts_with("/v3beta/") || path.starts_with("/v1/") => {
@@ -113,7 +114,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         }
 
         "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo" => &Role::ALL,
-        // It says only whether the node knows a leader, and probes have no certificates.
+        // This only reveals whether the node has a leader, and probes have no certificates.
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => return Some(Callers::All),
         _ => return None,
     }))
@@ -128,7 +129,7 @@ fn operation(path: &str) -> Option<Permission> {
     operations::permission(path.strip_prefix("/raftdeck.v1.Jobs/")?)
 }
 
-/// Returns whether a call can be confined to some queues (`api::call::scope`).
+/// Returns whether a call can be restricted to a user's queues (see `api::call::scope`).
 pub(super) fn respects_queues(path: &str) -> bool {
     match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", call)) => {
@@ -141,7 +142,7 @@ pub(super) fn respects_queues(path: &str) -> bool {
     }
 }
 
-/// Returns whether a call on keys can be confined to some prefixes.
+/// Returns whether a key-value call can be restricted to a user's key prefixes.
 pub(super) fn respects_prefixes(path: &str) -> bool {
     matches!(
         path.rsplit_once('/'),
@@ -156,34 +157,36 @@ pub(super) fn respects_prefixes(path: &str) -> bool {
     )
 }
 
-/// Returns whether the queues and prefixes of a user leave it a call that its roles allow.
+/// Returns whether a user's queue and prefix restrictions permit a call. Roles are checked separately.
 pub(super) fn is_within(grant: &Grant, path: &str) -> bool {
     if !grant.is_limited() || respects_queues(path) || respects_prefixes(path) {
         return true;
     }
-    // These calls concern all queues. Those that show keys leave out what the reader may not see.
+    // The remaining calls cover all queues. Those that return keys filter out what the user may not see.
     grant.queues.is_empty()
         && (path.starts_with("/raftdeck.v1.Jobs/") || callers(path) == Some(Callers::Roles(READERS)))
 }
 
-/// Returns whether a node with an empty group 1 must refuse a call, because the certificate may have been disabled. Operators need
-/// to see such a node. If it has only one group, it redirects all calls about jobs; with more, it may lead another group.
+/// Returns whether a node must refuse a call while its group 1 is empty, since it cannot tell if the user is disabled.
+///
+/// Status calls are allowed, because operators need to see such a node. Job calls are allowed with a single group,
+/// where the node just redirects them. With more groups, it might lead another group and execute them.
 pub(super) fn needs_users(path: &str, groups: usize) -> bool {
     let is_harmless = match path.rsplit_once('/') {
         Some(("/raftdeck.v1.Jobs", _)) => groups == 1,
-        // The users in the recovered data decide instead: see `Order::unchecked_user`.
+        // Checked against the users in the recovered data instead. See `Order::unchecked_user`.
         Some(("/raftdeck.v1.Groups", "Recover")) => true,
         call => matches!(call, Some(("/raftdeck.v1.Admin", "Status" | "Members" | "Observe"))),
     };
     !is_harmless && callers(path) != Some(Callers::All)
 }
 
-/// Returns whether the certificate of a node permits a call only while that node is a member.
+/// Returns whether a node may only make this call while it is a cluster member.
 pub(super) fn needs_membership(path: &str) -> bool {
     match path.rsplit_once('/') {
-        // A node joins through Raft, and asks whether it was removed.
+        // A non-member needs these to join the cluster, and to find out whether it was removed.
         Some(("/raftdeck.v1.Peer", _) | ("/raftdeck.v1.Admin", "Status" | "Members")) => false,
-        // It finishes the jobs that it runs, which would otherwise run twice.
+        // Let a removed node finish its running jobs, which would otherwise run twice.
         Some(("/raftdeck.v1.Jobs", "Calls" | "OpenSession" | "Heartbeat" | "Report" | "Ack" | "Fail" | "Release")) => {
             false
         }

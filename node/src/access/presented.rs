@@ -1,7 +1,7 @@
-//! The client certificates that this node has accepted, until the log has them.
+//! Client certificates that this node has accepted but that are not recorded in the Raft log yet.
 //!
-//! A handshake only leaves a note here, so it never waits for a leader. A note that a restart loses returns with the
-//! client's next connection.
+//! The handshake only adds an entry here, so it never has to wait for a leader. If a restart loses an entry, the
+//! client's next connection adds it again.
 
 use std::{
     collections::BTreeMap,
@@ -38,7 +38,7 @@ impl Presented {
         all
     }
 
-    /// Forgets a certificate, unless one that lasts longer was presented in the meantime.
+    /// Removes a certificate, unless one with a later expiry has been presented in the meantime.
     pub(crate) fn remove(&self, name: Arc<str>, certificate: Certificate) {
         let mut pending = self.lock();
         let key = (name, certificate.kind);

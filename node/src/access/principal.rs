@@ -1,4 +1,4 @@
-//! The node or client behind a call, and what it may do.
+//! The identity of a caller (a node or a client) and its permissions.
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
@@ -12,15 +12,15 @@ use super::permissions::{self, Callers};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Principal {
-    /// Any process that reaches a node without TLS.
+    /// Any caller, on a node without TLS.
     Anybody,
-    /// A caller with TLS and without a certificate or token.
+    /// A TLS caller that has presented neither a certificate nor a token.
     Unknown,
     Node(NodeId),
-    /// At the port for clients of etcd, a certificate without a role. `name` is its common name.
+    /// A caller on the etcd client port whose certificate has no role. `name` is the certificate's common name.
     OfEtcd {
         name: Arc<str>,
-        /// Its authority may use all keys while etcd's authentication is off.
+        /// The certificate's CA is trusted to access all keys while etcd authentication is off.
         is_trusted: bool,
     },
     Client {
@@ -30,7 +30,7 @@ pub(crate) enum Principal {
 }
 
 impl Principal {
-    /// Whether it has one of these roles for calls to the api. A node calls it as a worker.
+    /// Returns whether the principal has any of these roles. Nodes count as workers when they call the API.
     pub(crate) fn has_role(&self, roles: &[Role]) -> bool {
         match self {
             Principal::Anybody => roles.contains(&Role::Admin),
@@ -44,18 +44,18 @@ impl Principal {
         if let Principal::Client { grant, .. } = self { Some(grant) } else { None }
     }
 
-    /// Whether it is limited to some queues or keys.
+    /// Returns whether the principal is restricted to certain queues or keys.
     pub(crate) fn is_limited(&self) -> bool {
         self.grant().is_some_and(Grant::is_limited)
     }
 
-    /// The keys that it is limited to, in their order, if it is.
+    /// Returns the sorted key ranges that the principal is restricted to, or `None` if it is unrestricted.
     pub(crate) fn key_spans(&self) -> Option<Vec<Span>> {
         let grant = self.grant().filter(|grant| grant.is_limited())?;
         Some(grant.usable_prefixes().into_iter().map(Span::prefix).collect())
     }
 
-    /// Limits the sender of an operation on keys to the prefixes of this principal.
+    /// Restricts the sender of a key-value operation to this principal's key prefixes.
     pub(crate) fn confine(&self, sender: Sender) -> Sender {
         match self.key_spans() {
             Some(spans) => Sender::Within { spans, sender: Box::new(sender) },
@@ -80,7 +80,7 @@ impl Principal {
             Callers::Roles(roles) => self.has_role(roles),
         };
         let call = || match path.rsplit('/').next().unwrap_or_default() {
-            // A client makes these two before the call that its user has asked for.
+            // Clients make these two calls implicitly, so their names would mean nothing to the user.
             "OpenSession" | "Calls" => "change jobs or queues".to_owned(),
             name => format!("call {name}"),
         };
@@ -99,17 +99,17 @@ impl Principal {
         }
     }
 
-    /// The user name of a client, which owns the client's leases, sessions and idempotency keys.
+    /// Returns a client's user name. Leases, sessions and idempotency keys belong to this name.
     pub(crate) fn user(&self) -> Option<&Arc<str>> {
         if let Principal::Client { name, .. } = self { Some(name) } else { None }
     }
 
-    /// The user of etcd as which it counts without a password.
+    /// Returns the name that identifies the principal as an etcd user without a password.
     pub(crate) fn certified_name(&self) -> Option<&str> {
         if let Principal::Client { name, .. } | Principal::OfEtcd { name, .. } = self { Some(name) } else { None }
     }
 
-    /// The queues that the principal is limited to, if it is.
+    /// Returns the queues that the principal is restricted to, or `None` if it may use all queues.
     pub(crate) fn queues(&self) -> Option<&BTreeSet<Name>> {
         self.grant().map(|grant| &grant.queues).filter(|queues| !queues.is_empty())
     }
@@ -118,13 +118,13 @@ impl Principal {
         self.queues().is_none_or(|queues| queues.contains(queue))
     }
 
-    /// The error for a request that reaches beyond the queues of this principal.
+    /// Returns the error for a request outside this principal's queues.
     pub(crate) fn beyond_queues(&self, what: &str) -> Status {
         let queues: Vec<&str> = self.queues().into_iter().flatten().map(Name::as_str).collect();
         Status::permission_denied(format!("{self} may not {what}: the user is limited to {}", queues.join(", ")))
     }
 
-    /// The error for a request that reaches beyond the keys of this principal.
+    /// Returns the error for a request outside this principal's key prefixes.
     pub(crate) fn beyond_prefixes(&self, what: &str) -> Status {
         let prefixes =
             Vec::from_iter(self.grant().into_iter().flat_map(|grant| &grant.key_prefixes).map(String::as_str));
@@ -137,7 +137,7 @@ impl Principal {
         ))
     }
 
-    /// The name in the audit log; empty without TLS.
+    /// Returns the name to use in the audit log. It is empty without TLS.
     pub(crate) fn name(&self) -> String {
         match self {
             Principal::Anybody | Principal::Unknown => String::new(),

@@ -1,6 +1,6 @@
-//! Limits how much of a node one user occupies at a time, so that the others still get through.
+//! Per-user limits on concurrent use of a node, so that one user cannot crowd out the others.
 //!
-//! Sessions and idempotency keys are replicated state; their limits are in `machine::sessions` and `jobs::keys`.
+//! Sessions and idempotency keys are replicated state, so their limits are enforced by the state machine instead.
 
 use std::{
     collections::HashMap,
@@ -21,7 +21,7 @@ pub(crate) enum Resource {
     WaitingClaims,
 }
 
-/// The limit and the name of each [`Resource`], in their order.
+/// The limit and description of each [`Resource`], in declaration order.
 const LIMITS: [(usize, &str); 7] = [
     (512, "connections with calls"),
     (8_192, "open calls and streams"),
@@ -32,7 +32,7 @@ const LIMITS: [(usize, &str); 7] = [
     (7_168, "claims that wait"),
 ];
 
-/// Returns its share of a resource when it is dropped.
+/// A share of a resource, released on drop.
 pub(crate) type Permit = OwnedSemaphorePermit;
 
 /// The remaining quota of one user.

@@ -8,7 +8,7 @@ use std::{
 
 use tracing::warn;
 
-/// At most [`LINES_MAX`] lines in this time: the log must not fill the disk, however often a caller tries.
+/// We log at most [`LINES_MAX`] lines per interval, so that a persistent caller cannot fill the disk.
 const EVERY: Duration = Duration::from_secs(10);
 const LINES_MAX: u32 = 20;
 

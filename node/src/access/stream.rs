@@ -1,4 +1,4 @@
-//! The bytes of a connection, with or without TLS.
+//! A TCP stream, with or without TLS.
 
 use std::{
     io::{self, IoSlice},
@@ -28,7 +28,7 @@ impl Stream {
     }
 }
 
-/// Calls the stream inside.
+/// Delegates a method call to the inner stream.
 macro_rules! inner {
     ($self:ident.$method:ident($($argument:ident),*)) => {
         match $self.get_mut() {

@@ -1,4 +1,4 @@
-//! The table of calls is complete, and it is the one in `docs/reference/roles.md`.
+//! Checks that the permission table covers every call and matches `docs/reference/roles.md`.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use raftdeck_users::Grant;
 
 use super::*;
 
-/// Every call of the descriptors, with a column for each role.
+/// Renders a table of every call in the Protobuf descriptors, with a column for each role.
 fn table() -> String {
     let mut table = String::from(
         "| call | viewer | submitter | worker | operator | admin | by queue | by prefix |\n|---|---|---|---|---|---|---|---|\n",

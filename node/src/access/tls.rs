@@ -1,7 +1,7 @@
-//! The certificates of this node.
+//! This node's TLS certificates.
 //!
-//! The files are read again when they have changed. An unusable file is reported, and the certificates in use stay.
-//! Open connections go on; each new one uses what was read last.
+//! The files are reloaded when they change. If a file is invalid, we report it and keep the current certificates. A
+//! reload only affects new connections.
 
 use std::{
     fs, io,
@@ -35,14 +35,14 @@ use x509_parser::parse_x509_certificate;
 use super::{presented::Presented, principal::Principal};
 use crate::api::etcd::certificates::{ClientCertificates, common_name};
 
-/// Interval at which the files are looked at.
+/// How often to check the files for changes.
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 
-/// A node warns of its certificate's end this long before, once a day.
+/// Start logging a daily warning this long before the node's certificate expires.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 const WARNED_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Maximum length of a common name in X.509. A longer one is cut for the list of certificates.
+/// Maximum length of an X.509 common name. Longer names are truncated in the certificate list.
 pub(crate) const COMMON_NAME_CHARS_MAX: usize = 64;
 
 /// The TLS configuration of a node: its certificate, and the authorities that it trusts.
@@ -57,7 +57,7 @@ pub struct Tls {
     servers: RwLock<Servers>,
     credentials: Credentials,
     expires: RwLock<SystemTime>,
-    /// Why the files that were read last cannot be used.
+    /// The error from the last attempt to load the files, if it failed.
     error: RwLock<Option<String>>,
     pub(crate) presented: Presented,
 }
@@ -70,14 +70,14 @@ struct Servers {
     trusted: Arc<RootCertStore>,
 }
 
-/// Changes whenever a file does.
+/// The inode and modification time of each file, used to detect changes.
 type Version = [Option<(u64, i64, i64)>; 4];
 
 impl Tls {
-    /// Reads the certificate of a node.
+    /// Loads a node's certificate.
     ///
     /// # Errors
-    /// Names the file, and what is wrong with it.
+    /// The error names the file and says what is wrong with it.
     pub fn load(settings: &TlsSettings, cluster: &str, node: NodeId, name: &str) -> Result<Arc<Tls>, String> {
         let files = Files::of_running_node(&settings.certificates, name);
         let etcd_authorities = settings.etcd_authorities.as_ref().map(|file| settings.certificates.join(file));
@@ -101,18 +101,19 @@ impl Tls {
         }))
     }
 
-    /// For connections to other nodes.
+    /// Returns the credentials for connecting to other nodes.
     #[must_use]
     pub fn credentials(&self) -> Credentials {
         self.credentials.clone()
     }
 
-    /// When the certificate in use expires.
+    /// Returns when the current certificate expires.
     pub(crate) fn expires(&self) -> SystemTime {
         *self.expires.read().expect("no holder panics")
     }
 
-    /// Makes the handshake, and returns the owner of the certificate that the caller has shown, or why it has none.
+    /// Performs the TLS handshake. Returns the stream and the caller's principal, or the reason its certificate is
+    /// invalid.
     pub(super) async fn accept(
         &self,
         stream: TcpStream,
@@ -122,7 +123,7 @@ impl Tls {
         let stream = TlsAcceptor::from(if is_for_etcd { etcd } else { own }).accept(stream).await?;
         let principal = match stream.get_ref().1.peer_certificates() {
             Some(chain @ [shown, ..]) if is_for_etcd => match Identity::of(shown) {
-                // Only the cluster's authorities can give a role.
+                // Only certificates from the cluster's own CAs can grant a role.
                 Ok(identity) if etcd_clients.is_own(chain) => self.principal(identity),
                 _ => {
                     Ok(Principal::OfEtcd { name: common_name(shown).into(), is_trusted: etcd_clients.is_named(chain) })
@@ -141,7 +142,7 @@ impl Tls {
         Ok((stream, principal))
     }
 
-    /// Describes a client certificate that the handshake has verified.
+    /// Returns the record to store for a client certificate that the handshake has verified.
     fn record_of(
         &self,
         principal: &Principal,
@@ -151,7 +152,7 @@ impl Tls {
         let kind = match principal {
             Principal::Client { grant, .. } => {
                 let issuer = match &trusted.roots[..] {
-                    // The usual case needs no second check of the signature.
+                    // With a single CA (the usual case), we need not verify the signature again to find the issuer.
                     [only] => issuer::id(&self.cluster, only),
                     _ => issuer::find(&self.cluster, chain, trusted)?,
                 };
@@ -163,7 +164,7 @@ impl Tls {
         Some(raftdeck_users::Certificate { kind, expires_ms: expires_ms(chain)? })
     }
 
-    /// Returns the ids of the CAs whose certificates can give a role.
+    /// Returns the IDs of the CAs whose certificates can grant a role.
     pub(crate) fn trusted_issuers(&self) -> Vec<u32> {
         let servers = self.servers.read().expect("no holder panics");
         servers.trusted.roots.iter().map(|ca| issuer::id(&self.cluster, ca)).collect()
@@ -179,7 +180,7 @@ impl Tls {
         })
     }
 
-    /// Uses the certificates anew whenever the files have changed. Does not end.
+    /// Reloads the certificates whenever the files change, and warns before they expire. Runs until the node stops.
     pub async fn watch(self: Arc<Self>) {
         let mut clock = interval(LOOKED_AT_EVERY);
         let mut used = self.version();
@@ -188,9 +189,9 @@ impl Tls {
             clock.tick().await;
             let tls = Arc::clone(&self);
             let Ok(now) = task::spawn_blocking(move || tls.version()).await else { return };
-            // Files that still change may not belong together yet.
+            // Wait until the files stop changing, since a half-finished update may have a mismatched key.
             let is_steady = std::mem::replace(&mut seen, now) == now;
-            // An error may end without a change of the contents, as when a key gets the right owner.
+            // Keep retrying after an error, which can be fixed without modifying a file (e.g. by changing its owner).
             if is_steady && (now != used || self.error().is_some()) {
                 let has_changed = std::mem::replace(&mut used, now) != now;
                 let tls = Arc::clone(&self);
@@ -242,9 +243,9 @@ impl Tls {
     }
 }
 
-/// When the certificate of a caller expires.
+/// Returns when a caller's certificate expires.
 pub(super) fn expires_ms(chain: &[CertificateDer<'_>]) -> Option<u64> {
-    // Unlike webpki, this parser also reads the certificates of version 1 that the etcd port accepts.
+    // Unlike webpki, this parser supports X.509 version 1 certificates, which the etcd port accepts.
     let (_, parsed) = parse_x509_certificate(chain.first()?).ok()?;
     Some(u64::try_from(parsed.validity().not_after.timestamp()).ok()?.saturating_mul(1000))
 }
@@ -256,7 +257,7 @@ impl Servers {
         etcd_authorities: Option<&Path>,
         etcd_allows_1_2: bool,
     ) -> Result<Servers, String> {
-        // A caller without a certificate may have a token, or ask for the health of the node.
+        // Allow callers without a certificate. They may have a token, or just be checking the node's health.
         let clients = WebPkiClientVerifier::builder_with_provider(certificate.authorities(), provider());
         let clients = clients.allow_unauthenticated().build().map_err(|error| error.to_string())?;
         let etcd_clients = Arc::new(ClientCertificates::read(&files.authorities, etcd_authorities)?);
@@ -280,7 +281,7 @@ fn server_config(
     let config = config.map_err(|error| error.to_string())?.with_client_cert_verifier(clients);
     let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.key())));
     config.alpn_protocols = vec![ALPN.to_vec(), b"http/1.1".to_vec()];
-    // Without sessions to resume, each connection shows a certificate that is valid now.
+    // Disable session resumption, so that every connection must present a currently valid certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))

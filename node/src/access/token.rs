@@ -1,9 +1,9 @@
-//! The tokens in the headers of a request. An access token is `USER.SECRET`, and the cluster stores its hash.
+//! Tokens in request headers. An access token has the form `USER.SECRET`, and the cluster only stores its hash.
 
 use tonic::codegen::http::HeaderMap;
 use uuid::Uuid;
 
-/// Makes a token with 244 random bits.
+/// Generates a token with 244 random bits.
 pub(crate) fn generate(user: &str) -> String {
     format!("{user}.{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
 }
@@ -19,7 +19,7 @@ pub(super) fn parse(header: &str) -> Option<(&str, [u8; 32])> {
     Some((token.rsplit_once('.')?.0, hash(token)))
 }
 
-/// Returns the login token of a client of etcd. Unlike an access token, it has no scheme before it.
+/// Returns an etcd client's login token. Unlike an access token, it has no `Bearer` prefix.
 pub(super) fn of_login(headers: &HeaderMap) -> Option<&str> {
     let header = ["token", "authorization"].into_iter().find_map(|name| headers.get(name)?.to_str().ok());
     header.filter(|token| !token.is_empty() && !token.contains(' '))

@@ -1,6 +1,7 @@
-//! Keeps claims that wait from taking all of any limit, so that submits and acks still get through.
+//! Stops waiting claims (long polls) from exhausting any limit, so that submits and acks still get through.
 //!
-//! A claim for which there is no room still gets a job that is available now. Otherwise it is refused, and its worker asks again later.
+//! A claim that has no room to wait still gets a job if one is available. Otherwise it is refused, and the worker
+//! retries later.
 
 use std::{
     collections::HashMap,
@@ -13,12 +14,12 @@ use tonic::Status;
 
 use super::quota::Permit;
 
-/// The part of a limit that waiting claims may take.
+/// Returns how much of a limit waiting claims may use.
 const fn share(limit: usize) -> usize {
     limit - limit / 8
 }
 
-/// Counts the connections of one port on which claims wait.
+/// Counts a port's connections that have waiting claims.
 #[derive(Debug)]
 pub(crate) struct WaitingRoom {
     connections_max: usize,
@@ -32,7 +33,7 @@ struct Counts {
     by_address: HashMap<IpAddr, usize>,
 }
 
-/// The access of one connection to the room.
+/// One connection's access to the waiting room.
 #[derive(Debug)]
 pub(super) struct Entrance {
     room: Arc<WaitingRoom>,
@@ -40,7 +41,7 @@ pub(super) struct Entrance {
     seat: Mutex<Weak<Seat>>,
 }
 
-/// The waiting claims of a connection share it.
+/// A connection's place in the waiting room, shared by all of its waiting claims.
 #[derive(Debug)]
 pub(crate) struct Seat {
     room: Arc<WaitingRoom>,
@@ -48,10 +49,10 @@ pub(crate) struct Seat {
     _of_user: Option<Permit>,
 }
 
-/// Whether a claim may wait. It counts as waiting until this is dropped.
+/// Whether a claim may wait. The claim counts as waiting until this is dropped.
 #[derive(Debug)]
 pub(crate) enum Wait {
-    /// It does not want to, or another node has counted it.
+    /// The claim does not want to wait, or another node has already counted it.
     Uncounted,
     Allowed {
         _seat: Arc<Seat>,
@@ -61,7 +62,7 @@ pub(crate) enum Wait {
 }
 
 impl WaitingRoom {
-    /// For a port that takes so many connections in all, and from another machine.
+    /// Creates the room for a port that allows `connections` in total, and `from_address` per remote address.
     pub(crate) fn new(connections: usize, from_address: usize) -> WaitingRoom {
         WaitingRoom { connections_max: share(connections), address_max: share(from_address), counts: Mutex::default() }
     }
@@ -72,7 +73,7 @@ impl Entrance {
         Entrance { room, address, seat: Mutex::default() }
     }
 
-    /// `of_user` takes a connection from the quota of the user.
+    /// Takes or shares this connection's seat. For a new seat, `of_user` is called to charge the user's quota.
     pub(super) fn take_seat(
         &self,
         of_user: impl FnOnce() -> Result<Option<Permit>, Status>,
@@ -116,7 +117,7 @@ impl Drop for Seat {
 }
 
 impl Wait {
-    /// Refuses a claim that has neither got a job nor waited. After an empty reply, its worker would ask again without a pause.
+    /// Refuses a claim that got no job and had no room to wait. An empty reply would make its worker retry immediately.
     pub(crate) fn end(self, has_jobs: bool) -> Result<(), Status> {
         match self {
             Wait::NoRoom(status) if !has_jobs => Err(status),
@@ -124,7 +125,7 @@ impl Wait {
         }
     }
 
-    /// As [`Wait::end`], for the outcome of any call.
+    /// Like [`Wait::end`], but takes the outcome of any call.
     pub(crate) fn end_with(self, outcome: Outcome) -> Result<Outcome, Status> {
         self.end(!matches!(&outcome, Outcome::Claim(reply) if reply.jobs.is_empty())).map(|()| outcome)
     }

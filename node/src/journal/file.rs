@@ -1,7 +1,7 @@
-//! The file `journal` in the data directory. Each record is a marker, its length, its CRC-32 and a `JournalRecord`.
+//! The `journal` file in the data directory. Each record is a marker, a length, a CRC-32 and a `JournalRecord`.
 //!
-//! The file is never synced, so that it does not compete with the Raft log. It is rewritten from memory at each start, after an
-//! error, and when more than half of it has expired.
+//! The file is never fsynced, to avoid competing with the Raft log. It is rewritten from memory on startup, after a
+//! write error, and when more than half of its contents have expired.
 
 use std::{
     fs::{self, File},
@@ -17,19 +17,19 @@ use raftdeck_shared::wire::JournalRecord;
 pub(super) const NAME: &str = "journal";
 const NEW_NAME: &str = "journal.new";
 
-/// A reader finds the next record after a corrupt one by this. It is not valid UTF-8, so no text contains it.
+/// Starts every record, so that a reader can skip past corruption. It is invalid UTF-8, so no string can contain it.
 const MARKER: &[u8] = b"\xffRJ1";
 
-/// No file that a node has written is larger.
+/// Maximum number of bytes to read. A node never writes a larger file.
 const READ_BYTES_MAX: u64 = 40 << 20;
 
-/// A smaller file is not worth a rewrite.
+/// Files smaller than this are not worth rewriting.
 const REWRITE_BYTES_MIN: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(super) struct JournalFile {
     directory: PathBuf,
-    /// This is `None` unless all writes since the last rewrite have succeeded.
+    /// The open file. `None` before the first rewrite, and after any failed write until the next rewrite.
     open: Option<File>,
     bytes: usize,
 }
@@ -60,7 +60,7 @@ impl JournalFile {
         let replaced =
             write(&file, records).and_then(|bytes| fs::rename(&new, self.directory.join(NAME)).map(|()| bytes));
         if replaced.is_err() {
-            // A full disk needs the space back.
+            // Remove the partial file, since the disk may be full.
             let _ = fs::remove_file(&new);
         }
         self.bytes = replaced?;
@@ -76,7 +76,7 @@ impl JournalFile {
     }
 }
 
-/// Returns the number of bytes written.
+/// Writes the records and returns the number of bytes written.
 fn write(file: &File, records: &[Bytes]) -> io::Result<usize> {
     let mut out = BufWriter::new(file);
     let mut bytes = 0;
@@ -92,7 +92,7 @@ fn write(file: &File, records: &[Bytes]) -> io::Result<usize> {
     Ok(bytes)
 }
 
-/// Returns the intact records of a file, and skips all other bytes.
+/// Decodes the intact records in a file, skipping any corrupt bytes.
 pub(super) fn decode(mut bytes: &[u8]) -> impl Iterator<Item = JournalRecord> {
     std::iter::from_fn(move || {
         loop {

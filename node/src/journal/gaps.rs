@@ -1,4 +1,4 @@
-//! Records the times in which a replica has no leader.
+//! Records the periods during which a replica has no leader.
 
 use std::{sync::Arc, time::Instant};
 
@@ -20,7 +20,7 @@ enum Contact {
         leads: bool,
     },
     Lost(LeaderGap),
-    /// The replica is new, or no member of its group.
+    /// No leader is expected, because the replica is new or not a member of its group.
     NotExpected,
 }
 
@@ -37,7 +37,7 @@ impl Gaps {
         Gaps { journal, timing, contact: Contact::Starting, last_step: Instant::now() }
     }
 
-    /// Takes the state of the replica after a step.
+    /// Checks whether a leaderless period has started or ended. Call this after every step of the replica.
     pub(crate) fn follow(&mut self, group: GroupId, raft: &Raft) {
         self.note_pause(group);
         if raft.in_touch() {
@@ -55,7 +55,7 @@ impl Gaps {
                 gap.term_before = raft.term().0;
             }
             Contact::InTouch { term, leads } => {
-                // A leader notices the loss of its majority after the longest election timeout.
+                // Backdate the gap. A leader only notices that it lost its majority after the maximum election timeout.
                 let silent_ms = if leads && term == raft.term() {
                     self.timing.election_max_ms
                 } else {
@@ -74,7 +74,8 @@ impl Gaps {
         }
     }
 
-    /// Even an idle replica takes a step in each election timeout. A paused process counts no ticks, so only this shows its gap.
+    /// Records a gap if the process was paused. No ticks are counted during a pause, so we detect it by the time
+    /// between steps: even an idle replica steps once per election timeout.
     fn note_pause(&mut self, group: GroupId) {
         let paused_ms = millis(std::mem::replace(&mut self.last_step, Instant::now()).elapsed());
         if let Contact::InTouch { term, leads } = self.contact

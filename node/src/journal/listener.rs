@@ -1,4 +1,4 @@
-//! Passes notable observations to the journal and to the log of the process, at the moment at which they are made.
+//! Writes notable observations to the journal and the process log as they happen.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(crate) struct EventListener {
 
 impl Listener for EventListener {
     fn notable(&self, mut observation: Observation) {
-        // Other events, such as faults and lost links, are logged with more detail where they happen.
+        // Only log elections and membership changes. Faults, lost links and so on are logged in more detail elsewhere.
         if let Some(What::RoleChanged(_) | What::VoteCast(_) | What::LeaderFound(_) | What::MembershipChanged(_)) =
             observation.what
         {

@@ -1,7 +1,7 @@
-//! The journal: what this node has seen in the last day, for a console that is opened afterwards.
+//! The journal records what this node has seen over the last day, so that a console opened later can show the history.
 //!
-//! Records are added to memory (`records`), and readers get them from there. Only a thread of its own touches the `file`. So a disk
-//! that is full, hangs or is corrupt costs at most the history from before a restart.
+//! Records are added to and read from memory (`records`). A dedicated thread persists them (`file`), so a full, hung or
+//! corrupt disk can at worst lose the history from before a restart.
 
 mod file;
 pub(crate) mod gaps;
@@ -29,12 +29,12 @@ use tracing::warn;
 
 use self::{file::JournalFile, records::Records};
 
-/// The interval of figures. It divides a minute.
+/// The interval between statistics samples. Must divide a minute evenly.
 pub(crate) const SAMPLE_MS: u64 = 5_000;
 
 const PAGE_BYTES: usize = 512 << 10;
 
-/// The pause after a failed write.
+/// Delay before retrying a failed write.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Continues the journal of a data directory. The earlier records appear when they have been read.
+    /// Opens the journal in a data directory. Existing records are loaded in the background.
     pub(crate) fn open(directory: PathBuf, started_ms: u64) -> Arc<Journal> {
         let (wake_writer, woken) = sync_channel(1);
         let journal = Arc::new(Journal {
@@ -66,10 +66,10 @@ impl Journal {
 
     pub(crate) fn add(&self, record: &JournalRecord) {
         self.records().add(record);
-        let _ = self.wake_writer.try_send(()); // The writer may have been woken already.
+        let _ = self.wake_writer.try_send(()); // If the channel is full, a wake-up is already pending.
     }
 
-    /// Returns the records that follow a position.
+    /// Returns a page of the records after the given position.
     pub(crate) fn page(&self, after: u64, boot_id: &str) -> JournalPage {
         let batch = self.records().after(after, PAGE_BYTES);
         JournalPage {
@@ -80,12 +80,12 @@ impl Journal {
         }
     }
 
-    /// Adds the records of earlier runs, and the time between the last of them and this run.
+    /// Adds the records from earlier runs, followed by a record of the downtime before this run.
     fn restore(&self, stored: impl Iterator<Item = JournalRecord>) {
         let mut earlier = Records::default();
         let mut last_ms = None;
         let mut crashed = true;
-        // A record from the future was made with a wrong clock, and would outlast all others.
+        // Skip records dated in the future. They come from a wrong clock, and would outlive all the others.
         for record in stored.filter(|record| record.at_ms <= self.started_ms) {
             last_ms = last_ms.max(Some(record.at_ms));
             match record.observation.as_ref().and_then(|observation| observation.what.as_ref()) {
@@ -103,9 +103,11 @@ impl Journal {
         self.is_loaded.send_replace(true);
     }
 
-    /// Returns all records but the figures, once those of earlier runs are among them. If the disk fails, that never happens.
+    /// Waits until the earlier runs' records are loaded, then returns all records except statistics samples. Never
+    /// returns if the file cannot be read.
     pub(crate) async fn past(&self) -> Vec<JournalRecord> {
-        let _ = self.is_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await; // The sender is in `self`.
+        // Cannot fail: `self` owns the sender.
+        let _ = self.is_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await;
         self.records().without_figures().filter_map(|bytes| JournalRecord::decode(bytes).ok()).collect()
     }
 
@@ -124,7 +126,7 @@ fn is_requested_end(what: &What) -> bool {
     }
 }
 
-/// Loads the file, and then keeps it up to date until the journal is dropped. No lock is held during I/O.
+/// Loads the file, then keeps it up to date until the journal is dropped. Holds no lock during I/O.
 fn persist(journal: &Weak<Journal>, mut file: JournalFile, woken: &Receiver<()>) {
     match (file.read(), journal.upgrade()) {
         (Ok(stored), Some(journal)) => journal.restore(file::decode(&stored)),

@@ -1,4 +1,4 @@
-//! The records of the journal in memory. Each class of them has its own bounds, so that a flood of one evicts no other.
+//! The journal's in-memory records. Each class of record has its own limits, so a flood of one cannot evict another.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// What a record takes beside its encoding. This is more than its header in the file.
+/// The overhead charged per record, on top of its encoded size. It exceeds the size of a record header in the file.
 const OVERHEAD_BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
@@ -62,16 +62,16 @@ struct Ring {
 
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    /// One for each [`Class`].
+    /// One ring buffer per [`Class`].
     rings: [Ring; 4],
-    /// The position of the newest record. Positions only count within one run of the process.
+    /// The position of the newest record. Positions are only valid until the process restarts.
     last: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) encoded: Vec<Bytes>,
-    /// The position after which the next batch begins.
+    /// The position to resume from for the next batch.
     pub(super) last: u64,
     pub(super) has_more: bool,
 }
@@ -105,7 +105,8 @@ impl Records {
         }
     }
 
-    /// Puts older records before these. All get new positions, so that a reader who has begun gets the older ones too.
+    /// Inserts older records before the existing ones. All records get new, higher positions, so that a reader that has
+    /// already started still sees the older records.
     pub(super) fn prepend(&mut self, mut earlier: Records) {
         for stored in earlier.rings.iter_mut().flat_map(|ring| &mut ring.records) {
             stored.position += self.last;
@@ -126,7 +127,7 @@ impl Records {
         self.rings.iter().map(|ring| ring.bytes).sum()
     }
 
-    /// Returns the records after a position, in order. The last one may exceed `bytes_max`.
+    /// Returns the records after `position`, in order. The last record may push the total over `bytes_max`.
     pub(super) fn after(&self, position: u64, bytes_max: usize) -> Batch {
         let mut newer = Vec::new();
         for Ring { records, .. } in &self.rings {

@@ -29,7 +29,7 @@ fn a_restart_keeps_the_records_and_adds_the_downtime() {
 #[test]
 fn a_file_that_hangs_or_fails_holds_up_neither_writers_nor_readers() {
     let directory = tempfile::tempdir().unwrap();
-    // To open a pipe without a writer blocks forever.
+    // Opening a FIFO that has no writer blocks forever, which simulates a hung disk.
     assert!(Command::new("mkfifo").arg(directory.path().join(file::NAME)).status().unwrap().success());
     for directory in [directory.path().into(), directory.path().join("missing")] {
         let journal = Journal::open(directory, 1);
@@ -83,7 +83,7 @@ fn a_day_of_large_samples_survives_a_flood_of_events_within_the_bound() {
         records.add(&sample);
         records.add(&event(at_ms));
     }
-    // The file has up to twice the live records, and a rewrite adds them once more.
+    // The file holds up to twice the live records, and a rewrite temporarily adds another copy.
     assert!(3 * records.bytes() < 40_000_000, "{}", records.bytes());
     let oldest = JournalRecord::decode(records.after(0, 1).encoded.remove(0)).unwrap();
     assert_eq!((oldest.at_ms, oldest.figures.is_some()), (DAY_MS, true));

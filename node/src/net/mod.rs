@@ -1,4 +1,4 @@
-//! Connections: the listeners, and the transport of Raft messages between nodes.
+//! Networking: the listeners, and the transport for Raft messages between nodes.
 
 pub(crate) mod listener;
 pub mod ports;

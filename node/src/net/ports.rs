@@ -1,4 +1,4 @@
-//! Opens the ports of a node.
+//! Binds the node's ports.
 
 use std::{fmt, io, net::SocketAddr};
 
@@ -6,7 +6,7 @@ use raftdeck_shared::cluster::{ALLOWS_REMOTE, Address, ClusterFile, NodeEntry};
 use thiserror::Error;
 use tokio::net::{TcpListener, lookup_host};
 
-/// A listener cannot be opened, most often because its address is in use.
+/// A listener could not be bound, usually because its address is in use.
 #[derive(Debug, Error)]
 #[error("{what} address {address}: {source}{}", remedy(what, source))]
 pub struct BindError {
@@ -41,7 +41,7 @@ impl Ports {
             Some(address) => bind(what, &address, listen).await.map(Some),
             None => Ok(None),
         };
-        // Side by side, because each lookup may be slow.
+        // Bind concurrently, since each DNS lookup may be slow.
         let (api, peer, metrics, etcd, http) = tokio::join!(
             bind("api", &node.api, node.listen_api),
             bind("peer", &node.peer, node.listen_peer),
@@ -52,7 +52,7 @@ impl Ports {
         Ok(Ports { api: api?, peer: peer?, metrics: metrics?, etcd: etcd?, http: http? })
     }
 
-    /// The name by which a port is to be reached, and the loopback address that it was bound to instead.
+    /// If the peer or API port has a non-local name but was bound to loopback, returns that name and the bound address.
     pub(crate) fn loopback_name(&self, node: &NodeEntry) -> Option<(Address, SocketAddr)> {
         let ports = [(&node.peer, node.listen_peer, &self.peer), (&node.api, node.listen_api, &self.api)];
         ports.into_iter().find_map(|(address, listen, listener)| {
@@ -62,7 +62,7 @@ impl Ports {
     }
 }
 
-/// The addresses that are bound.
+/// Lists the bound addresses.
 impl fmt::Display for Ports {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ports = [

@@ -1,4 +1,4 @@
-//! `raftdeck-node check`: the mistakes in a cluster file, and what it needs and this machine lacks.
+//! `raftdeck-node check`: validates a cluster file, and checks that this machine has everything the file needs.
 
 use std::path::Path;
 
@@ -8,16 +8,16 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ClusterFileError, Handler},
 };
 
-/// How a check treats the programs, files and certificates that this machine lacks.
+/// What to do if a program, file or certificate is missing on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Missing {
     Ignore,
-    /// The file may be meant for other machines.
+    /// Only warn, since the cluster file may be meant for other machines.
     Warn,
     Fail,
 }
 
-/// Prints the mistakes, and returns the exit status.
+/// Prints any errors and returns the exit status: 0 if there are none, 2 if the file is unreadable, otherwise 1.
 pub(crate) fn run(path: &Path, node: Option<&str>, missing: Missing) -> i32 {
     let mistakes = match ClusterFile::check_all(path) {
         Ok(mut file) => {
@@ -62,7 +62,7 @@ fn of_handlers(path: &Path, file: &ClusterFile, inspect: fn(&Handler) -> Option<
         .collect()
 }
 
-/// A machine has only the certificate of its own node, so the others may be missing.
+/// Checks the TLS certificates. A machine only needs its own node's certificate, so the others may be missing.
 fn of_certificates(path: &Path, file: &ClusterFile, name: Option<&str>) -> Vec<String> {
     let own = name.and_then(|name| file.node(name));
     if let (Some(name), None) = (name, own) {

@@ -1,7 +1,7 @@
-//! The command line of `raftdeck-node`: one node of a cluster, in the foreground.
+//! The `raftdeck-node` command line. Without a subcommand, it runs a single cluster node in the foreground.
 //!
-//! Exit status: 0 when it was asked to stop, 1 when it cannot start or continue (one line gives the reason), 2 for
-//! wrong usage.
+//! The exit status is 0 after a requested shutdown, 1 if the node cannot start or continue (with a one-line reason),
+//! and 2 for a usage error.
 
 use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command, sync::Arc};
 
@@ -80,13 +80,13 @@ struct Which {
     node: String,
 }
 
-/// Returns the parser of the command line.
+/// Returns the command-line parser.
 #[must_use]
 pub fn parser() -> clap::Command {
     RunArgs::augment_args(Arguments::command()).args(options())
 }
 
-/// The options of the cluster file, for this node.
+/// Returns the flags that override cluster file settings for this node.
 fn options() -> impl Iterator<Item = Arg> {
     SETTINGS.into_iter().map(|(option, value, help)| {
         let arg = Arg::new(option).long(option).value_name(value).help(help);
@@ -99,7 +99,7 @@ fn options() -> impl Iterator<Item = Arg> {
     })
 }
 
-/// The settings that the command line or else the environment gives.
+/// Collects setting overrides from flags and environment variables. A flag takes precedence over a variable.
 fn given(matches: &ArgMatches) -> Vec<Given> {
     let given = SETTINGS.into_iter().filter_map(|(option, ..)| match matches.get_one::<String>(option) {
         Some(value) => Some(Given { option, origin: format!("--{option}"), value: value.clone() }),
@@ -125,7 +125,7 @@ impl Which {
     }
 }
 
-/// Runs a command of `raftdeck-node`, and ends the process.
+/// Runs the `raftdeck-node` command given on the command line, then exits the process.
 #[tokio::main(flavor = "current_thread")]
 pub async fn main() {
     let matches = parser().get_matches();
@@ -150,7 +150,8 @@ pub async fn main() {
             run_daemon(&run.log, run_node(&run, &given)).await
         }
     };
-    // Ends all tasks at once: after a failed write, their answers cannot be trusted. Threads may still copy the state database.
+    // Exit without waiting for other tasks: after a failed write, their responses cannot be trusted. Background threads
+    // may also still be copying the state database.
     std::process::exit(status)
 }
 
@@ -168,7 +169,7 @@ async fn health(which: &Which, given: &[Given]) -> i32 {
     }
 }
 
-/// Prepares the process for a node or a worker, and runs it. Returns the exit status.
+/// Sets up the process (logging, limits), runs `daemon` as a node or worker, and returns the exit status.
 async fn run_daemon(log: &LogOptions, daemon: impl Future<Output = anyhow::Result<()>>) -> i32 {
     if std::process::id() == 1 {
         match init::supervise().await {
@@ -183,16 +184,17 @@ async fn run_daemon(log: &LogOptions, daemon: impl Future<Output = anyhow::Resul
             return 1;
         }
     };
-    // Systems begin with a limit that is below the number of connections that a node serves.
+    // The default limit on open files is usually lower than the number of connections that a node accepts.
     if let Err(error) = system::raise_open_files_limit() {
         warn!("the limit of open files cannot be raised: {error}");
     }
     let ended = daemon.await;
     let status = log.finish(&ended);
     let Err(error) = ended else { return status };
+    // A restart can fix two kinds of storage error. For those, restart in place instead of exiting.
     let starts_again = match error.downcast_ref() {
         Some(NodeError::Storage { source: StorageError::Diverged(_), .. }) => true,
-        // The next start has the space of the reserve.
+        // Starting up deletes the reserve file, which frees disk space.
         Some(NodeError::Storage { data, .. }) => free_space::can_release_reserve(data),
         _ => false,
     };
@@ -202,7 +204,7 @@ async fn run_daemon(log: &LogOptions, daemon: impl Future<Output = anyhow::Resul
     status
 }
 
-/// Replaces this process by a new one with the same arguments. Returns only if that fails.
+/// Replaces this process with a new one that has the same arguments. Only returns if the exec fails.
 fn start_again() -> io::Error {
     let binary = env::current_exe();
     binary.map_or_else(|error| error, |binary| Command::new(binary).args(env::args_os().skip(1)).exec())
@@ -210,7 +212,7 @@ fn start_again() -> io::Error {
 
 async fn run_node(run: &RunArgs, given: &[Given]) -> anyhow::Result<()> {
     if let Some(lock) = env::var_os(system::OWNER_LOCK_VARIABLE) {
-        // The data of a temporary cluster is of no use without its owner, so there is nothing to hand over.
+        // A temporary cluster's data is useless once its owner has exited, so skip the graceful shutdown.
         system::when_unlocked(lock.into(), || std::process::exit(1));
     }
     let source = run.which.source(given);
@@ -221,10 +223,10 @@ async fn run_node(run: &RunArgs, given: &[Given]) -> anyhow::Result<()> {
     let threads = cluster.cpu.threads();
     let running = node::run(Options { cluster, node, data: run.data.clone(), source }, stops);
     if threads == 1 {
-        // No message then costs the wake-up of another thread.
+        // Stay on the current thread, so that passing a message never has to wake another thread.
         return Ok(running.await?);
     }
-    // Each group and each connection is a task, which any of the threads runs. They end with the process.
+    // Each group and connection is a task that can run on any thread. The runtime lives until the process exits.
     let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name("worker").enable_all().build()?;
     Ok(Box::leak(Box::new(runtime)).spawn(running).await??)
 }

@@ -1,4 +1,4 @@
-//! `raftdeck-node health`: the health check of a container.
+//! `raftdeck-node health`: a health check for containers.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus,
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks a running node whether it has a leader. Needs no certificate.
+/// Asks a running node whether it has a leader. This does not need a client certificate.
 ///
 /// # Errors
-/// Says why not, or why there is no answer.
+/// Returns a message if the node has no leader or does not respond.
 pub(super) async fn ask(cluster: &ClusterFile, node: &NodeEntry) -> Result<(), String> {
     let credentials = match &cluster.tls {
         Some(tls) => Credentials::anonymous(&tls.certificates.join(AUTHORITIES))?,

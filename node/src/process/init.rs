@@ -1,17 +1,17 @@
-//! Process 1 of a container inherits all orphans, and must reap them.
+//! A minimal init process. PID 1 in a container inherits all orphaned processes and must reap them.
 //!
-//! The executor waits for its own children, and a wait for any child would take their exit statuses. So process 1 runs this program
-//! again as a child, and only reaps and forwards signals.
+//! The node cannot do this itself: waiting for any child would steal the exit statuses of the executor's children.
+//! Instead, PID 1 starts this program again as a child, and does nothing but reap orphans and forward signals.
 
 use std::{env, io, process::Command};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// A shell reports the end by a signal as this plus its number.
+/// Shells report death by signal as this value plus the signal number.
 const SIGNALLED: i32 = 128;
 
-/// Returns the exit status of the child. After an error, no child runs.
+/// Runs this program as a child process and returns its exit status. On error, no child was started.
 pub(super) async fn supervise() -> io::Result<i32> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -30,6 +30,6 @@ pub(super) async fn supervise() -> io::Result<i32> {
             _ = hangup.recv() => Signal::HUP,
             _ = child_ended.recv() => continue,
         };
-        let _ = kill_process(child, received); // The child may just have ended.
+        let _ = kill_process(child, received); // The child may have just exited.
     }
 }

@@ -1,4 +1,4 @@
-//! Sets up the log of the process.
+//! Sets up logging for the process.
 
 use std::{
     env,
@@ -43,7 +43,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Logs to stderr, and to the file if one is given. `RUST_LOG` sets the level, also for each target: `info,raftdeck=debug`.
+    /// Starts logging to stderr, and to the log file if given. `RUST_LOG` sets the levels, e.g. `info,raftdeck=debug`.
     pub(super) fn start(options: &LogOptions) -> anyhow::Result<Log> {
         let format = options.log_format;
         let filter = env::var("RUST_LOG").ok().and_then(|levels| levels.parse::<Targets>().ok());
@@ -72,7 +72,7 @@ impl Log {
         Ok(Log { format, sinks })
     }
 
-    /// Writes why the process ends, and what is still queued. Returns the exit status.
+    /// Logs the fatal error, if any, and flushes queued records. Returns the exit status.
     pub(super) fn finish(&self, ended: &anyhow::Result<()>) -> i32 {
         tab::close();
         match (ended, self.format) {
@@ -88,7 +88,8 @@ impl Log {
     }
 }
 
-/// The variable alone is no proof, because a process whose output is redirected inherits it too.
+/// Returns whether stderr is the systemd journal. `JOURNAL_STREAM` is inherited even if stderr has been redirected, so
+/// we compare its device and inode with those of stderr.
 fn is_journal(stderr: &File) -> bool {
     let Ok(file) = stderr.metadata() else { return false };
     env::var("JOURNAL_STREAM").is_ok_and(|stream| stream == format!("{}:{}", file.dev(), file.ino()))

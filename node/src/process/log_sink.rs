@@ -1,4 +1,4 @@
-//! A destination of the log whose reader cannot hold up the process.
+//! A log destination that never blocks the process on a slow reader.
 
 use std::{
     fs::File,
@@ -15,24 +15,24 @@ use std::{
 use tracing::{Level, Metadata, warn};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// Records are dropped while this much waits for the reader.
+/// New records are dropped while this many bytes are queued for the reader.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_PAUSE: Duration = Duration::from_millis(2);
 
-/// Each write must be one whole record.
+/// A log output. Each write must contain exactly one complete record.
 #[derive(Clone, Debug)]
 pub(super) struct Sink {
     output: Output,
-    /// The journal of systemd takes the priority of a line from its prefix.
+    /// Whether to prefix each line with its priority, as the systemd journal expects.
     is_journal: bool,
     level: Level,
 }
 
 #[derive(Clone, Debug)]
 enum Output {
-    /// A regular file has no reader to wait for, and so it gets the last lines before a kill, too.
+    /// A regular file has no reader to wait for, so we write directly. The last lines then survive a kill.
     File(Arc<File>),
     Queue(mpsc::Sender<Vec<u8>>, Arc<Backlog>),
 }
@@ -65,19 +65,19 @@ impl Sink {
             record.extend_from_slice(line);
         }
         match &self.output {
-            // A full disk is reported as a problem of its own.
+            // Ignore write errors. A full disk is reported separately.
             Output::File(file) => drop(file.as_ref().write_all(&record)),
             Output::Queue(_, backlog) if backlog.bytes.load(Ordering::Relaxed) >= QUEUED_BYTES_MAX => {
                 backlog.dropped.fetch_add(1, Ordering::Relaxed);
             }
             Output::Queue(queue, backlog) => {
                 backlog.bytes.fetch_add(record.len(), Ordering::Relaxed);
-                let _ = queue.send(record); // The thread lasts as long as its senders.
+                let _ = queue.send(record); // The writer thread runs for as long as any sender exists.
             }
         }
     }
 
-    /// Gives the reader a moment to take what is queued.
+    /// Waits up to `DRAIN_TIMEOUT` for the reader to consume the queued records.
     pub(super) fn drain(&self) {
         let Output::Queue(_, backlog) = &self.output else { return };
         let started = Instant::now();
@@ -89,7 +89,7 @@ impl Sink {
 
 fn write_records(mut file: File, records: mpsc::Receiver<Vec<u8>>, backlog: &Backlog) {
     for record in records {
-        let _ = file.write_all(&record); // A node outlives the reader of its log.
+        let _ = file.write_all(&record); // Keep running even if the reader has gone away.
         let queued = backlog.bytes.fetch_sub(record.len(), Ordering::Relaxed) - record.len();
         if queued < QUEUED_BYTES_MAX / 2
             && let dropped @ 1.. = backlog.dropped.swap(0, Ordering::Relaxed)

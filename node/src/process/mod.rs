@@ -1,4 +1,4 @@
-//! The life of the process: its command line, its start and its end.
+//! The process lifecycle: command line, startup and shutdown.
 
 pub(crate) mod check;
 pub mod cli;

@@ -1,4 +1,4 @@
-//! Puts a node together and runs it.
+//! Assembles a node from its components and runs it.
 //!
 //! ```text
 //!            clients, workers, console                other nodes
@@ -42,20 +42,20 @@ use crate::{
     reload::FileSource,
 };
 
-/// Time for the last answers to leave, and for a busy client to learn that it must send no more. Streams of observers never
-/// end by themselves.
+/// How long shutdown waits for the last responses to go out, and for busy clients to learn that they must stop sending.
+/// We need a timeout because observer streams never end on their own.
 const LAST_ANSWERS_MAX: Duration = Duration::from_millis(250);
 
-/// The options of a node.
+/// The options for running a node.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The folder of certificates in it is relative to the folder of this process.
+    /// The cluster file. Its certificate directory has been resolved relative to the working directory.
     pub cluster: ClusterFile,
     /// This node's entry in the cluster file.
     pub node: NodeEntry,
     /// The data directory.
     pub data: PathBuf,
-    /// What a reload reads.
+    /// Where to read the settings from on a reload.
     pub source: FileSource,
 }
 
@@ -74,7 +74,7 @@ pub enum NodeError {
     HandlerLimits(String),
     #[error("groups: {0}")]
     Placement(#[from] raftdeck_placement::Refusal),
-    /// The executor's client.
+    /// A client for calls to the cluster, such as the executor's, could not be created.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
@@ -85,12 +85,12 @@ impl NodeError {
     }
 }
 
-/// Runs a node until `stop` is true. If it is set once more, running jobs get no time to finish.
+/// Runs a node until `stop` is set to true. Setting it a second time skips the grace period for running jobs.
 ///
 /// # Errors
-/// See [`NodeError`]. The caller must end the process.
+/// See [`NodeError`]. The caller must exit the process after an error.
 pub fn run(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<(), NodeError>> {
-    // Boxed, so that everything it calls is compiled with this crate and not again with each program that runs a node.
+    // Boxing the future compiles the node once, in this crate, instead of in every program that calls this function.
     Box::pin(run_here(options, stop))
 }
 
@@ -101,16 +101,18 @@ async fn run_here(options: Options, mut stop: watch::Receiver<bool>) -> Result<(
         cluster_time::allow_control();
     }
 
-    // Bind first: if a port is in use, the disk stays untouched.
+    // Bind the ports first, so that we leave the disk untouched if a port is in use.
     let ports = Ports::open(&options.cluster, &options.node).await?;
     let tls = load_tls(&options)?;
     let budget = memory::budget(&options.cluster);
     let storage = storage::open(&options, &budget).await?;
+    // Start the replicas, then the services that depend on them.
     let (node, inboxes) = Node::new(options, tls, &storage, budget, started)?;
     let client = node.client(&ports)?;
     let (mut drivers, groups) = groups::start(&node, storage, inboxes, &client)?;
     let mut services = services::start(&node, groups, ports, client, &stop)?;
 
+    // Run until we are asked to stop or a service ends. Storage failures skip the graceful shutdown.
     tokio::select! {
         ended = drivers.ended() => return ended,
         source = storage::files_replaced(&node.directory) => return Err(NodeError::storage(&node.data, source)),
@@ -137,7 +139,7 @@ fn load_tls(Options { cluster, node, .. }: &Options) -> Result<Option<Arc<Tls>>,
     tls.transpose().map_err(NodeError::Certificate)
 }
 
-/// Stops the executor, then the api, and the drivers last, because each needs the ones after it to finish its work.
+/// Shuts down the executor, then the API, then the drivers. Each needs the later ones to finish its work.
 async fn shut_down(
     node: &Node,
     mut drivers: Drivers,
@@ -147,11 +149,11 @@ async fn shut_down(
     let context = &node.context;
     context.observer.record(What::NodeStopping(NodeStopping {}));
     info!("{} stops", node.entry.name);
-    // An injected fault must not delay the stop.
+    // Clear injected faults so that they cannot delay the shutdown.
     context.faults.heal(&HealFaultsRequest::default());
     let executed = async {
         if !services.executor.is_finished() {
-            let _ = services.executor.await; // The node ends anyway.
+            let _ = services.executor.await; // We are shutting down regardless of the result.
         }
     };
     tokio::select! {
@@ -167,7 +169,7 @@ async fn shut_down(
     drivers.ended().await
 }
 
-/// The result of a task. If the task panicked, the node panics too, because it cannot work without that task.
+/// Unwraps a task's result. If the task panicked, we propagate the panic, since the node cannot run without the task.
 fn joined<T>(ended: Result<T, tokio::task::JoinError>) -> T {
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }

@@ -1,5 +1,5 @@
-//! What a node does before it stops on request: its jobs finish or are given back, another node takes over leadership, and every
-//! call that has begun gets its answer. Clients then notice a planned stop only as a redirect.
+//! Graceful shutdown. The node finishes or returns its running jobs, transfers leadership, and responds to every call
+//! in flight. Clients only notice the shutdown as a redirect.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -19,23 +19,23 @@ use crate::{
     handle::{Control, Handle, RequestError},
 };
 
-/// Time to end the programs that have not finished, and to give their jobs back. The others return when their leases end.
+/// Time allowed for killing unfinished handlers and returning their jobs. Any jobs left return on lease expiry.
 const GIVE_BACK_MAX: Duration = Duration::from_secs(5);
 
-/// Time for all that follows the jobs.
+/// Time allowed for the rest of the shutdown, once the jobs are dealt with.
 const REST_MAX: Duration = Duration::from_secs(10);
 
-/// Pause between two questions to the other nodes that stop.
+/// How often to poll other nodes that are also shutting down.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Time limit for the hand-over. A leader without a majority cannot hand over.
+/// Timeout for the leadership transfer, which cannot succeed if the leader has lost its quorum.
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
-/// Pause after a transfer that failed.
+/// Delay before retrying a failed leadership transfer.
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
-/// Waits for the executor, and then for those of other nodes that stop: without this node, they might have no quorum to settle their
-/// jobs. A change of `stop` cuts that short.
+/// Waits for our executor to finish, and then for the executors of any other nodes that are shutting down. Those nodes
+/// may need us for a quorum to record their jobs' results. A second signal on `stop` shortens the wait.
 pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mut stop: watch::Receiver<bool>) {
     let drain = Duration::from_millis(context.cluster.executor.drain_ms);
     let time_limit = drain + context.limit(GIVE_BACK_MAX);
@@ -72,7 +72,7 @@ pub(crate) async fn finish_jobs(context: &NodeContext, executor: impl Future, mu
     }
 }
 
-/// Hands leadership over, if this node leads, and waits until its calls are answered.
+/// Transfers leadership if this node is the leader, and waits for the calls in flight to complete.
 pub(crate) async fn hand_over(context: &NodeContext, handle: &Handle) {
     let time_limit = context.limit(HAND_OVER_MAX);
     if timeout(time_limit, try_hand_over(handle)).await.is_err() {
@@ -84,18 +84,18 @@ async fn try_hand_over(handle: &Handle) -> Result<(), RequestError> {
     while let Some(successor) = handle.query(|replica, _| successor(replica)).await? {
         match handle.control(Control::Transfer(successor)).await {
             Ok(_) => info!("leadership was handed over to {successor}"),
-            // Another transfer may be in flight, or the successor has just died.
+            // Another transfer may be in flight, or the successor may have just died.
             Err(RequestError::Refused(_)) => sleep(TRY_AGAIN_AFTER).await,
             Err(error) => return Err(error),
         }
     }
-    // A call in the log is answered when the new leader has committed it.
+    // Calls that are already in the log get their response once the new leader commits them.
     let mut replica_state = handle.replica_state();
     while handle.query(|replica, _| replica.calls_in_log()).await? > 0 && replica_state.changed().await.is_ok() {}
     Ok(())
 }
 
-/// Of the voters that may lead, the one with most of the log; `None` if there is none, or if this node does not lead.
+/// Returns the eligible voter with the most up-to-date log, or `None` if there is none or we are not the leader.
 fn successor(replica: &Replica) -> Option<NodeId> {
     let raft = replica.raft();
     let followers = raft.followers().filter(|(node, _)| raft.may_lead(*node));

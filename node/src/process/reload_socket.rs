@@ -1,7 +1,8 @@
-//! `raftdeck-node reload PID`: reloads a node or worker of this machine and reports the outcome, which a signal cannot do.
+//! `raftdeck-node reload PID`: reloads a local node or worker and, unlike SIGHUP, reports the outcome.
 //!
-//! The process listens on an abstract Unix socket that is named after its id. A connection is the request, and the reply is a
-//! `Result` as JSON. Such a socket has no permissions, so each end checks the other: those who may send SIGHUP may connect.
+//! The process listens on an abstract Unix socket named after its PID. Connecting triggers a reload, and the reply is a
+//! JSON-encoded `Result`. Abstract sockets have no file permissions, so each side checks the other's credentials. The
+//! same users who may send SIGHUP may request a reload.
 
 use std::{io, os::unix::net, sync::Arc, time::Duration};
 
@@ -19,7 +20,7 @@ use crate::reload::Reloader;
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause after a failed `accept`, as when the process has no free file descriptor.
+/// Delay after a failed `accept`, for example when the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const ROOT_USER: u32 = 0;
@@ -28,7 +29,7 @@ fn address(pid: Pid) -> io::Result<net::SocketAddr> {
     system::abstract_socket(format!("raftdeck-reload-{pid}").as_bytes())
 }
 
-/// Answers requests from now on, until the process ends.
+/// Starts serving reload requests in the background.
 pub(super) fn listen(reloader: Arc<Reloader>) {
     match bind() {
         Ok(listener) => drop(task::spawn(serve(listener, reloader))),
@@ -55,7 +56,7 @@ async fn serve(listener: UnixListener, reloader: Arc<Reloader>) {
             Err(format!("only root and user {own_user} may reload this process"))
         };
         let reply = serde_json::to_vec(&outcome).expect("text can be JSON");
-        let _ = timeout(REPLY_TIMEOUT, stream.write_all(&reply)).await; // The caller may have left.
+        let _ = timeout(REPLY_TIMEOUT, stream.write_all(&reply)).await; // The caller may have disconnected.
     }
 }
 
@@ -95,7 +96,7 @@ impl Reload {
             Err(error) => return Err(format!("no node or worker answers as process {pid}: {error}")),
         };
         let mut reply = Vec::new();
-        // A reply that is cut off is no valid JSON.
+        // Ignore read errors: a truncated reply fails to parse below.
         let _ = timeout(REPLY_TIMEOUT, stream.read_to_end(&mut reply)).await;
         serde_json::from_slice(&reply).unwrap_or_else(|_| {
             let seconds = REPLY_TIMEOUT.as_secs();

@@ -1,8 +1,8 @@
-//! Finds out whether this node was removed from the cluster.
+//! Detects whether this node has been removed from the cluster.
 //!
-//! Its own log cannot tell: the entry may not be committed, and a node that was down never gets it. So a node without contact asks
-//! the leader. The process of a removed node does not end, because a service manager would only start it again, and because a
-//! recovery takes nodes back.
+//! The local log is not enough: the removal entry may be uncommitted, and a node that was down never receives it. A
+//! node that has lost contact therefore asks the leader. A removed node keeps running, because a service manager would
+//! just restart it, and because a recovery can add it back.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,11 +22,11 @@ enum Verdict {
     Removed,
 }
 
-/// Keeps `may_claim` and the context up to date. `may_claim` stays false until the first attempt at a verdict has ended. Ends with the node.
+/// Keeps `may_claim` and `context.is_removed` up to date. `may_claim` is false until the first check has ended.
 pub(super) async fn follow(context: Arc<GroupContext>, may_claim: watch::Sender<bool>) {
     let mut states = Vec::from_iter(context.handles.iter().map(Handle::replica_state));
     while states[0].has_changed().is_ok() {
-        // A removed node has no replica of any group.
+        // If any of our replicas is in contact with its group, we are still a member.
         let in_touch =
             states.iter_mut().map(|state| Box::pin(async { state.wait_for(|state| state.in_touch).await.is_ok() }));
         let in_touch = select_all(in_touch);
@@ -36,13 +36,13 @@ pub(super) async fn follow(context: Arc<GroupContext>, may_claim: watch::Sender<
             verdict = ask_leader(&context) => verdict,
         };
         let Some(verdict) = verdict else {
-            // Silence proves nothing, and other groups may have a quorum.
+            // No response proves nothing, and other groups may still have a quorum, so keep the previous verdict.
             set(&may_claim, !*context.is_removed.borrow());
             continue;
         };
         let is_removed = verdict == Verdict::Removed;
         set(&may_claim, !is_removed);
-        // The removal itself is logged as a problem.
+        // Only log the return. The removal is logged when it is reported as a problem.
         if set(&context.is_removed, is_removed) && !is_removed {
             info!("this node is a member again");
         }
@@ -50,21 +50,21 @@ pub(super) async fn follow(context: Arc<GroupContext>, may_claim: watch::Sender<
     }
 }
 
-/// Returns whether the value has changed.
+/// Sets the flag and returns whether it changed.
 fn set(flag: &watch::Sender<bool>, value: bool) -> bool {
     flag.send_if_modified(|known| std::mem::replace(known, value) != value)
 }
 
 async fn ask_leader(context: &GroupContext) -> Option<Verdict> {
-    // Contact usually returns with the next election.
+    // Wait first, since contact is usually restored by the next election.
     sleep(ASK_INTERVAL).await;
     let is_empty = context.handle.query(|replica, _| replica.raft().log().last().0 == Index(0)).await.ok()?;
     if is_empty && context.cluster.by_id(context.node).is_some_and(|node| node.joins) {
-        return Some(Verdict::Serves); // It waits to be added.
+        return Some(Verdict::Serves); // We are a new node, waiting to be added.
     }
     let mut others = context.book.known();
     others.retain(|other| other.node != context.node.0);
-    // A status proves that the address still belongs to this cluster.
+    // Only use addresses that return a status, which proves that they still belong to this cluster.
     let statuses = join_all(others.iter().map(|other| context.status_of(NodeId(other.node)))).await;
     let addresses: Vec<String> =
         others.into_iter().zip(statuses).filter(|(_, status)| status.is_some()).map(|(other, _)| other.api).collect();

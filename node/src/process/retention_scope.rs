@@ -1,18 +1,19 @@
-//! Decides whether `keep_finished` counts for the cluster or for each group, if the cluster file does not say so.
+//! Decides whether `keep_finished` applies per cluster or per group, when the cluster file does not specify it.
 //!
-//! Release 0.2.0 counts for each group, and later ones for the cluster. To apply the later rule to the data of 0.2.0 would
-//! delete jobs that its operator has asked to keep. So a data directory that comes from 0.2.0 keeps the rule of that release.
+//! Release 0.2.0 applies the limit per group, while later releases apply it to the whole cluster. Switching rules on
+//! existing data would delete jobs that the operator wanted to keep, so data from 0.2.0 keeps the per-group rule.
 
 use raftdeck_replica::storage::{Files, OpenedGroup};
 use raftdeck_shared::cluster::{JobSettings, RetentionScope};
 use raftdeck_state_machine::Feature;
 use tracing::warn;
 
-/// An empty file that records where the data comes from. The state shows that only until all members are upgraded.
+/// An empty file that marks the data as coming from 0.2.0. Once all members have upgraded, the state no longer shows
+/// it.
 const MARKER: &str = "keep-finished-per-group";
 
 pub(super) fn of_data(settings: &JobSettings, directory: &dyn Files, groups: &[OpenedGroup]) -> RetentionScope {
-    // Also with the setting: it may be a variable that a later start lacks.
+    // Write the marker even if the scope is set to `group`: that may be a variable that is missing on the next start.
     let is_old = settings.keep_finished_per != Some(RetentionScope::Cluster) && mark_if_old(directory, groups);
     match settings.keep_finished_per {
         Some(scope) => scope,
@@ -28,9 +29,9 @@ pub(super) fn of_data(settings: &JobSettings, directory: &dyn Files, groups: &[O
     }
 }
 
-/// Returns whether the data comes from 0.2.0, and records that for later starts.
+/// Returns whether the data comes from 0.2.0. If so, writes the marker file for later starts.
 fn mark_if_old(directory: &dyn Files, groups: &[OpenedGroup]) -> bool {
-    // Group 1 has no jobs, so the two rules differ only from three groups on.
+    // Group 1 holds no jobs, so the two rules only differ with three or more groups.
     if groups.len() < 3 {
         return false;
     }
@@ -38,7 +39,7 @@ fn mark_if_old(directory: &dyn Files, groups: &[OpenedGroup]) -> bool {
         if !groups.iter().any(has_jobs_of_an_older_log_format) {
             return false;
         }
-        // A full disk must not prevent the start.
+        // Only warn on failure, since a full disk must not prevent startup.
         if let Err(error) = directory.write_at(MARKER, 0, &[]).and_then(|()| directory.sync(MARKER)) {
             warn!("{MARKER}: {error}; set keep_finished_per before the next start");
         }

@@ -1,7 +1,7 @@
-//! Tells systemd how this node is doing, if it runs as a service with `Type=notify`.
+//! Reports the node's state to systemd, when running as a `Type=notify` service.
 //!
-//! The node is ready when it listens, and not only when it has a leader: the first node of a cluster would otherwise never have
-//! started. `systemctl status` shows which node leads.
+//! The node reports ready as soon as it is listening. If it waited for a leader, the first node of a cluster would
+//! never finish starting. `systemctl status` shows the current leader.
 
 use std::{
     env, io,
@@ -17,7 +17,7 @@ use tracing::warn;
 
 use crate::handle::{Handle, Leadership};
 
-/// Reports that the node is ready, and from then on which node leads.
+/// Reports that the node is ready, and then reports every change of leader.
 pub(crate) async fn report(mut leadership: watch::Receiver<Leadership>, book: Arc<AddressBook>) {
     notify("READY=1");
     loop {
@@ -34,13 +34,13 @@ pub(crate) async fn report(mut leadership: watch::Receiver<Leadership>, book: Ar
     }
 }
 
-/// Reports that the process stops, and asks for this much time.
+/// Reports that the process is stopping, and asks systemd to wait up to `timeout` for it.
 pub(crate) fn stopping(timeout: Duration) {
     notify(&format!("STOPPING=1\nEXTEND_TIMEOUT_USEC={}", timeout.as_micros()));
 }
 
-/// With `WatchdogSec`, shows that the threads which serve still run, and that each of these replicas makes
-/// [progress](Handle::progress). A lost quorum does not count, because a restart cannot mend it.
+/// Pings the systemd watchdog, if `WatchdogSec` is set, for as long as the runtime is alive and every replica makes
+/// [progress](Handle::progress). Losing quorum does not stop the pings, because a restart would not fix it.
 pub(crate) async fn feed_watchdog(replicas: Arc<[Handle]>) {
     const SIGNS_PER_TIMEOUT: u32 = 4;
     let number = |name: &str| env::var(name).ok()?.parse::<u64>().ok();
@@ -65,7 +65,7 @@ pub(crate) async fn feed_watchdog(replicas: Arc<[Handle]>) {
     }
 }
 
-/// Sends a state to the service manager, if there is one.
+/// Sends a notification to the service manager, if there is one.
 pub(crate) fn notify(state: &str) {
     if let Some(socket) = env::var_os("NOTIFY_SOCKET")
         && let Err(error) = send(socket.as_encoded_bytes(), state)

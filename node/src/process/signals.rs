@@ -1,4 +1,4 @@
-//! SIGTERM and SIGINT stop the process. SIGHUP reloads it, unless it means that its terminal was closed.
+//! Signal handling. SIGTERM and SIGINT stop the process. SIGHUP reloads it, or stops it if its terminal was closed.
 
 use std::{
     fs::File,
@@ -13,10 +13,10 @@ use tokio::{
     sync::{Notify, watch},
 };
 
-/// A wrapper may pass on a signal that the node has got by itself. That is no second one.
+/// Signals this close together count as one, since a wrapper may forward a signal that we also received directly.
 const SAME_SIGNAL_WINDOW: Duration = Duration::from_millis(100);
 
-/// Returns a value that is set to true at each request to stop.
+/// Installs the signal handlers. Returns a channel that is set to true on every stop request.
 pub(super) fn listen(reload: Arc<Notify>) -> io::Result<watch::Receiver<bool>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -45,7 +45,7 @@ pub(super) fn listen(reload: Arc<Notify>) -> io::Result<watch::Receiver<bool>> {
     Ok(stops)
 }
 
-/// Whether the process uses its controlling terminal. One that `nohup` or `up --bg` has started does not.
+/// Returns whether the process is attached to a controlling terminal. It is not under `nohup` or `up --bg`.
 fn has_terminal() -> bool {
     (io::stdin().is_terminal() || io::stderr().is_terminal()) && File::open("/dev/tty").is_ok()
 }

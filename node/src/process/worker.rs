@@ -1,4 +1,4 @@
-//! `raftdeck-node worker`: the executor alone, with the credentials of a worker.
+//! `raftdeck-node worker`: runs only the executor, using a worker's credentials.
 
 use std::{
     env,
@@ -25,10 +25,10 @@ use crate::reload::{FileSource, Reloader};
 
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time to give jobs back after the drain.
+/// Time allowed for returning unfinished jobs after the drain period.
 const GIVE_BACK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The names of labels, each with its limit.
+/// Label names, each with its concurrency limit.
 type Labels = Vec<(String, u32)>;
 
 #[derive(Debug, Args)]
@@ -110,7 +110,7 @@ impl Worker {
     }
 }
 
-/// Parses a list such as `gpu=2,ssd`. An empty one, as from an unset variable, has no labels.
+/// Parses a list such as `gpu=2,ssd`. An empty string, e.g. from an unset variable, yields no labels.
 fn labels(list: &str) -> Result<Labels, String> {
     let label = |item: &str| {
         let (name, limit) = item.split_once('=').unwrap_or((item, "0"));
@@ -123,12 +123,12 @@ fn labels(list: &str) -> Result<Labels, String> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty()).map(label).collect()
 }
 
-/// A node on the same machine may be named after the host.
+/// Returns the host name plus `.worker`. The suffix avoids a clash with a node that is named after the host.
 fn default_name() -> String {
     format!("{:.57}.worker", system::host_name().unwrap_or_default())
 }
 
-/// A second worker with the same name would remove the folders of running jobs.
+/// Takes a lock on the worker's name. A second worker with the same name would delete our running jobs' directories.
 fn lock(data: &Path, name: &str) -> anyhow::Result<File> {
     let path = data.join(format!("{name}.lock"));
     let file = fs::create_dir_all(data).and_then(|()| File::create(&path));
@@ -140,7 +140,7 @@ fn lock(data: &Path, name: &str) -> anyhow::Result<File> {
     }
 }
 
-/// Loads credentials, and reads their files again at each reload, and periodically.
+/// Loads the credentials, and spawns a task that re-reads them periodically and on every reload.
 fn keep_renewed(
     load: impl Fn() -> Result<Credentials, String> + Clone + Send + 'static,
     mut reloads: watch::Receiver<Arc<ClusterFile>>,

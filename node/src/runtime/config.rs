@@ -1,4 +1,4 @@
-//! Feeds the [`ConfigSources`] of this node, and shares them between its tasks.
+//! Keeps this node's [`ConfigSources`] up to date, and shares them between tasks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,10 +10,10 @@ use crate::context::GroupContext;
 
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The driver of group 1 adds what the log has, a reload the file, and the transport what the peers report.
+/// Updated by group 1's driver (settings in the log), by reloads (the file) and by the transport (peers' reports).
 pub type SharedConfig = watch::Sender<ConfigSources>;
 
-/// Passes on which peers are connected members. Ends with the node.
+/// Periodically records which peers are members and whether they are connected. Runs until the node stops.
 pub(crate) async fn follow(context: Arc<GroupContext>) {
     let replica_state = context.handle.replica_state();
     while replica_state.has_changed().is_ok() {

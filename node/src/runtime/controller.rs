@@ -1,4 +1,5 @@
-//! Runs the controller of `raftdeck_placement` while this node leads group 1. It brings the inputs, and decides nothing.
+//! Runs the `raftdeck_placement` controller while this node leads group 1. This module only gathers the inputs and
+//! proposes the controller's decisions.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +15,7 @@ use crate::context::{GroupContext, NodeContext};
 
 const SURVEY_EVERY: Duration = Duration::from_millis(200);
 
-/// Ends with the node. `context` is that of group 1.
+/// Runs the controller whenever we are the leader, until the node stops. `context` must be group 1's.
 pub(crate) async fn run(context: Arc<GroupContext>) {
     let mut leadership = context.handle.leadership();
     while let Ok(term) = leadership.wait_for(|leadership| leadership.leads).await.map(|leadership| leadership.term) {
@@ -28,7 +29,7 @@ pub(crate) async fn run(context: Arc<GroupContext>) {
 async fn lead(context: &GroupContext) {
     let timing = context.cluster.timing;
     let mut since = Instant::now();
-    // The last survey that showed nothing to do. Planning takes too long to repeat it for nothing.
+    // The last survey that required no action. Planning is expensive, so we skip it while the survey is unchanged.
     let mut settled = None;
     loop {
         let dead_after_ms = u64::from(context.effective_file().groups.replace_after_s) * 1000;
@@ -51,12 +52,13 @@ async fn lead(context: &GroupContext) {
         };
         if let Some(op) = op {
             info!("controller: {op}");
-            let _ = context.handle.request(crate::handle::Proposal::of(op)).await; // After a refusal, the next survey tries again.
+            // If refused, the next survey retries.
+            let _ = context.handle.request(crate::handle::Proposal::of(op)).await;
         }
         let started = Instant::now();
         sleep(SURVEY_EVERY).await;
         if started.elapsed() >= SURVEY_EVERY + Duration::from_millis(timing.election_min_ms) {
-            since = Instant::now(); // This process was stopped, so the silence of the others means nothing.
+            since = Instant::now(); // We were suspended, so the other nodes' silence does not mean that they are down.
         }
     }
 }

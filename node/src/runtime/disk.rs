@@ -1,4 +1,5 @@
-//! Performs the tasks of a scheduler: those on the log and on the state database on their threads, others on any that may block.
+//! Runs a scheduler's disk tasks. The log and the state database have dedicated threads. Other file operations run on
+//! the blocking thread pool.
 
 use std::{sync::Arc, time::Instant};
 
@@ -14,7 +15,7 @@ use raftdeck_shared::task;
 
 use super::{log_writer::LogWriter, state_thread::StateThread};
 
-/// The disk of one group: the log, which all groups share, and its own state database.
+/// A group's storage: the log, which all groups share, and the group's own state database.
 #[derive(Clone, Debug)]
 pub struct Disk {
     pub group: GroupId,

@@ -1,4 +1,5 @@
-//! The task that hosts the [`Scheduler`] of one group. It moves bytes and time, and decides nothing.
+//! The driver is the task that runs one group's [`Scheduler`]. It handles I/O and timers, and leaves all decisions to
+//! the scheduler.
 //!
 //! ```text
 //! ticks, peers, requests, finished tasks ──> Scheduler::run ──> disk, transport, callers, observers
@@ -42,13 +43,13 @@ use crate::{
     net::transport::Outbox,
 };
 
-/// Maximum of the messages, and of the requests, that are taken for one run.
+/// Maximum number of peer messages to batch into one scheduler run. The same limit applies to requests.
 const TAKEN_MAX: usize = 512;
 
-/// Time for a node that stops to end its work on the state database. To check a large one takes seconds.
+/// How long shutdown waits for work on the state database. Verifying a large database can take seconds.
 const STATE_WRITE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// With several groups: the pause between two looks at the placement table.
+/// How often to check the placement table, if there are several groups.
 const PLACE_EVERY_MS: u64 = 100;
 
 /// Runs the scheduler of one group.
@@ -64,7 +65,7 @@ pub struct Driver {
     config: watch::Receiver<ConfigSources>,
     callers: HashMap<Ticket, Waiter>,
     last_ticket: u64,
-    /// The task on the log, and those on the state database and its snapshots.
+    /// The log task in flight. `other_tasks` holds the tasks for the state database and its snapshots.
     log_task: FuturesUnordered<Running>,
     other_tasks: FuturesUnordered<Running>,
     started_at: Instant,
@@ -102,10 +103,10 @@ impl Driver {
         }
     }
 
-    /// Runs until `stop` is true, and then completes the writes in flight.
+    /// Runs until `stop` is true, then completes the writes in flight.
     ///
     /// # Errors
-    /// The disk failed, or the state on it is wrong. It is then unknown what is on the disk, so the process must end.
+    /// Fails if the disk fails or holds invalid state. Its contents are then unknown, so the process must exit.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
         let mut ticks = Ticks::new(self.setup.context.started.into(), self.setup.context.cluster.timing);
         let mut stops = stop.clone();
@@ -115,13 +116,14 @@ impl Driver {
             if self.faults.holds_replica() {
                 self.wait_while_paused(&mut stop).await;
             }
+            // Wait for the next event. Earlier branches have priority.
             let sleep_ticks = self.scheduler.sleep_ticks(ticks.last());
             let is_applying = self.scheduler.replica().has_unapplied();
             let mut may_read = true;
             tokio::select! {
                 biased;
                 _ = &mut stopped => break,
-                // A pause must begin now, and not after the next event.
+                // An injected pause must take effect immediately, not after the next event.
                 Ok(()) = fault_changes.changed() => continue,
                 Some(done) = self.log_task.next() => self.scheduler.finished(self.now_ms(), done?),
                 Some(done) = self.other_tasks.next() => {
@@ -131,12 +133,13 @@ impl Driver {
                 () = ticks.wait(sleep_ticks) => {}
                 Some(message) = self.inbox.peers.recv() => self.hear(message),
                 Some(request) = self.inbox.requests.recv() => self.take(request),
-                // Other tasks get the thread between two pieces of long work.
+                // Yield between pieces of long-running work, so that other tasks get to run.
                 () = async { if is_applying { yield_now().await } }, if self.scheduler.has_work() => {}
             }
             if self.log_task.is_empty() {
                 self.inbox.progress.fetch_add(1, Ordering::Relaxed);
             }
+            // Batch up any other inputs that are ready, then run the scheduler once for all of them.
             self.take_ticks(&mut ticks);
             self.take_messages();
             if may_read {
@@ -145,9 +148,9 @@ impl Driver {
             self.run_scheduler();
             self.follow_table();
         }
-        // Writes that have not begun are dropped: nothing in them was acknowledged.
+        // Finish the log write in flight. Writes that have not started were never acknowledged, so we can drop them.
         self.log_task.try_for_each(|_| ready(Ok(()))).await?;
-        // The next start has the entries of these in the log.
+        // State writes are safe to abandon after a timeout, since the next start replays their entries from the log.
         timeout(STATE_WRITE_TIMEOUT, self.other_tasks.try_for_each(|_| ready(Ok(())))).await.unwrap_or(Ok(()))
     }
 
@@ -155,7 +158,7 @@ impl Driver {
         millis(cluster_time::now() - self.started_at)
     }
 
-    /// Waits while a fault pauses the replica. Requests wait too, but the state of the replica can still be read.
+    /// Waits while an injected fault pauses the replica. Requests are queued, but queries are still served.
     async fn wait_while_paused(&mut self, stop: &mut watch::Receiver<bool>) {
         let mut changed = self.faults.changed();
         while self.faults.holds_replica() {
@@ -170,7 +173,7 @@ impl Driver {
 
     fn take_ticks(&mut self, ticks: &mut Ticks) {
         let passed = ticks.take();
-        // While time stands no tick passes, and a timer can still be made to expire.
+        // No ticks pass while the cluster clock is paused, but a fault can still force the election timer to expire.
         if passed.is_none() && !cluster_time::is_controlled() {
             return;
         }
@@ -210,7 +213,8 @@ impl Driver {
         }
     }
 
-    /// Stops after a query, which may have been slow, so that the other inputs are handled without more delay.
+    /// Takes queued requests. Stops after a query, which may have been slow, to avoid delaying the other inputs
+    /// further.
     fn take_requests(&mut self) {
         for _ in 0..TAKEN_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
@@ -269,7 +273,8 @@ impl Driver {
         if let Some(garbage) = garbage {
             spawn_blocking(|| drop(garbage));
         }
-        // First, because messages need the addresses of new members, and a caller on another thread may read the state at once.
+        // Publish first: messages need new members' addresses, and a caller may read the state right after its
+        // response.
         self.publisher.publish(&self.scheduler, events, &self.inbox, &self.outbox);
         self.outbox.send(self.disk.group, send);
         for (ticket, response) in responses {
@@ -283,7 +288,7 @@ impl Driver {
         }
     }
 
-    /// With several groups, tells the scheduler what the other drivers of this node have published.
+    /// Passes the placement table and the other groups' memory use to the scheduler, if there are several groups.
     fn follow_table(&mut self) {
         if self.setup.context.cluster.groups.count == 1 || self.now_ms() < self.placed_ms + PLACE_EVERY_MS {
             return;

@@ -1,4 +1,4 @@
-//! Writes the logs of all groups. The writes that wait at the same time share a transaction and a flush.
+//! Writes the Raft logs of all groups. Concurrent writes are batched into a single transaction and fsync.
 
 use std::{
     ops::RangeInclusive,
@@ -19,7 +19,7 @@ use tracing::error;
 
 type GroupWrites = (GroupId, Vec<Write>);
 
-/// A group that waits for the next transaction.
+/// A group's writes, waiting for the next transaction.
 #[derive(Debug)]
 struct Waiting {
     writes: GroupWrites,
@@ -30,12 +30,12 @@ struct Waiting {
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     thread: Connection,
-    /// Only that thread uses it. `None` after a failure: no group may take its write for durable then.
+    /// Only used on the log thread. `None` after a failure, so that no later write can be reported as durable.
     store: Mutex<Option<LogStore>>,
-    /// The mark is synced on another thread, beside the next writes.
+    /// The durable watermark. It is synced on another thread, concurrently with later writes.
     mark: Arc<DurableWatermark>,
     mark_written: Notify,
-    /// The writes for the next transaction; `None` while no task writes them.
+    /// The writes queued for the next transaction, or `None` if no writer task is running.
     waiting: Mutex<Option<Vec<Waiting>>>,
     has_several_groups: bool,
     faults: Arc<Faults>,
@@ -55,7 +55,7 @@ impl LogWriter {
         LogWriter { thread, store, mark, mark_written, waiting, has_several_groups: groups > 1, faults, latencies }
     }
 
-    /// Makes the writes of a group durable. The group must wait for that before it writes again.
+    /// Writes a group's entries durably. The group must wait for this to return before writing again.
     pub(super) async fn write(self: Arc<Self>, group: GroupId, writes: Vec<Write>) -> Result<(), StorageError> {
         let begun = Instant::now();
         self.latencies.fsync.begin(begun);
@@ -67,11 +67,12 @@ impl LogWriter {
         }
     }
 
-    /// Writes one transaction. The log's thread records its end, because a driver may be paused meanwhile.
+    /// Writes one transaction. The log thread records the latency itself, since the driver may be paused in the
+    /// meantime.
     async fn append(self: &Arc<Self>, writes: Vec<GroupWrites>, begun: Instant) -> Result<(), StorageError> {
         let writer = Arc::clone(self);
         let appended = self.on_thread(move |conn, store| {
-            writer.latencies.fsync.begin(begun); // The previous transaction has cleared it.
+            writer.latencies.fsync.begin(begun); // The previous transaction cleared the start time.
             store.append_groups(conn, &writes)?;
             writer.latencies.fsync.record([begun.elapsed()], None);
             writer.mark_written.notify_one();
@@ -80,7 +81,7 @@ impl LogWriter {
         appended.await
     }
 
-    /// Syncs the mark shortly after each write, and once more when `stop` is true.
+    /// Syncs the durable watermark shortly after each write, and a final time when `stop` becomes true.
     pub(crate) async fn sync_mark(self: Arc<Self>, mut stop: watch::Receiver<bool>) -> Result<(), StorageError> {
         loop {
             let is_last = tokio::select! {
@@ -98,7 +99,7 @@ impl LogWriter {
         }
     }
 
-    /// Adds the writes of a group to the next transaction.
+    /// Queues a group's writes for the next transaction, starting a writer task if none is running.
     fn enqueue(self: &Arc<Self>, writes: GroupWrites, begun: Instant) -> oneshot::Receiver<Result<(), StorageError>> {
         let (written, outcome) = oneshot::channel();
         let mut waiting = self.waiting.lock().expect("no holder panics");
@@ -109,16 +110,18 @@ impl LogWriter {
         outcome
     }
 
-    /// Writes transactions until no group waits. The groups of a transaction wake together, so their messages share a frame.
+    /// Writes transactions until the queue is empty. A transaction's groups wake up together, so their outgoing
+    /// messages share a network frame.
     async fn write_waiting(self: Arc<Self>) {
         loop {
-            tokio::task::yield_now().await; // Other groups add their writes meanwhile.
+            tokio::task::yield_now().await; // Let other groups add their writes to the batch.
             let waiting = self.take_waiting();
             let Some(begun) = waiting.first().map(|first| first.begun) else { return };
             let (writes, mut groups): (_, Vec<_>) = waiting.into_iter().map(|one| (one.writes, one.written)).unzip();
             match self.append(writes, begun).await {
                 Ok(()) => groups.into_iter().for_each(|group| drop(group.send(Ok(())))),
-                // The other groups fail because they get no answer, and may end the node first.
+                // Only one group gets the real error. The rest see a closed channel and may stop the node first, so log
+                // it.
                 Err(error) => {
                     error!("{error}");
                     drop(groups.swap_remove(0).send(Err(error)));
@@ -127,7 +130,8 @@ impl LogWriter {
         }
     }
 
-    /// Takes the writes that wait. If there are none, the next write starts a new task.
+    /// Takes the queued writes. If there are none, marks the writer task as finished so the next write starts a new
+    /// one.
     fn take_waiting(&self) -> Vec<Waiting> {
         let mut waiting = self.waiting.lock().expect("no holder panics");
         waiting.take_if(|writes| writes.is_empty());
@@ -202,7 +206,7 @@ mod tests {
     async fn the_mark_is_synced_after_the_last_write() {
         let directory = tempfile::tempdir().unwrap();
         let log = open(directory.path());
-        append(&log, 1).await; // A new term syncs the mark at once.
+        append(&log, 1).await; // A new term syncs the watermark immediately.
         append(&log, 2).await;
         assert!(log.mark.is_behind());
         let (_stop, stops) = watch::channel(false);

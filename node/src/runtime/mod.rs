@@ -1,4 +1,4 @@
-//! The tasks that host the schedulers: they bring inputs, write to the disk, and pass on the output.
+//! The tasks that run the schedulers: they feed in the inputs, perform disk I/O and dispatch the output.
 
 pub mod config;
 pub(crate) mod controller;

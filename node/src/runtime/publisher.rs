@@ -1,4 +1,4 @@
-//! Tells the rest of the node what has changed in a replica: other tasks, observers, and the node's own log.
+//! Publishes changes in a replica to the rest of the node: other tasks, observers and the process log.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ use crate::{
     net::transport::Outbox,
 };
 
-/// A halted replica may be the only one with some acknowledged jobs.
+/// Advice for the operator. A halted replica may hold the only copy of some acknowledged jobs.
 const EXPORT_FIRST: &str =
     "stop it, and export its jobs with `raftdeck recover NODE --merge --to FILE` before you empty its directory";
 
@@ -37,7 +37,7 @@ pub(crate) struct Publisher {
     known: Known,
 }
 
-/// What was published last.
+/// The last published values, used to detect changes.
 #[derive(Debug, Default)]
 struct Known {
     applied: u64,
@@ -47,7 +47,7 @@ struct Known {
     config: Option<StoredConfig>,
     agreed: AgreedSettings,
     files: Option<RecordedFiles>,
-    /// Index and term of the membership that the outbox has.
+    /// The index and term of the membership entry last given to the outbox.
     membership: Option<(Index, Option<Term>)>,
     is_second_copy: bool,
     is_superseded: bool,
@@ -60,7 +60,7 @@ impl Publisher {
 
     pub(super) fn publish(&mut self, scheduler: &Scheduler, events: Vec<Event>, inbox: &Inbox, outbox: &Outbox) {
         let replica = scheduler.replica();
-        // A replica that is being resynced begins empty. Until it is back, the node goes by the users and members that it knew.
+        // A resync starts from an empty replica. Until it catches up, keep using the users and members that we knew.
         let is_set_back = replica.machine().applied() < self.known.applied;
         if !is_set_back {
             self.known.applied = replica.machine().applied();
@@ -116,7 +116,7 @@ impl Publisher {
         }
     }
 
-    /// Passes on what group 1 knows about the whole cluster: users, placement and members.
+    /// Publishes the cluster-wide state held by group 1: users, settings, placement and members.
     fn publish_cluster(&mut self, replica: &Replica, inbox: &Inbox, outbox: &Outbox) {
         let state = replica.machine().service();
         if std::mem::replace(&mut self.known.users_digest, state.users.digest()) != state.users.digest() {
@@ -139,7 +139,7 @@ impl Publisher {
             self.setup.context.standing.send_replace(Standing::of(replica));
             self.setup.context.table.send_replace(Some(table.clone()));
         }
-        // The term is compared too, because a truncation may have put another entry at the same index.
+        // Compare the term as well, because a log truncation may have replaced the entry at this index.
         let log = replica.raft().log();
         let entry = Some((log.membership_index(), log.term_at(log.membership_index())));
         if std::mem::replace(&mut self.known.membership, entry) != entry {

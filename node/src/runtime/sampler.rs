@@ -1,4 +1,4 @@
-//! Adds the figures of the replicas to the journal.
+//! Periodically samples the replicas' statistics into the journal.
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
@@ -10,14 +10,14 @@ use tokio::time::sleep;
 
 use crate::{context::GroupContext, handle::RequestError, journal::SAMPLE_MS};
 
-/// The maximum number of queues in a sample, of all groups together.
+/// Maximum number of queues in a sample, across all groups.
 const SAMPLED_QUEUES_MAX: usize = 20;
 
-/// Takes the context of each group, and ends with the node.
+/// Samples the given groups until the node stops.
 pub(crate) async fn run(groups: Vec<Arc<GroupContext>>) -> Result<(), RequestError> {
     let node = &groups[0];
     loop {
-        // All nodes sample at the same times, so that a reader can add up the groups of different nodes.
+        // Align samples to the wall clock, so that a reader can add up samples from different nodes.
         let now_ms = wall_ms();
         let at_ms = (now_ms + 1).next_multiple_of(SAMPLE_MS);
         sleep(Duration::from_millis(at_ms - now_ms)).await;
@@ -38,7 +38,7 @@ async fn sample(contexts: &[Arc<GroupContext>]) -> Result<Figures, RequestError>
     Ok(Figures { groups, commit_p99_us })
 }
 
-/// Returns nothing for a group of which this node is no member.
+/// Returns a group's statistics, or `None` if this node is not a member of the group.
 fn group_figures(replica: &Replica, busiest: &mut BusiestQueues) -> Option<GroupFigures> {
     if !replica.raft().membership().members().contains(&replica.raft().id()) {
         return None;

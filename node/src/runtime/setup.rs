@@ -1,4 +1,4 @@
-//! Makes the settings for the schedulers of this node from the cluster file.
+//! Derives the scheduler settings for this node from the cluster file.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ impl Setup {
 
     pub(crate) fn settings(&self, group: GroupId, bootstrap: Membership) -> Settings {
         let (ClusterFile { timing, log, nodes, .. }, budget) = (&*self.context.cluster, &self.context.budget);
-        // The seeds must differ between replicas and between runs of a node, or elections would tie for ever.
+        // The seed must differ between replicas and between restarts, or elections could tie forever.
         let seed = wall_ms() ^ (group.0 << 56) ^ (self.context.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
         let mut config = Config {
             heartbeat_ticks: self.ticks(timing.heartbeat_ms),
@@ -50,7 +50,7 @@ impl Setup {
         let pacing = Pacing {
             leader_wait_ms: millis(timing.stretch(Duration::from_millis(Pacing::DEFAULT.leader_wait_ms))),
             scrub_bytes_per_s: self.context.cluster.disk.scrub_bytes_per_s() / budget.replicas,
-            // In slow motion, a job gets its own entry at once, even while time stands.
+            // Disable batching in slow motion, so that each job gets its own entry even while the clock is paused.
             batches: !timing.is_slow_motion(),
             ..Pacing::DEFAULT
         };
@@ -68,7 +68,7 @@ impl Setup {
         }
     }
 
-    /// Passes the settings and the addresses of the log on to the rest of the node.
+    /// Publishes the settings and addresses stored in the log to the rest of the node.
     pub(crate) fn publish_config(&self, stored: &Placement) {
         self.context.book.follow_moves(&stored.config().addresses);
         self.context.config.send_modify(|config| config.set_stored(stored));

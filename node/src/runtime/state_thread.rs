@@ -1,6 +1,7 @@
-//! The thread that has the state database of a group open.
+//! The thread that owns a group's state database connection.
 //!
-//! The backup of a group without a quorum copies the database, which takes long. So reads have a queue of their own, which a copy serves too.
+//! Backing up a group without a quorum copies the whole database on this thread, which is slow. Reads therefore have
+//! their own queue, which the copy serves as it goes.
 
 use std::{
     collections::VecDeque,
@@ -33,7 +34,7 @@ impl StateThread {
         StateThread { group, thread: conn.into(), reads: Arc::default() }
     }
 
-    /// Runs after all that was called before.
+    /// Runs `work` on the thread, after all previously submitted work.
     pub(crate) async fn call<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Connection) -> Result<T, StorageError> + Send + 'static,
@@ -41,7 +42,7 @@ impl StateThread {
         self.thread.call(work).await.map_err(|error| StorageError::from(error).in_group(self.group))
     }
 
-    /// As [`StateThread::call`], for long work that only reads. It gets a function that lets the other reads in.
+    /// Like [`StateThread::call`], for long read-only work. `work` gets a callback that serves any queued reads.
     pub(crate) async fn copy<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Connection, &dyn Fn()) -> Result<T, StorageError> + Send + 'static,
@@ -50,7 +51,7 @@ impl StateThread {
         self.call(move |conn| work(conn, &|| own.serve_reads(conn))).await
     }
 
-    /// Sees at least what was written when it was called.
+    /// Runs a read on the thread. The read sees every write that completed before this call.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Connection) -> Result<T, StorageError> + Send + 'static,
@@ -68,7 +69,7 @@ impl StateThread {
         }
     }
 
-    /// Serves the reads that wait now, so that new ones cannot hold up other work for ever.
+    /// Serves only the reads that are already queued, so that a stream of new reads cannot starve other work.
     fn serve_reads(&self, conn: &Connection) {
         let reads = std::mem::take(&mut *self.reads.lock().expect("no holder panics"));
         reads.into_iter().for_each(|read| read(conn));

@@ -1,7 +1,7 @@
-//! The timer of a driver.
+//! A driver's tick timer.
 //!
-//! All drivers of a node count from the same instant, so they wake together and their heartbeats share a frame. A driver
-//! sleeps until the scheduler's next deadline, and gets all the ticks that have passed when it wakes.
+//! All drivers on a node count ticks from the same instant, so they wake up together and their heartbeats share a
+//! network frame. A driver sleeps until the scheduler's next deadline, then processes the elapsed ticks at once.
 
 use std::{pin::Pin, time::Duration};
 
@@ -16,7 +16,7 @@ pub(crate) struct Ticks {
     tick_ms: u64,
     election_ms: u64,
     timer: Pin<Box<Sleep>>,
-    /// The numbers of the last tick that was taken, and of the one for which the timer is set.
+    /// The number of the last tick taken. `next` is the tick that the timer is set for.
     last: u64,
     next: u64,
 }
@@ -24,7 +24,7 @@ pub(crate) struct Ticks {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Passed {
     pub(super) count: u64,
-    /// The process was stopped, or had no CPU time, for an election timeout.
+    /// The process was suspended or starved of CPU for at least an election timeout.
     pub(super) has_slept: bool,
 }
 
@@ -34,16 +34,16 @@ impl Ticks {
         Ticks { origin, tick_ms, election_ms: election_min_ms, timer: Box::pin(sleep_until(origin)), last, next: 0 }
     }
 
-    /// The number of the last tick that was taken.
+    /// Returns the number of the last tick taken.
     pub(super) fn last(&self) -> u64 {
         self.last
     }
 
-    /// Waits until `count` ticks can be taken.
+    /// Waits until `count` more ticks have elapsed.
     pub(super) async fn wait(&mut self, count: u64) {
         let next = self.last + count;
         if std::mem::replace(&mut self.next, next) != next {
-            // A new timer, because after `Sleep::reset` to a later time the runtime would still wake at the old one.
+            // Create a new timer. After `Sleep::reset` to a later time, the runtime would still wake at the old time.
             self.timer.set(sleep_until(self.origin + Duration::from_millis(next * self.tick_ms)));
         }
         if cluster_time::is_controlled() {
@@ -53,12 +53,12 @@ impl Ticks {
         }
     }
 
-    /// Returns the ticks that have passed. Those beyond the timer are discarded: a node that was stopped for a while
-    /// must hear its peers before it believes that they are silent.
+    /// Returns the elapsed ticks, discarding any beyond the timer's deadline. A node that was suspended must get a
+    /// chance to hear from its peers before it concludes that they are down.
     pub(super) fn take(&mut self) -> Option<Passed> {
         let now = millis(cluster_time::now() - self.origin) / self.tick_ms;
         let last = std::mem::replace(&mut self.last, now);
-        // In slow motion, a busy machine must not make timers slower than messages, so ticks that are a little late count.
+        // In slow motion, also count slightly late ticks, or timers would lag behind messages on a busy machine.
         let tolerated = if cluster_time::is_controlled() { self.election_ms / 3 / self.tick_ms } else { 0 };
         let count = now.min(self.next.max(last + 1) + tolerated) - last;
         let discarded_ms = (now - last - count) * self.tick_ms;

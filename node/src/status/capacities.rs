@@ -1,4 +1,4 @@
-//! Measures the rows of the table of capacities, and the data directory.
+//! Measures how much of each capacity is in use, including the size of the data directory.
 
 use std::{
     fs,
@@ -19,7 +19,7 @@ use crate::context::GroupContext;
 
 const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The rows of a group that this node leads.
+/// Returns the capacities of a group that this node leads.
 pub(super) fn of_group(context: &GroupContext, replica: &Replica) -> Vec<Capacity> {
     let state = replica.machine().service();
     let memory = replica.memory_use();
@@ -44,7 +44,7 @@ pub(super) fn of_group(context: &GroupContext, replica: &Replica) -> Vec<Capacit
     rows
 }
 
-/// A disk may be shared, so the limit is what the data directory could grow to.
+/// Returns the disk capacity. The disk may be shared, so the limit is the size that the data directory could grow to.
 pub(super) fn of_disk(files: FileSizes, space: DiskSpace) -> Capacity {
     let room = space.free_bytes.saturating_sub(space.limit_bytes);
     Capacity::new(Resource::Disk, files.bytes, files.bytes.saturating_add(room))
@@ -56,7 +56,8 @@ pub(super) struct FileSizes {
     pub(super) set_aside_bytes: u64,
 }
 
-/// A disk that hangs must not stop the diagnosis, so its answer may come in a later round.
+/// Measures the data directory in the background, so that a hung disk cannot block the diagnosis. If a measurement is
+/// slow, we use the previous sizes and pick up the result in a later round.
 pub(super) struct DataDirectory {
     path: PathBuf,
     sizes: FileSizes,

@@ -1,4 +1,4 @@
-//! Words the problems of a node whose cluster file differs from the log, or from the files of the other members.
+//! Reports where this node's cluster file differs from the settings in the log, or from the other members' files.
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_replica::config::Reference;

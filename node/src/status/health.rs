@@ -1,4 +1,4 @@
-//! Whether a node can serve clients: for probes, and for the health check of a container.
+//! The readiness check, used by probes and container health checks.
 
 use std::sync::atomic::Ordering;
 
@@ -6,10 +6,10 @@ use raftdeck_diagnosis::node::is_expired_certificate;
 
 use crate::{context::GroupContext, handle::ReplicaState};
 
-/// Whether this node can serve clients now.
+/// Checks whether this node can currently serve clients.
 ///
 /// # Errors
-/// Says why not.
+/// Returns the reason if it cannot.
 pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
     if context.problems.tracker().problems().iter().any(is_expired_certificate) {
         return Err("the certificate of the node has expired".into());

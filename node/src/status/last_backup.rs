@@ -1,7 +1,8 @@
-//! The time of the last complete backup.
+//! Tracks the time of the last complete backup.
 //!
-//! It is not replicated state, because a restored cluster must not inherit it. The caller of a backup tells each node that it reaches,
-//! and each node keeps the time in its data directory. A node that was down or is new learns it from its peers.
+//! This is not replicated through Raft, because a restored cluster must not inherit it. Instead, the client that took
+//! the backup tells every node it can reach, and each node stores the time in its data directory. New nodes, and nodes
+//! that were down, learn it from their peers.
 
 use std::{
     fs::{self, File},
@@ -29,13 +30,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
 pub struct LastBackup {
-    /// The lock orders the writers of the file.
+    /// The lock serialises writes to the file.
     path: Mutex<PathBuf>,
     at_ms: AtomicU64,
 }
 
 impl LastBackup {
-    /// A file that cannot be read counts as no backup.
+    /// Loads the time from the data directory. An unreadable file is treated as no backup.
     pub(crate) fn load(data: &Path) -> LastBackup {
         let path = data.join(FILE);
         let at_ms = fs::read_to_string(&path).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0);
@@ -47,7 +48,7 @@ impl LastBackup {
         (at_ms > 0).then_some(at_ms)
     }
 
-    /// If the disk fails, the node still reports the new time until it restarts.
+    /// Records a backup. If the write fails, the node still reports the new time until it restarts.
     pub(crate) async fn record(self: &Arc<Self>, at_ms: u64) -> io::Result<()> {
         self.at_ms.store(at_ms, Ordering::Relaxed);
         let this = Arc::clone(self);
@@ -64,9 +65,9 @@ impl LastBackup {
     }
 }
 
-/// Adopts the time of a backup that this node has missed. Ends with the node.
+/// Polls the peers for backups that this node missed. Runs until the node stops.
 pub(crate) async fn follow_peers(context: Arc<NodeContext>) {
-    // Only a node that knows of a backup can raise a false alarm, so only such a node asks at once.
+    // A node with an outdated time could raise a false alarm, so it polls immediately. A node with no time can wait.
     if context.last_backup.at_ms().is_none() {
         sleep(POLL_INTERVAL).await;
     }
@@ -74,7 +75,7 @@ pub(crate) async fn follow_peers(context: Arc<NodeContext>) {
         let mut peers: Vec<NodeId> = context.book.members().iter().map(|member| NodeId(member.node)).collect();
         peers.retain(|peer| *peer != context.node);
         let statuses = join_all(peers.into_iter().map(|peer| context.status_of(peer))).await;
-        // A time from a clock that is ahead would hide that backups have stopped.
+        // Ignore times in the future. A fast clock could otherwise hide that backups have stopped.
         let newest =
             statuses.iter().flatten().map(|status| status.last_backup_ms).filter(|at_ms| *at_ms <= wall_ms()).max();
         if let Some(at_ms) = newest

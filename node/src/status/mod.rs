@@ -1,4 +1,4 @@
-//! The status of a node: one message with its state, for the console and the command line.
+//! Builds the node's status, a single message that describes its state to the console and the command line.
 
 mod capacities;
 mod file_differences;
@@ -22,14 +22,14 @@ use raftdeck_types::duration::millis;
 use crate::{context::GroupContext, handle::RequestError};
 
 impl GroupContext {
-    /// The current status.
+    /// Returns the node's current status.
     ///
     /// # Errors
     /// The node is stopping.
     pub async fn status(&self) -> Result<wire::NodeStatus, RequestError> {
         let (tick_ms, budget_bytes) = (self.cluster.timing.tick_ms, self.budget.bytes);
         let (observed, busiest) = (self.observer.newest(), Arc::clone(&self.busiest));
-        // Read together with the replica, so that a reader knows which observations the status includes.
+        // Read the observation sequence number inside the query, so that clients know which observations are included.
         let query = move |replica: &Replica, remembered| {
             let mut status =
                 replica_status(replica, remembered, tick_ms, &mut busiest.lock().expect("no holder panics"));
@@ -39,6 +39,7 @@ impl GroupContext {
             wire::NodeStatus { observation_seq: *observed.borrow(), memory, ..status }
         };
         let mut status = self.handle.query(query).await?;
+        // Add the details that belong to the node rather than the replica.
         status.node = self.node.0;
         status.name = self.book.name_of(self.node);
         status.cluster_id.clone_from(&self.cluster.cluster_id);
@@ -78,7 +79,7 @@ impl GroupContext {
             if let Some(table) = &*self.table.borrow() {
                 add_table(&mut status, table);
             }
-            // Links belong to nodes, so the status of any group has all of them.
+            // Links are per node, not per group, so list all cluster members as peers in every group's status.
             for &node in status.groups[0].voters.iter().chain(&status.groups[0].learners) {
                 if node != self.node.0 && status.peers.iter().all(|peer| peer.node != node) {
                     status.peers.push(wire::PeerStatus { node, ..Default::default() });

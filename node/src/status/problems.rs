@@ -1,4 +1,5 @@
-//! Measures this node once a second, and applies the rules of `raftdeck_diagnosis`. Failures to connect are found in `transport`.
+//! Samples this node once a second and applies the `raftdeck_diagnosis` rules to find problems. Connection failures are
+//! detected in `transport` instead.
 
 use std::{
     cmp::Reverse,
@@ -48,25 +49,25 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 const LED_QUEUES_MAX: usize = 20;
 
-/// What is kept of a group from one round to the next.
+/// Per-group state that carries over between rounds.
 #[derive(Default)]
 struct GroupWatch {
     history: ReplicaHistory,
     scan: Scan,
-    /// When this node last woke up from a pause.
+    /// When this node last resumed after being paused.
     woke_at: Option<Instant>,
 }
 
 #[derive(Default)]
 struct GroupReport {
     problems: Vec<Problem>,
-    /// Those of its data, if another node leads.
+    /// Problems with the group's data, as reported by the leader when that is another node.
     copied: Vec<Problem>,
     queues: Vec<QueueStatus>,
     capacities: Vec<Capacity>,
 }
 
-/// Ends with the node.
+/// Runs the diagnosis loop until the node stops.
 pub(crate) async fn watch(source: Source, data: PathBuf) {
     let context = &source.groups[0];
     let mut watches: Vec<GroupWatch> = source.groups.iter().map(|_| GroupWatch::default()).collect();
@@ -81,14 +82,14 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
         let mut found = sample.problems();
         let mut table = vec![capacities::of_disk(files, sample.disk_space)];
         let mut queues = Vec::new();
-        // The groups take turns, so that other work runs between them.
+        // Examine one group at a time, so that other work can run in between.
         for (group, kept) in source.groups.iter().zip(&mut watches) {
             let mut watch = std::mem::take(kept);
             let own = Arc::clone(group);
             let query = group.handle.query(move |replica, _| (watch.examine(&own, replica), watch));
             let Ok((report, watch)) = query.await else { return };
             *kept = watch;
-            // The replicas of a removed node are out of touch, as they should be.
+            // A removed node's replicas are expected to be out of contact, so do not report that.
             if !sample.is_removed {
                 found.extend(report.problems);
                 copied.extend(report.copied);
@@ -96,6 +97,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             queues.extend(report.queues);
             table.extend(report.capacities);
         }
+        // If the process was paused, this round's samples are misleading. Discard them.
         if let Some(pause) = pauses.before_sample(cluster_time::unix_ms()) {
             context.problems.tracker().discount(pause.length_ms);
             for watch in &mut watches {
@@ -126,11 +128,11 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
     }
 }
 
-/// Continues the problems that the last run has left open, and returns the crashes.
+/// Restores the problems that were still open when the node last stopped, and returns its past crashes.
 async fn restore(context: &NodeContext) -> Vec<Downtime> {
     let past = timeout(JOURNAL_TIMEOUT, context.journal.past()).await.unwrap_or_default();
     let mut tracker = context.problems.tracker();
-    // Release 0.4.0 has left problems open that had ended. Its records state no severity.
+    // Skip records from release 0.4.0, which have no severity. That release left resolved problems open.
     let changes = past.iter().filter_map(|record| record.problem.as_ref());
     for change in changes.filter(|change| change.problem.as_ref().is_some_and(|problem| problem.critical.is_some())) {
         tracker.restore(change, wall_ms());
@@ -139,7 +141,7 @@ async fn restore(context: &NodeContext) -> Vec<Downtime> {
     past.iter().filter_map(|record| record.downtime).filter(|downtime| downtime.crashed).collect()
 }
 
-/// A name that resolves to loopback is a mistake only if other nodes are on other machines.
+/// Reports a problem if our host name resolves to loopback while other nodes are on other machines.
 pub(crate) async fn check_loopback_name(context: Arc<NodeContext>, (name, bound): (Address, SocketAddr)) {
     let found = join_all(context.book.known().into_iter().map(|other| lookup_host(other.peer))).await;
     if found.into_iter().flatten().flatten().any(|address| !address.ip().is_loopback()) {
@@ -172,7 +174,7 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
     let context = &source.groups[0];
     let clock_ahead_ms = context.handle.query(|replica, _| replica.clock_off_by_ms()).await.ok()?;
     let median_ms = |latency: Option<Latency>| latency.map_or(0, |latency| latency.p50_us / 1000);
-    // Slow motion is intended. A commit may wait for one round trip, and take another.
+    // Do not count the deliberate delay of slow motion. A commit may wait for one round trip and then take another.
     let intended_ms = 4 * context.cluster.timing.message_delay_ms;
     let unintended_ms = |latency| median_ms(latency).saturating_sub(intended_ms);
     let round_trip = |peer: u64| Some((peer, unintended_ms(Some(context.links.recent_round_trips(NodeId(peer))?))));
@@ -212,12 +214,12 @@ impl GroupWatch {
         let known = context.problems.tracker().of_group(context.group.0);
         let of_leader = context.problems.leaders().problems.remove(&context.group);
         let mut copied = Vec::new();
-        // A new leader has the current jobs once it has applied an entry of its own term.
+        // A new leader's jobs are only up to date once it has applied an entry from its own term.
         let raft = replica.raft();
         if leads && raft.in_touch() && raft.log().term_at(Index(replica.machine().applied())) == Some(raft.term()) {
             let jobs = &replica.machine().service().jobs;
             let elsewhere = &context.problems.workers_outside(context.group);
-            // Under a hold, jobs are meant to wait.
+            // Skip the scan while the cluster is on hold, since jobs are supposed to wait then.
             if !replica.machine().service().placement.is_held() {
                 problems.extend(self.scan.step(
                     Inspection { jobs, executors: &executors(context), elsewhere, now_ms: cluster_time::unix_ms() },
@@ -234,7 +236,7 @@ impl GroupWatch {
             copied = of_leader.unwrap_or(known);
         }
         if cluster_time::is_controlled() {
-            // These rules count in the cluster's time, and a problem states its beginning by the wall clock.
+            // The rules use cluster time, but a problem's start time is reported in wall-clock time.
             for problem in problems.iter_mut().filter(|problem| problem.since_ms > 0) {
                 problem.since_ms = wall_ms().saturating_sub(cluster_time::unix_ms().saturating_sub(problem.since_ms));
             }
@@ -256,7 +258,7 @@ fn add_access_problems(context: &GroupContext, found: &mut Vec<Problem>) {
     found.extend(credentials.problems(&locked_out(&users), wall_ms()));
 }
 
-/// The names whose certificates have all expired, unless they have a valid token.
+/// Returns the names whose certificates have all expired and that have no valid token either.
 fn locked_out(users: &Users) -> BTreeSet<String> {
     let now_ms = wall_ms();
     let expired = users.certificates().unexpired(0).filter(|(_, certificate)| certificate.expires_ms <= now_ms);
@@ -300,11 +302,12 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
     }
     let awake = woke_at.map_or(Duration::MAX, |at| cluster_time::now() - at);
     for (node, view) in raft.followers() {
-        // Followers send each other nothing, so a new leader counts only from its election on.
+        // Followers do not talk to each other, so a new leader can only measure silence since its election.
         let (_, last_message) = context.links.view(node);
         let by_core =
             view.last_contact_ticks_ago.map(|ticks| Duration::from_millis(ticks * context.cluster.timing.tick_ms));
-        // The core forgets its contacts after a pause. The link does not, but nothing could arrive during that time.
+        // The Raft core forgets its last contacts after a pause. Fall back to the link's, but exclude the pause itself,
+        // when no message could arrive.
         let silence = by_core.unwrap_or(last_message.unwrap_or_default().min(awake));
         sample.followers.push(FollowerSample {
             node: node.0,

@@ -1,4 +1,4 @@
-//! Tells the diagnosis which credentials are in use, and which are refused.
+//! Reports accepted and refused credentials to the diagnosis.
 
 use raftdeck_diagnosis::credentials::Credential;
 use raftdeck_platform::clock::wall_ms;
@@ -17,7 +17,7 @@ impl Caller {
     pub(super) fn record_use(&self) {
         let (Some(checks), Some(name)) = (&self.checks, self.principal.certified_name()) else { return };
         let Some(expires_ms) = self.expires_ms.or(self.certificate_expires_ms) else { return };
-        // No work stops when a viewer loses access.
+        // Ignore viewers, since no work stops if they lose access.
         if matches!(&self.principal, Principal::Client { grant, .. } if grant.roles.iter().eq([&Role::Viewer])) {
             return;
         }
@@ -38,7 +38,8 @@ impl Checks {
         self.recent.credentials().refused(name, token, why, wall_ms());
     }
 
-    /// A handshake that fails tells only when the certificate has expired, so its owner is looked up by that time.
+    /// Records a handshake that failed on an expired certificate. The error only has the expiry time, so we find the
+    /// owner by that.
     pub(in crate::access) fn record_expired_certificate(&self, expires_ms: u64) {
         let users = self.handle.users();
         let recorded = users.certificates().unexpired(expires_ms.saturating_sub(1));
@@ -48,7 +49,7 @@ impl Checks {
         }
         let (name, why) = match owners[..] {
             [(name, _)] => (name.as_str(), "its certificate has expired"),
-            // These were issued together. Without a user, it is a problem of this node.
+            // Several certificates share this expiry time. We cannot name the user, so report it against this node.
             _ => ("", "the certificate of a client has expired"),
         };
         self.recent.credentials().refused(name, None, why, wall_ms());

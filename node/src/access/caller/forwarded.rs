@@ -1,4 +1,5 @@
-//! The caller of a request that one node passes to another. The first says who it is, and the leader looks up what it may do.
+//! Callers of forwarded requests. The forwarding node vouches for the caller's identity, and the leader looks up the
+//! caller's permissions.
 
 use raftdeck_platform::{address_book::AddressBook, clock::wall_ms};
 use raftdeck_raft::NodeId;
@@ -10,7 +11,7 @@ use super::{Caller, denied};
 use crate::access::Principal;
 
 impl Caller {
-    /// Describes this caller to the leader that gets its request from `node`.
+    /// Describes this caller for a request that `node` forwards to the leader.
     pub(crate) fn origin(&self, node: NodeId) -> Origin {
         let address = self.address.map(|address| address.to_string()).unwrap_or_default();
         let mut origin = Origin { address, node: node.0, users_index: self.users_index, ..Origin::default() };
@@ -35,7 +36,8 @@ impl Caller {
         origin
     }
 
-    /// Returns the caller whose request this node has passed on, with the rights that it has here. That node has charged its quota.
+    /// Returns the original caller of a forwarded request, with permissions from our own copy of the users. `self` is
+    /// the forwarding node, which has already charged the caller's quota.
     pub(crate) fn on_behalf_of(&self, origin: &Origin, book: &AddressBook) -> Result<Caller, Status> {
         let mut caller = Caller::new(self.principal.clone(), origin.address.parse().ok(), self.checks.clone());
         if let Some(checks) = &self.checks {
@@ -61,7 +63,8 @@ impl Caller {
         Ok(caller)
     }
 
-    /// For a request that another step or node has prepared by the rights of this caller: checks that it still has these.
+    /// Checks that the caller still has the permissions that an earlier step or another node used to prepare the
+    /// request.
     pub(crate) fn check_current(&self) -> Result<(), Status> {
         if self.is_outdated {
             let user = self.principal.name();

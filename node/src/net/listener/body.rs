@@ -1,6 +1,7 @@
-//! The body of a request or a reply, which ends when the permissions of its user change.
+//! Request and response bodies that are aborted when the user's permissions change.
 //!
-//! A call is authorized when its headers arrive, but its client can hold the request back for any time, and a stream has no end.
+//! Calls are authorised when their headers arrive. That is not enough on its own, because a client can delay the
+//! request body indefinitely, and streams can run forever.
 
 use std::{
     pin::Pin,
@@ -38,7 +39,8 @@ impl HttpBody for RequestBody {
 #[derive(Debug)]
 pub(super) struct ReplyBody {
     pub(super) body: Body,
-    /// The call counts as open until its reply is dropped. `None` if the reply is sent whatever happens to the user.
+    /// Keeps the call counted as open until the response is dropped. `None` skips the permission check on this
+    /// response.
     pub(super) call: Option<(Call, Entered)>,
 }
 
@@ -74,11 +76,13 @@ impl HttpBody for ReplyBody {
     }
 }
 
-/// Cuts the text of an error in the headers or trailers of a reply. A client that cannot read it would take the outcome for unknown.
+/// Truncates an overlong error message in a response's headers or trailers. A client that cannot read the status would
+/// have to treat the outcome as unknown.
 pub(super) fn cut_status(headers: &mut HeaderMap) {
     if headers.get(Status::GRPC_MESSAGE).is_some_and(|text| text.len() > ERROR_TEXT_BYTES_MAX)
         && let Some(status) = Status::from_header_map(headers)
     {
-        let _ = Status::new(status.code(), cut_error(status.message())).add_header(headers); // Any text can be encoded.
+        // Encoding a message cannot fail.
+        let _ = Status::new(status.code(), cut_error(status.message())).add_header(headers);
     }
 }

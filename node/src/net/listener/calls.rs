@@ -1,4 +1,4 @@
-//! Checks and counts the calls of a connection, and refuses those for which there is no slot.
+//! Authorises and counts the calls on a connection, and refuses calls when there is no free slot.
 
 use std::{
     convert::Infallible,
@@ -27,13 +27,14 @@ use super::{
 };
 use crate::access::{Caller, Gate};
 
-/// The one call whose reply is sent although its user has changed: it may have made that change.
+/// The only call that still gets its response if the user has changed, since the call itself may have made the change.
 const CHANGE_USER: &str = "/raftdeck.v1.Access/ChangeUser";
 
-/// The calls that wait for a job. They have done nothing when their token expires, while the outcome of any other call is unknown.
+/// The calls that wait for a job. If the token expires during one, we know that it had no effect and can refuse it
+/// outright. For any other call, the outcome is unknown.
 const CLAIMS: [&str; 3] = ["/raftdeck.v1.Jobs/Claim", "/raftdeck.v1.Jobs/AwaitJobs", "/v1/claims"];
 
-/// The services, as one connection calls them.
+/// Wraps the services for a single connection.
 #[derive(Clone, Debug)]
 pub(super) struct Counted {
     pub(super) routes: Vec<Routes>,
@@ -63,7 +64,8 @@ impl Service<Request<Body>> for Counted {
         }
         Box::pin(async move {
             let mut reply = without_grpc(reply.await?);
-            // A refusal may come before the body is read. The connection then ends, and the client must not use it again.
+            // We may have refused without reading the body, which closes the connection. Tell the client not to reuse
+            // it.
             if has_http1_body && !reply.status().is_success() {
                 reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
@@ -72,7 +74,8 @@ impl Service<Request<Body>> for Counted {
     }
 }
 
-/// gRPC refuses a call with the status 200 and a header, which any other client would take for success.
+/// Converts a gRPC error to an HTTP error. gRPC sends errors with status 200, which other clients would take for
+/// success.
 fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
     let Some(status) = Status::from_header_map(reply.headers()) else { return reply };
     let status = if status.code() == Code::Unimplemented { Status::not_found("there is no such path") } else { status };
@@ -81,7 +84,8 @@ fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
 
 impl Counted {
     fn begin(&mut self, mut request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
-        // This comes first: the token of another cluster is unknown here, and that refusal would end its client's search.
+        // Check the cluster first. Another cluster's token would fail authentication, and its client would then give up
+        // instead of trying other nodes.
         if let Err(status) = self.gate.check_cluster(request.headers()) {
             return refuse(status);
         }
@@ -89,12 +93,13 @@ impl Counted {
             Ok(entered) => entered,
             Err(status) => {
                 if status.code() == Code::ResourceExhausted {
-                    // The user is not named, because all other users may read the status.
+                    // Do not name the user, because any other user can read the node's status.
                     self.gate.refusals.limit_reached("a user has reached a quota");
                 }
                 return refuse(status);
             }
         };
+        // Route the call to the group named in its header, or to group 1 by default.
         let (header, groups) = (request.headers().get(GROUP_HEADER), self.routes.len());
         let group = header.map_or("1", |header| header.to_str().unwrap_or_default());
         let Some(routes) = group.parse().ok().and_then(|id| self.routes.get_mut(GroupId(id).position())) else {
@@ -120,7 +125,7 @@ impl Counted {
             let mut reply = tokio::select! {
                 biased;
                 reply = reply => reply?,
-                // A claim that waits must not get a job any more.
+                // Abort if the user's permissions change, so that a waiting claim cannot get a job afterwards.
                 status = entered.caller.changed(), if checks_reply => {
                     let is_refused = is_claim && entered.caller.has_expired();
                     if is_refused { Status::unauthenticated(status.message()) } else { status }.into_http()

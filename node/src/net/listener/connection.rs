@@ -1,4 +1,4 @@
-//! A connection that is served.
+//! A wrapper around an accepted connection.
 
 use std::{
     convert::Infallible,
@@ -15,13 +15,13 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::access::Stream;
 
-/// A connection that can be cut, and whose end can be awaited.
+/// A connection that another task can cut off, or wait on until it closes.
 #[derive(Debug)]
 pub(super) struct Connection {
     stream: Stream,
-    /// When the other end is dropped, this connection ends as if its client had closed it.
+    /// When the sender is dropped, reads return EOF as if the client had closed the connection.
     cut: Option<oneshot::Receiver<Infallible>>,
-    /// Dropped with the connection.
+    /// Dropped with the connection, which notifies the receiver.
     _is_open: oneshot::Sender<Infallible>,
 }
 
@@ -47,7 +47,7 @@ impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let is_cut = self.cut.as_mut().is_none_or(|cut| Pin::new(cut).poll(cx).is_ready());
         if is_cut {
-            self.cut = None; // It must not be asked again.
+            self.cut = None; // A completed receiver must not be polled again.
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.stream).poll_read(cx, buf)

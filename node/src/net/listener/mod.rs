@@ -1,13 +1,13 @@
-//! Serves the connections of a listener, a bounded number at a time.
+//! Serves a listener's connections, with a limit on how many are served at once.
 //!
 //! Invariants:
-//! - idle connections keep no client out. If all slots are taken, a new connection gets the slot of the one that has been
-//!   without a call for longest. The client of that one is told with GOAWAY, and connects again for its next call;
-//! - at most [`CONNECTIONS_MAX`] connections have calls at a time. [`RESERVED`] more are for a kind of calls, so that operators
-//!   can reach a node whose clients take all slots;
-//! - new connections and all other tasks take turns. Thousands may come at once, and each takes
-//!   a fraction of a millisecond of the thread that also sends heartbeats;
-//! - an address other than this machine has at most a quarter of the slots.
+//! - Idle connections never lock a client out. If all slots are taken, a new connection evicts the one that has been
+//!   idle longest. The evicted client gets a GOAWAY and reconnects for its next call.
+//! - At most [`CONNECTIONS_MAX`] connections can have calls in flight. Another [`RESERVED`] slots are set aside for
+//!   particular calls, so that operators can still reach a node that is saturated by clients.
+//! - Accepting connections does not starve other tasks. Thousands may arrive at once, and each takes a fraction of a
+//!   millisecond on the thread that also sends heartbeats.
+//! - A single remote address can take at most a quarter of the slots.
 
 mod body;
 mod calls;
@@ -41,41 +41,42 @@ use crate::access::{Caller, Gate, Stream};
 
 pub(crate) use self::calls::no_group;
 
-/// Most connections with calls.
+/// Maximum number of connections with calls in flight.
 const CONNECTIONS_MAX: usize = 1024;
 
-/// Slots beyond that.
+/// Additional slots for reserved calls.
 const RESERVED: usize = 64;
 
-/// Most concurrent requests on one connection. After a stall of the node, the client may have given up as many of them.
-/// By default, 20 of these close the connection, and the other requests lose their answers.
+/// Maximum number of concurrent requests per connection. We also allow this many pending stream resets, since a client
+/// may cancel all its requests while the node is stalled. By default, 20 resets would close the connection and lose the
+/// responses to the remaining requests.
 const STREAMS_MAX: u32 = 1024;
 
-/// The window of a connection. A burst of small messages that are not read yet counts against half of it, with 240 bytes for each, and
-/// beyond that the connection is closed. The window of a stream, 1 MiB, allows 150,000 of them.
+/// The HTTP/2 flow-control window per connection. Each small unread message is charged 240 bytes against half of this
+/// window, and exceeding that closes the connection. A stream's 1 MiB window can hold 150,000 such messages.
 const WINDOW_BYTES: u32 = 256 << 20;
 
 /// Larger frames need fewer system calls, but each connection may keep a buffer of this size.
 const HTTP2_FRAME_BYTES_MAX: u32 = 64 << 10;
 
-/// Time for a client to close a connection that has lost its slot.
+/// How long an evicted client has to close its connection before we cut it off.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The services of a listener, and how they are served.
+/// A listener's services and server settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Services {
     pub(crate) server: Server,
-    /// For each group. A header of the call selects one.
+    /// The routes for each group. A request header selects the group.
     pub(crate) routes: Vec<Routes>,
-    /// The paths of the calls that may use the reserved slots begin with this.
+    /// The path prefix of the calls that may use the reserved slots.
     pub(crate) reserved_for: &'static str,
-    /// Authenticates the callers of connections.
+    /// Authenticates incoming connections.
     pub(crate) gate: Gate,
-    /// Also serves HTTP/1.1.
+    /// Whether to serve HTTP/1.1 as well as HTTP/2.
     pub(crate) takes_http1: bool,
 }
 
-/// Returns a server with the limits of connections to clients.
+/// Returns a server configured with the limits for client connections.
 pub(crate) fn for_clients() -> Server {
     Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(5)))
@@ -86,12 +87,13 @@ pub(crate) fn for_clients() -> Server {
         .http2_max_pending_accept_reset_streams(Some(STREAMS_MAX as usize))
 }
 
-/// Serves a listener. When `stop` is true, accepts nothing more, and ends with the last call.
+/// Serves a listener. Once `stop` is true, stops accepting connections and returns after the last call completes.
 pub(crate) async fn serve(listener: TcpListener, services: Services, stop: watch::Receiver<bool>) {
     serve_up_to(CONNECTIONS_MAX, listener, services, stop).await;
 }
 
-/// As [`serve`], with another limit of connections. They leave half of the files that the process may open to others.
+/// Like [`serve`], with a custom connection limit. A limit above [`CONNECTIONS_MAX`] is capped so that connections use
+/// at most half of the process's file descriptors.
 pub(crate) async fn serve_up_to(
     connections: usize,
     listener: TcpListener,
@@ -132,8 +134,8 @@ async fn serve_in(slots: Slots, listener: TcpListener, services: Services, stop:
     while served.join_next().await.is_some() {}
 }
 
-/// Serves a connection until it is closed. It has a server of its own, because only a whole server can be asked to end its
-/// connections in order.
+/// Serves a connection until it closes. Each connection gets its own server, because tonic can only shut down a whole
+/// server gracefully, not a single connection.
 async fn serve_one(
     (stream, caller): (Stream, Caller),
     slot: Slot,
@@ -155,6 +157,7 @@ async fn serve_one(
     let Services { server, routes, reserved_for, gate, takes_http1 } = services;
     let server = server.accept_http1(takes_http1);
     let calls = Counted { routes, slot: Arc::clone(&slot), caller, reserved_for, gate: Arc::new(gate.clone()) };
+    // An evicted client may ignore the GOAWAY. Cut it off after a grace period, once its calls have finished.
     let evicted = async {
         slot.lost().await;
         sleep(CLOSE_TIMEOUT).await;
@@ -198,7 +201,7 @@ mod tests {
 
     use super::{silent::SILENT_CONNECTIONS_MAX, *};
 
-    /// A listener with two slots, and one more for streams.
+    /// A listener with two ordinary slots and one reserved for `Watch` streams.
     struct Listener {
         address: String,
         _reporter: HealthReporter,
@@ -275,8 +278,8 @@ mod tests {
         .await;
     }
 
-    /// Opens many connections at once, while each turn of the other tasks takes some time. Returns the number of turns until all
-    /// are served, and the most tasks that were begun in one.
+    /// Opens many connections at once, while each turn of the other tasks takes `turn`. Returns the number of turns
+    /// until all connections are served, and the highest number of tasks spawned in a single turn.
     async fn connect_at_once(turn: Duration) -> (usize, usize) {
         const CONNECTIONS: usize = 100;
         let listener = Listener::with_places(Slots::new(CONNECTIONS, 0)).await;
@@ -318,7 +321,7 @@ mod tests {
     #[tokio::test]
     async fn silent_connections_keep_no_client_out() {
         let listener = Listener::start().await;
-        // No silent connection can time out, so the client is served only if it takes the place of one.
+        // With the clock stopped, silent connections never time out, so the client is only served if it evicts one.
         with_stopped_clock(async {
             let mut silent = Vec::new();
             for _ in 0..2 * SILENT_CONNECTIONS_MAX {

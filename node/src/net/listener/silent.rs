@@ -1,9 +1,8 @@
-//! Accepts connections, and passes each on when its client has sent the first bytes of HTTP, or has completed the TLS
+//! Accepts connections, and hands each one over once the client has sent its first bytes or completed the TLS
 //! handshake.
 //!
-//! A connection that stays silent is closed after [`SILENT_MAX`], or earlier if others come. After an accept has failed, most
-//! often because no file descriptor is left, there is a pause before the next. Without it, the accepts would keep failing at
-//! once and keep a core busy.
+//! A silent connection is closed after [`SILENT_MAX`], or sooner if new connections need the room. We pause after a
+//! failed accept (usually from running out of file descriptors), since retrying immediately would spin the CPU.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -20,23 +19,23 @@ use tracing::warn;
 use super::turns::Turns;
 use crate::access::{Caller, Gate, Stream};
 
-/// Most connections whose client has not said anything yet. The oldest makes room for a new one.
+/// Maximum number of connections that have not sent anything yet. A new connection evicts the oldest.
 pub(super) const SILENT_CONNECTIONS_MAX: usize = 128;
 
-/// Time for a client to send the first bytes.
+/// How long a client has to send its first bytes.
 pub(super) const SILENT_MAX: Duration = Duration::from_secs(5);
 
 /// The first bytes of every HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Pause after an accept has failed, and between two looks at a preface that has come in part.
+/// Delay after a failed accept, and between checks on a partially received preface.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// HTTP/1.1 has no pings. These probes free the slot and the quota of a machine that has vanished, after about a minute.
+/// HTTP/1.1 has no pings, so TCP keepalive frees the slot and quota of a vanished client, after about a minute.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10)).with_retries(3);
 
-/// Accepts connections, and passes each on when its client has spoken. Ends when the receiver is gone.
+/// Accepts connections and sends each to `ready` once the client has sent something. Returns when `ready` is closed.
 pub(super) async fn accept_all(
     listener: TcpListener,
     gate: Gate,
@@ -59,12 +58,12 @@ pub(super) async fn accept_all(
         let (ready, gate) = (ready.clone(), gate.clone());
         let waiting = task::spawn(async move {
             let speaks = async {
-                // The probe of a load balancer sends nothing, and is no failed handshake.
+                // Wait for data first, so that a load balancer's empty probe does not count as a failed handshake.
                 let speaks =
                     if gate.has_tls() || takes_http1 { speaks(&stream).await } else { speaks_http2(&stream).await };
                 if speaks { gate.admit(stream).await } else { None }
             };
-            // The channel is closed when the node stops, which is no overload.
+            // Only warn if the channel is full. A closed channel just means that the node is stopping.
             if let Ok(Some(accepted)) = timeout(SILENT_MAX, speaks).await
                 && matches!(ready.try_send(accepted), Err(mpsc::error::TrySendError::Full(_)))
             {
@@ -76,12 +75,12 @@ pub(super) async fn accept_all(
     }
 }
 
-/// Waits for the first byte, and leaves it to be read.
+/// Waits for the first byte, without consuming it.
 async fn speaks(stream: &TcpStream) -> bool {
     stream.peek(&mut [0]).await.is_ok_and(|length| length > 0)
 }
 
-/// Waits for the preface, and leaves it to be read.
+/// Waits for the HTTP/2 preface, without consuming it.
 async fn speaks_http2(stream: &TcpStream) -> bool {
     let mut bytes = [0; PREFACE.len()];
     loop {

@@ -1,4 +1,4 @@
-//! The slots of a listener: which connections are served, and which one makes room for another.
+//! A listener's connection slots. They decide which connections are served, and which to evict for a new one.
 
 use std::{
     collections::BTreeMap,
@@ -10,13 +10,13 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::access::WaitingRoom;
 
-/// A connection that is served.
+/// The state of an open connection.
 #[derive(Debug)]
 struct Connection {
     address: IpAddr,
     calls: usize,
     idle_since: Instant,
-    /// Another connection has got the slot of this one.
+    /// True once this connection has been evicted.
     is_lost: watch::Sender<bool>,
 }
 
@@ -24,17 +24,17 @@ struct Connection {
 struct Connections {
     last: u64,
     by_id: BTreeMap<u64, Connection>,
-    /// How many of them have calls.
+    /// The number of connections with calls in flight.
     busy: usize,
 }
 
 impl Connections {
-    /// The connections that have a slot.
+    /// Returns the connections that have not been evicted.
     fn with_place(&self) -> impl Iterator<Item = &Connection> {
         self.by_id.values().filter(|connection| !*connection.is_lost.borrow())
     }
 
-    /// Takes the slot of the connection that has been without a call for longest. Returns false if all of them have calls.
+    /// Evicts the longest-idle connection that matches `may_go`. Returns false if no such connection is idle.
     fn make_room(&self, may_go: impl Fn(&Connection) -> bool) -> bool {
         let idle = self.with_place().filter(|connection| connection.calls == 0 && may_go(connection));
         let longest = idle.min_by_key(|connection| connection.idle_since);
@@ -45,9 +45,9 @@ impl Connections {
 #[derive(Debug)]
 pub(super) struct Slots {
     connections: Mutex<Connections>,
-    /// Most connections with calls, if these are not reserved calls.
+    /// Maximum number of connections with calls in flight. Reserved calls are exempt.
     limit: usize,
-    /// Slots beyond that.
+    /// Additional slots for reserved calls.
     reserved: usize,
 }
 
@@ -64,7 +64,8 @@ impl Slots {
         WaitingRoom::new(self.limit, self.address_limit())
     }
 
-    /// A slot for a connection from this address; `None` if all slots have calls.
+    /// Takes a slot for a connection from `address`, evicting an idle connection if needed. Returns `None` if none is
+    /// idle.
     pub(super) fn take(self: &Arc<Slots>, address: IpAddr) -> Option<Slot> {
         let mut connections = self.lock();
         let is_from_there = |connection: &Connection| connection.address == address;
@@ -88,7 +89,7 @@ impl Slots {
     }
 }
 
-/// The slot of a connection.
+/// A connection's slot, which is freed on drop.
 #[derive(Debug)]
 pub(super) struct Slot {
     slots: Arc<Slots>,
@@ -97,19 +98,19 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    /// Waits until another connection gets this slot.
+    /// Waits until this connection is evicted.
     pub(super) async fn lost(&self) {
-        let _ = self.is_lost.clone().wait_for(|lost| *lost).await; // The sender lives as long as this.
+        let _ = self.is_lost.clone().wait_for(|lost| *lost).await; // The sender lives as long as this slot.
     }
 
     pub(super) fn has_calls(&self) -> bool {
         self.slots.lock().by_id[&self.id].calls > 0
     }
 
-    /// Begins a call.
+    /// Registers a call on this connection.
     ///
     /// # Errors
-    /// The number of other connections that have calls, if they are too many and this is not a reserved call.
+    /// If too many connections are busy and the call is not reserved, returns the number of busy connections.
     pub(super) fn begin_call(self: &Arc<Slot>, is_reserved: bool) -> Result<Call, usize> {
         let mut connections = self.slots.lock();
         let Connections { by_id, busy, .. } = &mut *connections;
@@ -131,7 +132,7 @@ impl Drop for Slot {
     }
 }
 
-/// A call that has not ended.
+/// A call in flight. Dropping it ends the call.
 #[derive(Debug)]
 pub(super) struct Call(Arc<Slot>);
 

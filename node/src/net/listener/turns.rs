@@ -1,19 +1,19 @@
-//! Shares the thread between new connections and all other tasks.
+//! Shares the thread fairly between accepting connections and all other tasks.
 
 use tokio::{task::yield_now, time::Instant};
 
-/// Most connections between two turns of the other tasks.
+/// Maximum number of connections to accept before yielding to other tasks.
 const AT_ONCE_MAX: u128 = 64;
 
-/// Lets a task begin one more connection for each millisecond that the other tasks took. So a crowd of connections cannot delay
-/// heartbeats, and a connection to a busy node does not wait one turn for each connection before it.
+/// Lets a task accept one extra connection for each millisecond that the other tasks ran. A burst of connections thus
+/// cannot delay heartbeats, while a busy node still accepts connections in batches instead of one per turn.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     left: u128,
 }
 
 impl Turns {
-    /// To be called after each connection.
+    /// Yields to other tasks if our share is used up. Call this after each connection.
     pub(super) async fn share(&mut self) {
         if self.left == 0 {
             let since = Instant::now();

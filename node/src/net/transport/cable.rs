@@ -1,5 +1,5 @@
-//! The messages in flight in slow motion. They stay with their sender for `timing.message_delay_ms` of the cluster's time, so an
-//! operator can still drop one.
+//! Holds messages in flight in slow motion. The sender keeps each message for `timing.message_delay_ms` of cluster
+//! time, during which an operator can drop it.
 
 use std::{
     collections::VecDeque,
@@ -12,14 +12,14 @@ use raftdeck_replica::codec::summary;
 use raftdeck_shared::wire::{RaftMessage, SentMessage};
 use tokio::time::Instant;
 
-/// The maximum of frames on one cable. Further ones are lost, as in every full queue of the transport.
+/// Maximum number of frames on a cable. Further frames are dropped, as with any full transport queue.
 const FRAMES_MAX: usize = 4096;
 
 /// The cables of all open streams.
 #[derive(Debug, Default)]
 pub(super) struct Cables(Mutex<Vec<Weak<Cable>>>);
 
-/// The frames of one stream, oldest first.
+/// The frames in flight on one stream, oldest first.
 #[derive(Debug)]
 pub(super) struct Cable {
     delay: Duration,
@@ -41,7 +41,7 @@ impl Cables {
         cable
     }
 
-    /// Returns whether the message was in flight.
+    /// Removes a message from its cable. Returns false if it is not in flight.
     pub(super) fn remove(&self, sent: &SentMessage) -> bool {
         self.0.lock().expect("no holder panics").iter().filter_map(Weak::upgrade).any(|cable| cable.remove(sent))
     }
@@ -59,7 +59,7 @@ impl Cable {
         }
     }
 
-    /// Waits for the messages of the oldest frame. Returns `None` at once if there is no frame.
+    /// Waits until the oldest frame is due and returns its messages. Returns `None` immediately if the cable is empty.
     pub(super) async fn arrival(&self) -> Option<Vec<RaftMessage>> {
         let due = self.frames().front()?.due;
         cluster_time::sleep_until(due).await;
@@ -67,7 +67,7 @@ impl Cable {
     }
 
     fn remove(&self, sent: &SentMessage) -> bool {
-        // A summary lacks what is added to it for observers.
+        // Clear the fields that are only filled in for observers, so that we can compare with a plain summary.
         let wanted = Some(SentMessage { at_ms: 0, logical: 0, delay_ms: 0, ..*sent });
         for frame in &mut *self.frames() {
             if let Some(place) = frame.messages.iter().position(|message| summary::of_message(message) == wanted) {

@@ -1,43 +1,43 @@
-//! Messages that a link fault delays.
+//! A queue for messages delayed by an injected link fault.
 //!
 //! Invariants:
-//! - the queue is bounded in number and in bytes; messages beyond that are dropped, as in every full queue of the transport;
-//! - messages leave in the order in which they came, whatever their delays. Only those that are reordered leave later.
+//! - The queue is bounded by message count and by size. Excess messages are dropped, as with any full transport queue.
+//! - Messages leave in arrival order regardless of their delays, except for those that the fault deliberately reorders.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use raftdeck_platform::{cluster_time::sleep_until, faults::Fate};
 use tokio::time::Instant;
 
-/// Most messages in the queue.
+/// Maximum number of messages in the queue.
 const MESSAGES_MAX: usize = 4096;
 
-/// Most bytes in the queue.
+/// Maximum total size of the queued messages.
 const BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]
 struct Waiting<T> {
     message: T,
     bytes: usize,
-    /// The fault that delays it, and since when; none for the second of two copies.
+    /// The fault that delays this message, and when the delay began. `None` for a duplicate, to count the delay once.
     held: Option<(u64, Instant)>,
 }
 
 #[derive(Debug)]
 pub(super) struct DelayLine<T> {
-    /// By the time at which they leave, then by number.
+    /// Keyed by due time, then by sequence number.
     waiting: BTreeMap<(Instant, u64), Waiting<T>>,
     bytes: usize,
     last_number: u64,
-    /// When the last message leaves that is not reordered.
+    /// The due time of the last message that was not reordered.
     last_due: Option<Instant>,
 }
 
-/// Messages that may leave, and their delays.
+/// Messages that are due to be sent, and how long they were delayed.
 #[derive(Debug)]
 pub(super) struct Due<T> {
     pub(super) messages: Vec<T>,
-    /// The fault and the time of each delay.
+    /// The fault ID and duration of each delay.
     pub(super) delays: Vec<(u64, Duration)>,
 }
 
@@ -50,7 +50,7 @@ impl<T: Clone> DelayLine<T> {
         self.waiting.is_empty()
     }
 
-    /// Adds a message with its size and fate. Returns false if the queue is full and the message is lost.
+    /// Queues a message according to its fate. Returns false if the message was dropped because the queue is full.
     #[must_use]
     pub(super) fn push(&mut self, now: Instant, (message, bytes): (T, usize), fault: u64, fate: Fate) -> bool {
         let Fate::Passes { delay, held_back, doubled } = fate else { return true };
@@ -76,7 +76,7 @@ impl<T: Clone> DelayLine<T> {
         self.waiting.insert((due, self.last_number), waiting);
     }
 
-    /// The fault ended: all messages may leave now.
+    /// Makes all messages due immediately. Called when the fault ends.
     pub(super) fn open(&mut self, now: Instant) {
         let due = self.waiting.keys().next().map_or(now, |(first, _)| now.min(*first));
         let waiting = std::mem::take(&mut self.waiting).into_iter();
@@ -84,7 +84,7 @@ impl<T: Clone> DelayLine<T> {
         self.last_due = None;
     }
 
-    /// Waits until a message may leave; forever if the queue is empty.
+    /// Waits until a message is due, or forever if the queue is empty.
     pub(super) async fn due(&self) {
         match self.waiting.keys().next() {
             Some((due, _)) => sleep_until(*due).await,
@@ -92,7 +92,7 @@ impl<T: Clone> DelayLine<T> {
         }
     }
 
-    /// Takes the messages that may leave now, as many as fit a frame.
+    /// Takes as many due messages as fit in a frame.
     pub(super) fn take_due(&mut self, now: Instant, messages_max: usize, bytes_full: usize) -> Due<T> {
         let mut due = Due { messages: Vec::new(), delays: Vec::new() };
         let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! The state of the links to peers: whether a link is up, cut or down, and when a peer was heard last.
+//! Tracks the links to peers: whether each is up, cut or down, and when we last heard from the peer.
 
 use std::{
     collections::BTreeMap,
@@ -39,24 +39,24 @@ use super::{
     tap::Tap,
 };
 
-/// A peer that is unreachable for so long does not just restart.
+/// How long a peer must be unreachable before we report it. Anything shorter may just be a restart.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
-/// The log repeats why a peer is unreachable after this time, and after a shorter one if the cause has changed.
+/// How often to repeat the warning about an unreachable peer. `OTHER_CAUSE_EVERY` applies if the cause has changed.
 const WARN_EVERY: Duration = Duration::from_secs(300);
 const OTHER_CAUSE_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 struct Link {
     up: bool,
-    /// Since when connections fail.
+    /// When connection attempts started failing.
     failing_since: Option<Instant>,
     warned: Option<(Instant, ProblemCause)>,
     problem: Option<Problem>,
     last_contact_at: Option<Instant>,
     timer: RoundTripTimer,
     round_trips: Latency,
-    /// Attempts to connect that have failed.
+    /// The number of failed connection attempts.
     failures: u64,
 }
 
@@ -74,7 +74,7 @@ pub struct Links {
 }
 
 impl Links {
-    /// All links are down.
+    /// Creates the link state, with all links down.
     #[must_use]
     pub fn new(faults: Arc<Faults>, observer: Arc<Observer>, free_space: Arc<FreeSpace>, timing: Timing) -> Links {
         Links {
@@ -89,7 +89,7 @@ impl Links {
         }
     }
 
-    /// The state of a link, and the time since its last message.
+    /// Returns the state of the link to `peer`, and the time since we last heard from it.
     #[must_use]
     pub fn view(&self, peer: NodeId) -> (LinkState, Option<Duration>) {
         let links = self.links.lock().expect("no holder panics");
@@ -103,7 +103,7 @@ impl Links {
         (state, last_contact_at.map(|at| cluster_time::now() - at))
     }
 
-    /// How long a peer took to answer heartbeats.
+    /// Returns a histogram of the heartbeat round-trip times to `peer`.
     pub(crate) fn round_trips(&self, peer: NodeId) -> Histogram {
         self.links.lock().expect("no holder panics").entry(peer).or_default().round_trips.histogram()
     }
@@ -116,7 +116,7 @@ impl Links {
         self.links.lock().expect("no holder panics").get(&peer).map_or(0, |link| link.failures)
     }
 
-    /// Tells observers of messages that leave, each with its fate.
+    /// Reports outgoing messages to observers, including whether each is delayed or lost.
     pub(super) fn report(&self, messages: &[RaftMessage], fates: impl IntoIterator<Item = Fate>) {
         self.tap.report(messages.iter().zip(fates).filter_map(|(message, fate)| {
             let fault_delay = match fate {
@@ -134,7 +134,7 @@ impl Links {
         }));
     }
 
-    /// Returns the cable for a new stream, in slow motion.
+    /// Returns a cable for a new stream, or `None` unless in slow motion.
     pub(super) fn open_cable(&self) -> Option<Arc<Cable>> {
         self.timing.is_slow_motion().then(|| self.cables.open(Duration::from_millis(self.timing.message_delay_ms)))
     }
@@ -148,7 +148,7 @@ impl Links {
         is_dropped
     }
 
-    /// Adds the timestamps that measure the round trip.
+    /// Adds timestamps to outgoing heartbeats and their replies, to measure the round trip.
     pub(super) fn stamp(&self, peer: NodeId, messages: &mut [RaftMessage]) {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
@@ -174,19 +174,19 @@ impl Links {
         u64::try_from((cluster_time::now() - self.started).as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Why a peer stays unreachable, or that it is too far.
+    /// Returns the link's current problem, if any: the peer is unreachable, or its round trip is too long.
     pub(crate) fn problem(&self, peer: NodeId) -> Option<Problem> {
         self.links.lock().expect("no holder panics").get(&peer)?.problem.clone()
     }
 
-    /// An attempt to connect has failed.
+    /// Records a failed connection attempt, and reports a problem if the peer has been unreachable for a while.
     pub(super) fn failed(&self, peer: NodeId, book: &AddressBook, why: &NotConnected) {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
         link.failures += 1;
         let failing = link.failing_since.get_or_insert_with(Instant::now).elapsed();
         let address = book.find(peer).unwrap_or_default();
-        // The text may be that of the peer.
+        // Sanitise the text, since it may come from the peer.
         let detail = format!("{}: {}", address.peer, plain(&why.detail));
         let pause = |cause| if cause == why.cause { WARN_EVERY } else { OTHER_CAUSE_EVERY };
         if failing < UNREACHABLE_AFTER {
@@ -225,7 +225,7 @@ impl Links {
         }
     }
 
-    /// An empty error: the link was closed because this node stops, or the peer is no longer a member.
+    /// Records a disconnect. `error` is empty if we closed the link, because we are stopping or the peer was removed.
     pub(super) fn disconnected(&self, peer: NodeId, error: String) {
         if self.set(peer, false) {
             let why = if error.is_empty() { "this node has closed the link" } else { &error };
@@ -234,13 +234,13 @@ impl Links {
         }
     }
 
-    /// A message of a peer is invalid, and is treated as lost.
+    /// Records that a peer sent an invalid message, which is treated as lost.
     pub(super) fn refused(&self, peer: NodeId, why: &str) {
         let (error, text) = (MessageError::Malformed.into(), why.to_owned());
         self.observer.record(What::MessageRefused(MessageRefused { peer: peer.0, error, number: 0, text }));
     }
 
-    /// Returns whether that is a change.
+    /// Marks the link as up or down, and returns whether that changed its state.
     fn set(&self, peer: NodeId, up: bool) -> bool {
         let mut links = self.links.lock().expect("no holder panics");
         std::mem::replace(&mut links.entry(peer).or_default().up, up) != up

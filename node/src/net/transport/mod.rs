@@ -1,11 +1,11 @@
-//! Messages between nodes: one stream for each ordered pair, shared by all groups, on the peer listener.
+//! The transport between nodes. Each node opens one stream to each peer's listener, which all groups share.
 //!
-//! Raft tolerates lost, late and duplicate messages; those on one stream arrive in order, unless a link fault reorders them.
-//! So nothing is retried here. Each peer has a bounded queue. Messages that do not fit, or that find the link down or cut,
-//! are dropped, and the core learns that its messages in flight are lost.
+//! Raft tolerates lost, late and duplicate messages, so the transport never retries. Messages on a stream arrive in
+//! order, unless a link fault reorders them. Each peer has a bounded queue, and messages are dropped if the queue is
+//! full or the link is down or cut. When a link breaks, we tell the Raft core that its messages in flight were lost.
 //!
-//! Chunks of snapshots use a connection of their own: a heartbeat behind a megabyte would be late, and its follower would
-//! start an election.
+//! Snapshot chunks use a separate connection. A heartbeat stuck behind a megabyte of data could arrive so late that the
+//! follower starts an election.
 
 mod cable;
 mod delay_line;
@@ -33,27 +33,27 @@ pub use self::{
 /// Version of the protocol between nodes.
 const PROTOCOL: u32 = 1;
 
-/// For [`Me::answer_timeout`], with the default timing.
+/// The value of [`Me::answer_timeout`] under the default timing.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Largest frame: a whole bulk is one entry.
+/// Maximum frame size. It must fit the largest log entry, which can hold an entire bulk request.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 
-/// The identity that this node shows to its peers.
+/// The identity that this node presents to its peers.
 #[derive(Clone, Debug)]
 pub struct Me {
     pub cluster_id: String,
     pub node: NodeId,
     /// The number of Raft groups.
     pub groups: u32,
-    /// Memory for jobs and keys.
+    /// The node's memory budget for jobs and keys.
     pub state_bytes_max: u64,
-    /// Of the data directory.
+    /// The unique ID of the data directory.
     pub storage_id: String,
     pub restored_from: RestoredFrom,
     pub address: wire::MemberAddress,
     pub config: SharedConfig,
     pub credentials: Credentials,
-    /// Time for a peer to answer in each step of a connection.
+    /// How long a peer has to respond at each step of connecting.
     pub answer_timeout: Duration,
 }

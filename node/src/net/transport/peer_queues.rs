@@ -1,7 +1,7 @@
-//! The queues of messages to peers, and the streams that empty them.
+//! The outgoing message queues for each peer, and the streams that drain them.
 //!
-//! There is a stream to every member, and to other nodes that must get an answer. Streams that are no longer used are
-//! closed.
+//! We keep a stream open to every member. Streams to other nodes are opened when we need to reply to them, and closed
+//! when idle.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -18,16 +18,16 @@ use tokio::{sync::mpsc, time::Instant};
 use super::{Me, links::Links, sender};
 use crate::handle::Handle;
 
-/// Most queued messages for a peer.
+/// Maximum number of messages queued per peer.
 const QUEUE_MAX: usize = 4096;
 
 /// Streams to nodes that are not members are closed when unused for this long.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 
-/// Most queued chunks for a peer, which requests one at a time for each group.
+/// Maximum number of snapshot chunks queued per peer. A peer requests one chunk at a time for each group.
 const CHUNKS_MAX: usize = 8;
 
-/// The queues for one peer. Its senders end when this is dropped.
+/// The queues for one peer. Dropping this stops the peer's sender tasks.
 #[derive(Debug)]
 struct Lanes {
     used_at: Instant,
@@ -44,14 +44,14 @@ struct Streams {
     me: Me,
     book: Arc<AddressBook>,
     links: Arc<Links>,
-    /// One for each group.
+    /// A handle to each group's replica.
     handles: Arc<[Handle]>,
     peers: BTreeMap<NodeId, Lanes>,
     members: BTreeSet<NodeId>,
 }
 
 impl Outbox {
-    /// Starts without streams.
+    /// Creates an outbox with no open streams.
     #[must_use]
     pub fn new(me: Me, book: Arc<AddressBook>, links: Arc<Links>, handles: Arc<[Handle]>) -> Outbox {
         Outbox(Arc::new(Mutex::new(Streams {
@@ -68,7 +68,7 @@ impl Outbox {
         self.0.lock().expect("no holder panics")
     }
 
-    /// Opens a stream to every member of a new membership of group 1, which has all nodes.
+    /// Opens a stream to every member. `membership` must be group 1's, which includes all nodes.
     pub fn follow(&self, membership: &Membership) {
         let mut streams = self.lock();
         streams.book.follow(membership);
@@ -84,14 +84,14 @@ impl Outbox {
         peers.retain(|node, lanes| members.contains(node) || cluster_time::now() - lanes.used_at < IDLE_MAX);
     }
 
-    /// Queues messages for sending. Never waits: messages for a full queue are dropped.
+    /// Queues messages for sending, without blocking. Messages are dropped if the queue is full.
     pub fn send(&self, group: GroupId, messages: Vec<Envelope>) {
         for message in messages {
             if let Some(lanes) = self.lock().lanes(message.to) {
                 lanes.used_at = cluster_time::now();
                 let may_be_large = matches!(message.body, Body::SnapshotChunk(_) | Body::Repair(_));
                 let queue = if may_be_large { &lanes.chunks } else { &lanes.messages };
-                // A full queue means that the peer does not read; to Raft the message is lost.
+                // A full queue means that the peer is not reading. Raft treats the message as lost.
                 let _ = queue.try_send(encode(group, message));
             }
         }
@@ -99,7 +99,7 @@ impl Outbox {
 }
 
 impl Streams {
-    /// The queues for a peer; none if its address is unknown.
+    /// Returns a peer's queues, starting its sender tasks if needed. Returns `None` if its address is unknown.
     fn lanes(&mut self, to: NodeId) -> Option<&mut Lanes> {
         let Streams { me, book, links, handles, peers, .. } = self;
         match peers.entry(to) {

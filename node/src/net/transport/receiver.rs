@@ -1,4 +1,4 @@
-//! The peer listener: accepts the streams of other nodes.
+//! The peer listener, which receives Raft messages from other nodes.
 
 use std::{
     collections::VecDeque,
@@ -40,30 +40,30 @@ use crate::{
     runtime::config::SharedConfig,
 };
 
-/// Most streams whose peer has not sent its hello. The oldest makes room for a new one, so that such streams never take
-/// the places of the members, which send it at once.
+/// Maximum number of streams that have not sent a hello yet. A new stream evicts the oldest, so silent streams cannot
+/// crowd out real members, which send their hello immediately.
 const UNKNOWN_STREAMS_MAX: usize = 64;
 
-/// Accepts the streams of other nodes.
+/// The gRPC service that accepts streams from other nodes.
 #[derive(Debug)]
 pub struct Receiver {
     pub me: Me,
     /// Identifies this run of the process.
     pub boot_id: String,
-    /// Learns the addresses of nodes that connect.
+    /// Updated with the addresses of the nodes that connect.
     pub book: Arc<AddressBook>,
     pub links: Arc<Links>,
-    /// One for each group.
+    /// A handle to each group's replica.
     pub handles: Arc<[Handle]>,
     pub unknown: UnknownStreams,
 }
 
-/// The streams whose peer has not sent its hello, the oldest first.
+/// The streams that have not sent a hello yet, oldest first.
 #[derive(Debug, Default)]
 pub struct UnknownStreams(Mutex<VecDeque<oneshot::Sender<Infallible>>>);
 
 impl UnknownStreams {
-    /// Adds a stream, until the receiver is dropped. The receiver ends if the stream has to make room.
+    /// Registers a stream until the returned receiver is dropped. The receiver completes if the stream is evicted.
     fn add(&self) -> oneshot::Receiver<Infallible> {
         let (stays, ends) = oneshot::channel();
         let mut streams = self.0.lock().expect("no holder panics");
@@ -76,7 +76,7 @@ impl UnknownStreams {
     }
 }
 
-/// Each frame of HTTP/2 costs the sender a system call, and by default has 16 KiB.
+/// Raised from the default of 16 KiB, because each HTTP/2 frame costs the sender a system call.
 const HTTP2_FRAME_BYTES_MAX: u32 = 256 << 10;
 
 /// Serves the peer listener until the process ends.
@@ -108,6 +108,7 @@ impl Peer for Receiver {
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let caller = Caller::of(&request);
         let mut frames = request.into_inner();
+        // The peer must identify itself with a hello before we accept any messages.
         let first = tokio::select! {
             biased;
             first = frames.message() => first?,
@@ -131,7 +132,7 @@ impl Peer for Receiver {
             boot_id: self.boot_id.clone(),
             clock: cluster_time::setting(),
         };
-        // The answer stream lives as long as the reader: its end tells the peer that this node is gone.
+        // Keep the response stream open for as long as we are reading. When it ends, the peer knows that we are gone.
         let (alive, gone) = tokio::sync::mpsc::channel(1);
         let (links, handles, me) = (Arc::clone(&self.links), Arc::clone(&self.handles), self.me.node);
         task::spawn(async move {
@@ -177,12 +178,12 @@ impl Receiver {
     }
 }
 
-/// Whether an address is valid; messages of a node without one are still accepted.
+/// Returns whether a node's advertised address is valid. We still accept its messages if not.
 fn is_address(says: &wire::MemberAddress) -> bool {
     check_name("node name", &says.name).is_ok() && says.ports().all(|(_, address)| check_address(address).is_ok())
 }
 
-/// Passes one peer's messages to the replicas. If a replica is slow, the stream waits, and with it the peer's queue.
+/// Delivers a peer's messages to the replicas. A slow replica applies backpressure to the stream and the peer's queue.
 async fn read(
     mut frames: Streaming<wire::PeerFrame>,
     (from, storage, me): (NodeId, StorageId, NodeId),
@@ -190,7 +191,7 @@ async fn read(
     handles: &[Handle],
     config: &SharedConfig,
 ) -> Result<(), Status> {
-    // The other stream of this peer may have said something else.
+    // Start with a dummy value to force the first report. The peer's other stream may have reported something else.
     let mut low_disk = Some(DiskSpace::default());
     while let Some(frame) = frames.message().await? {
         let batch = match frame.frame {
@@ -239,7 +240,7 @@ mod tests {
         let streams = UnknownStreams::default();
         let mut waiting: VecDeque<_> = (0..UNKNOWN_STREAMS_MAX).map(|_| streams.add()).collect();
         assert_eq!(waiting.iter_mut().filter_map(|stream| stream.now_or_never()).count(), 0);
-        drop(waiting.pop_back()); // It has said hello.
+        drop(waiting.pop_back()); // This stream has sent its hello.
         waiting.push_back(streams.add());
         assert!((&mut waiting[0]).now_or_never().is_none());
         waiting.push_back(streams.add());

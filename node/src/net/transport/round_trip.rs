@@ -1,11 +1,11 @@
-//! Measures the round trip to one peer with timestamps in heartbeats. On a slow link several heartbeats travel at once, so a reply
-//! must say what it answers. The time that the peer takes to reply does not count, and the two clocks need not agree.
+//! Measures the round-trip time to a peer using timestamps in heartbeats. A slow link has several heartbeats in flight,
+//! so each reply echoes a timestamp. The peer's processing time is excluded, and the two clocks need not agree.
 
 use std::time::Duration;
 
 use raftdeck_shared::wire::raft_message::Body;
 
-/// Pause between two measurements, so that a burst of heartbeats for reads does not outweigh all other times.
+/// Minimum interval between measurements, so that a burst of heartbeats for reads does not skew the statistics.
 const PAUSE_US: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(super) struct RoundTripTimer {
 
 #[derive(Clone, Copy, Debug)]
 struct Arrival {
-    /// By the clock of the peer.
+    /// When the heartbeat was sent, by the peer's clock.
     sent_us: u64,
     arrived_us: u64,
 }
@@ -32,7 +32,7 @@ impl RoundTripTimer {
         }
     }
 
-    /// Returns a measurement, if one is due.
+    /// Processes an incoming message. Returns the round-trip time if it is a heartbeat reply and a measurement is due.
     pub(super) fn read(&mut self, incoming: &Body, now_us: u64) -> Option<Duration> {
         match incoming {
             Body::HeartbeatRequest(request) if request.sent_us > 0 => {

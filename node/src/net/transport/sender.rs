@@ -1,7 +1,8 @@
 //! Keeps a stream open to one peer and sends its queued messages.
 //!
-//! Link faults take effect here: a cut drops a whole frame, the others delay, drop or duplicate single messages before
-//! they get into a frame ([`DelayLine`]). Slow motion is no fault: it delays every frame afterwards, as a long `cable` would.
+//! Injected link faults are applied here. A cut drops whole frames. Other faults delay, drop or duplicate individual
+//! messages before they are put in a frame ([`DelayLine`]). Slow motion is separate from faults: it delays every frame
+//! afterwards, like a long `cable`.
 
 use std::{iter::repeat, sync::Arc, time::Duration};
 
@@ -29,22 +30,22 @@ use super::{FRAME_BYTES_MAX, Me, PROTOCOL, delay_line::DelayLine, links::Links};
 use crate::handle::Handle;
 
 const RETRY_MIN: Duration = Duration::from_millis(25);
-/// Short: a node that comes back must hear its leader before its election timeout.
+/// Kept short, because a restarted node must hear from its leader before its election timeout expires.
 const RETRY_MAX: Duration = Duration::from_millis(150);
 
-/// Most messages in a frame.
+/// Maximum number of messages in a frame.
 const FRAME_MESSAGES_MAX: usize = 256;
 
-/// Bytes of payload after which a frame is full.
+/// A frame is considered full once its payload reaches this size.
 const FRAME_FULL_BYTES: usize = 2 << 20;
 
-/// Most frames that wait for the connection. Few, because they can no longer be dropped.
+/// Maximum number of frames buffered for the connection. Kept small, because buffered frames can no longer be dropped.
 const FRAMES_WAITING_MAX: usize = 4;
 
 type Messages = mpsc::Receiver<wire::RaftMessage>;
 
-/// Sends the messages of a queue to a peer, and connects again whenever the link breaks, until the queue is closed. Each
-/// attempt looks up the peer's address again.
+/// Sends queued messages to a peer until the queue is closed, reconnecting whenever the link breaks. Each attempt looks
+/// up the peer's address again.
 pub(super) async fn run(
     me: Me,
     (peer, book): (NodeId, Arc<AddressBook>),
@@ -58,7 +59,7 @@ pub(super) async fn run(
             Ok((frames, answers, round_trip)) => {
                 retry = RETRY_MIN;
                 links.connected(peer, round_trip);
-                // Messages sent without a link are lost; the peer may have restarted.
+                // Anything sent while we were disconnected was lost, and the peer may have restarted.
                 for handle in &*handles {
                     handle.link_lost(peer).await;
                 }
@@ -82,8 +83,8 @@ pub(super) async fn run(
     }
 }
 
-/// As [`run`], for chunks of snapshots: connects when the first one waits. A lost chunk does not count as a lost link; the
-/// peer asks for it again.
+/// Like [`run`], for snapshot chunks. Only connects once there is a chunk to send. Failures are not reported as a lost
+/// link, because the peer requests a lost chunk again.
 pub(super) async fn run_chunks(
     me: Me,
     (peer, book): (NodeId, Arc<AddressBook>),
@@ -106,11 +107,11 @@ pub(super) async fn run_chunks(
     }
 }
 
-/// An open stream: frames to the peer, its answers, and the round trip unless it is on loopback. The peer answers only the hello;
-/// the end of the answers shows that the peer is gone.
+/// An open stream: the frame sender, the peer's responses, and the round-trip time (`None` on loopback). The peer only
+/// responds to the hello. After that, the response stream only serves to tell us when the peer is gone.
 type Open = (mpsc::Sender<wire::PeerFrame>, Streaming<wire::HelloReply>, Option<Duration>);
 
-/// Opens a stream to the first of the peer's addresses at which it answers. The error is that of the preferred one.
+/// Tries each of the peer's addresses in turn. If all fail, returns the error for the preferred address.
 async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotConnected> {
     let mut failure = None;
     for address in book.peer_addresses(peer) {
@@ -122,8 +123,8 @@ async fn connect(me: &Me, peer: NodeId, book: &AddressBook) -> Result<Open, NotC
     Err(failure.unwrap_or_else(|| NotConnected::new(ProblemCause::Unspecified, "its address is unknown")))
 }
 
-/// The frames of one stream: those of its queue, and a further hello whenever this node has something new to report. A peer of an
-/// older release closes the stream at such a hello, and gets a new one.
+/// Produces a stream's frames: the queued ones, plus a new hello whenever our reported configuration changes. Peers on
+/// older releases close the stream on a second hello, and we then reconnect.
 struct Outgoing {
     queue: mpsc::Receiver<wire::PeerFrame>,
     config: watch::Receiver<ConfigSources>,
@@ -133,7 +134,7 @@ struct Outgoing {
 impl Outgoing {
     async fn next_frame(mut self) -> Option<(wire::PeerFrame, Outgoing)> {
         loop {
-            // The queue comes first, because it begins with the first hello.
+            // Prefer the queue, since it holds the initial hello.
             tokio::select! {
                 biased;
                 queued = self.queue.recv() => return Some((queued?, self)),
@@ -149,7 +150,7 @@ impl Outgoing {
     }
 }
 
-/// Opens a stream, and checks the node at its other end.
+/// Opens a stream to `address`, and verifies that the expected peer responds.
 async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) -> Result<Open, NotConnected> {
     let dial = Dial::within(me.answer_timeout).to(peer, book.is_remote_allowed());
     let (channel, round_trip) = me.credentials.connect(address, dial).await?;
@@ -182,7 +183,7 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
     let has_tls = !matches!(me.credentials, Credentials::None);
     let opened = timeout(limit, opening).await.map_err(|_| NotConnected::silent(limit))?;
     match opened.map_err(|status| NotConnected::of_first_call(&status, has_tls))? {
-        // A busy thread makes each measurement longer, never shorter.
+        // A busy thread can only inflate a round-trip measurement, so use the smaller of the two.
         (Some(reply), answers) if reply.node == peer.0 => {
             cluster_time::follow_peer(reply.clock);
             Ok((frames, answers, round_trip.min(Some(started.elapsed()))))
@@ -194,7 +195,7 @@ async fn connect_to(me: &Me, peer: NodeId, address: &str, book: &AddressBook) ->
     }
 }
 
-/// Sends messages until the link breaks, and returns the error; empty if this node has closed it.
+/// Sends messages until the link breaks. Returns the error, or an empty string if we closed the link ourselves.
 async fn send_until_broken(
     peer: NodeId,
     links: &Links,
@@ -207,7 +208,8 @@ async fn send_until_broken(
     let mut changed = faults.changed();
     let mut line = DelayLine::new();
     let cable = links.open_cable();
-    // Returns the messages to send now. A cut drops those of a cable both when they leave and when they arrive.
+    // Returns the messages to send now. In slow motion they go onto the cable instead, where a cut can drop them both
+    // on departure and on arrival.
     let depart = |messages: Vec<wire::RaftMessage>| {
         let Some(cable) = &cable else { return messages };
         if !messages.is_empty() && !faults.stops(Way::Out, peer, messages.len()) {
@@ -216,6 +218,7 @@ async fn send_until_broken(
         Vec::new()
     };
     let why = loop {
+        // Messages pass from the queue through the delay line (with a link fault) and the cable (in slow motion).
         let messages = tokio::select! {
             first = next(&mut first, waiting) => match first {
                 Some(first) => {
@@ -256,7 +259,7 @@ async fn send_until_broken(
     why
 }
 
-/// The first message, or the next one in the queue.
+/// Returns `first` if it is set, otherwise the next queued message.
 async fn next(first: &mut Option<wire::RaftMessage>, waiting: &mut Messages) -> Option<wire::RaftMessage> {
     match first.take() {
         Some(message) => Some(message),
@@ -310,7 +313,7 @@ async fn send(
     frames.send(frame(Frame::Batch(batch))).await.map_err(|_| "the stream ended".into())
 }
 
-/// The first message and those behind it in the queue, as many as fit a frame.
+/// Batches `first` with as many queued messages as fit in a frame.
 fn batch(first: wire::RaftMessage, waiting: &mut Messages) -> Vec<wire::RaftMessage> {
     let mut bytes = payload_bytes(&first);
     let mut messages = vec![first];
@@ -334,7 +337,7 @@ fn frame(frame: Frame) -> wire::PeerFrame {
     wire::PeerFrame { frame: Some(frame) }
 }
 
-/// Describes how the answers of the peer ended.
+/// Describes why the peer's response stream ended.
 fn describe_end(end: &Result<Option<wire::HelloReply>, tonic::Status>) -> String {
     match end {
         Ok(_) => "the peer closed the stream".into(),
@@ -342,7 +345,7 @@ fn describe_end(end: &Result<Option<wire::HelloReply>, tonic::Status>) -> String
     }
 }
 
-/// Drops queued messages, which are out of date once the link is back. Returns false when the queue is closed.
+/// Discards queued messages for `time`, as they would be stale once we reconnect. Returns false if the queue is closed.
 async fn discard_for(links: &Links, waiting: &mut Messages, time: Duration) -> bool {
     let until = Instant::now() + time;
     loop {

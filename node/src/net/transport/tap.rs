@@ -1,17 +1,19 @@
-//! Tells observers which messages this node sends. Without an observer, no message is looked at.
+//! Reports the messages that this node sends to observers. This costs nothing when there are no observers.
 //!
-//! A busy node sends thousands of messages a second, so routine ones are sampled: each window of time reports the first few of
-//! each kind, link and term. All nodes begin their windows together, so a reported request usually has a reported reply.
+//! A busy node sends thousands of messages per second, so routine messages are sampled. In each time window, we report
+//! the first few per kind, link and term. Windows are aligned across nodes, so a reported request usually has its reply
+//! reported too.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
 use raftdeck_shared::wire::{MessageKind, SentMessage};
 use tokio::sync::broadcast;
 
-/// An observer that falls further behind misses messages.
+/// An observer that lags by more than this many messages misses some.
 const WAITING_MAX: usize = 512;
 
-/// It is shorter than the interval of heartbeats in slow motion, where each one is reported.
+/// The sampling window. It is shorter than the slow-motion heartbeat interval, so that all those heartbeats are
+/// reported.
 const WINDOW_MS: u64 = 400;
 
 const APPENDS_PER_WINDOW: u32 = 4;
@@ -28,7 +30,7 @@ struct Window {
     counts: BTreeMap<Series, u32>,
 }
 
-/// The messages that are sampled together.
+/// Identifies a series of messages that share a sampling limit.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Series {
     group: u64,
@@ -47,13 +49,13 @@ impl Tap {
         self.observers.subscribe()
     }
 
-    /// Reports messages. The iterator runs only if there is an observer.
+    /// Reports messages to the observers. The iterator is only consumed if there are any.
     pub(super) fn report(&self, messages: impl Iterator<Item = SentMessage>) {
         if self.observers.receiver_count() == 0 {
             return;
         }
         for message in messages.filter(|message| self.samples(message)) {
-            let _ = self.observers.send(message); // The last observer may just have left.
+            let _ = self.observers.send(message); // The last observer may have just left.
         }
     }
 

@@ -35,13 +35,13 @@ pub(super) struct Drivers {
 }
 
 impl Drivers {
-    /// Waits until all have stopped, or one has failed.
+    /// Waits until all drivers have stopped, or until any driver fails.
     pub(super) async fn ended(&mut self) -> Result<(), NodeError> {
         joined((&mut self.task).await).map_err(|source| NodeError::storage(&self.data, source))
     }
 }
 
-/// Starts the drivers, and returns what the services need of each group.
+/// Starts a driver for each group. Also returns the parts of each group that the services need.
 pub(super) fn start(
     node: &Node,
     storage: Storage,
@@ -53,11 +53,12 @@ pub(super) fn start(
     let count = groups.len();
     let log = Arc::new(LogWriter::new(log.into(), log_store, count, Arc::clone(faults), Arc::clone(latencies)));
     let files: Arc<dyn Files> = Arc::new(storage.directory);
-    // Only the drivers keep the outbox, so the streams to the peers end with them.
+    // Only the drivers hold the outbox, so the peer streams close when the drivers stop.
     let outbox = Outbox::new(node.me.clone(), Arc::clone(book), Arc::clone(links), Arc::clone(handles));
     let setup = Arc::new(Setup::new(Arc::clone(&node.context)));
     let stored = groups[0].machine.service().placement.clone();
     setup.publish_config(&stored);
+    // With several groups, a founding node takes each group's initial members from the placement table.
     let joins = node.entry.joins || groups[0].found.joins;
     let first_table = if joins || count == 1 { None } else { bootstrap_table(cluster, &stored, &groups[0].found)? };
     let beginning =
@@ -83,10 +84,10 @@ pub(super) fn start(
     Ok((Drivers { stop, task, data: node.data.clone() }, parts))
 }
 
-/// The placement table from which a founder bootstraps its groups. `first` is the log of group 1.
+/// Returns the placement table that a founding node bootstraps its groups from. `first` is group 1's log.
 fn bootstrap_table(cluster: &ClusterFile, stored: &Placement, first: &Found) -> Result<Option<Table>, NodeError> {
     Ok(match stored.table() {
-        Some(table) => Some(table.clone()), // The nodes of the cluster file may no longer suffice for one.
+        Some(table) => Some(table.clone()), // Prefer the stored table: the cluster file may no longer have enough nodes.
         None if first.hard.term.0 > 0 => first_table(cluster).ok(),
         None => Some(first_table(cluster)?),
     })
@@ -96,7 +97,7 @@ fn last_index(found: &Found) -> u64 {
     found.start.index.0 + found.entries.len() as u64
 }
 
-/// Restores a replica from what its files contain.
+/// Restores a replica from its stored log and state.
 fn load(
     setup: &Setup,
     group: GroupId,
@@ -142,7 +143,8 @@ fn parts_of(node: &Arc<NodeContext>, disk: &Disk, client: &Client) -> GroupParts
     GroupParts { keys: etcd::start(Arc::clone(&context), client.in_group(group)), context, state_db }
 }
 
-/// Runs each driver as a task, until all have stopped or one fails. The mark is synced until after their last write.
+/// Runs each driver as a task until all have stopped or one fails. Keeps syncing the durable watermark until after the
+/// last write.
 async fn run_drivers(
     drivers: Vec<Driver>,
     log: Arc<LogWriter>,
@@ -163,7 +165,7 @@ async fn run_drivers(
     tokio::try_join!(drivers, log.sync_mark(has_stopped)).map(drop)
 }
 
-/// Names the group in the node's own log, if there are several.
+/// Returns a span that adds the group ID to log messages, if the node has several groups.
 fn span(group: GroupId, count: usize) -> Span {
     if count > 1 { info_span!("group", id = group.0) } else { Span::none() }
 }

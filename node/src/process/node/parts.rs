@@ -1,4 +1,4 @@
-//! Creates the parts that all groups and services of a node share.
+//! Creates the components shared by all of a node's groups and services.
 
 use std::{path::PathBuf, sync::Arc, time::Instant};
 
@@ -35,7 +35,7 @@ use crate::{
     status::last_backup::LastBackup,
 };
 
-/// The context of a node, and what only its start and its stop need.
+/// The node's context, plus the values that are only needed for startup and shutdown.
 pub(super) struct Node {
     pub(super) context: Arc<NodeContext>,
     /// This node's entry in the cluster file.
@@ -48,7 +48,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Also returns the inbox for the driver of each group.
+    /// Creates the node, along with an inbox for each group's driver.
     pub(super) fn new(
         options: Options,
         tls: Option<Arc<Tls>>,
@@ -106,7 +106,7 @@ impl Node {
         Ok((Node { context, entry, data, directory: storage.directory.clone(), tls, me }, inboxes))
     }
 
-    /// Returns a client with connections of its own. It asks this node first, because this node knows the leader.
+    /// Creates a cluster client with its own connections. It tries this node first, since this node knows the leader.
     pub(super) fn client(&self, ports: &Ports) -> Result<Client, ClientError> {
         let own = ports.api.local_addr().map_or_else(|_| self.entry.api.to_string(), |address| address.to_string());
         let others = self.context.cluster.nodes.iter().filter(|node| node.id != self.entry.id);

@@ -1,4 +1,4 @@
-//! Starts everything that runs beside the replicas: background tasks, listeners and the executor.
+//! Starts everything that runs alongside the replicas: background tasks, listeners and the executor.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ use crate::{
     },
 };
 
-/// The tasks without which the node cannot work.
+/// The tasks that the node cannot run without.
 pub(super) struct Services {
     peers: JoinHandle<()>,
     pub(super) api: JoinHandle<()>,
@@ -39,7 +39,7 @@ pub(super) struct Services {
 }
 
 impl Services {
-    /// A service ends only on request or by a panic.
+    /// Waits for any service to end, which only happens on request or after a panic.
     pub(super) async fn any_ended(&mut self) {
         tokio::select! {
             ended = &mut self.peers => joined(ended),
@@ -88,7 +88,7 @@ pub(super) fn start(
     Ok(Services { peers, api, stop_api, executor })
 }
 
-/// Nothing waits for these tasks: they end with the node.
+/// Spawns tasks that run until the node exits. Nothing waits for them.
 fn start_background_tasks(node: &Node, source: &Source) {
     let (context, groups) = (&node.context, &source.groups);
     let states = context.handles.iter().map(Handle::replica_state).collect();
@@ -139,7 +139,7 @@ fn start_executor(
     let executor = Executor {
         name: node.entry.name.clone(),
         labels: node.entry.labels.clone(),
-        // Only labels need a registration. Without one, an idle cluster writes nothing to its log.
+        // Only register if we have labels to announce. Otherwise, an idle cluster need not write to its log at all.
         registers: !node.entry.labels.is_empty(),
         client: Arc::new(client),
         settings: node.context.cluster.executor,
@@ -152,7 +152,7 @@ fn start_executor(
     task::spawn(async move {
         if let Err(error) = executor.run(stop.clone()).await {
             warn!("this node runs no jobs: {error}");
-            let _ = stop.wait_for(|stop| *stop).await; // The node ends when its executor does.
+            let _ = stop.wait_for(|stop| *stop).await; // Keep this task alive, or the node would shut down.
         }
     })
 }

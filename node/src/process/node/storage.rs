@@ -16,10 +16,10 @@ use tracing::debug;
 use super::{NodeError, Options, joined};
 use crate::handle;
 
-/// Interval at which a node checks that its files still exist.
+/// How often the node checks that its files still exist.
 const FILES_CHECKED_EVERY: Duration = Duration::from_secs(1);
 
-/// Shortest interval between two generations of the data directory.
+/// Minimum interval between increments of the data directory's generation.
 const GENERATION_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct Storage {
@@ -45,7 +45,7 @@ pub(super) async fn open(Options { cluster, node, data, .. }: &Options, budget: 
     }
 }
 
-/// Waits until an open file was removed or replaced, see [`Directory::check`].
+/// Waits until one of the open files is removed or replaced. See [`Directory::check`].
 pub(super) async fn files_replaced(directory: &Directory) -> StorageError {
     let mut clock = tokio::time::interval(FILES_CHECKED_EVERY);
     loop {
@@ -56,7 +56,7 @@ pub(super) async fn files_replaced(directory: &Directory) -> StorageError {
     }
 }
 
-/// Advances the generation of the data directory after its log or term has changed. Ends with the node.
+/// Advances the data directory's generation whenever a replica's state (such as its log or term) changes.
 pub(super) async fn advance_generations(
     directory: Directory,
     storage_id: String,

@@ -1,13 +1,13 @@
-//! A line of the log as a tab shows it: with its local time, and with a colour for its level.
+//! Formats log lines for a terminal tab, with local timestamps and a colour for each level.
 
 use raftdeck_shared::plain::plain;
 use time::{OffsetDateTime, UtcOffset, format_description::well_known::Rfc3339};
 
 #[derive(Debug)]
 pub(super) struct Line {
-    /// Empty for output that is no record of the log.
+    /// Empty if the line is not a log record.
     pub(super) time: String,
-    /// The parameters of its escape code.
+    /// The parameters of the ANSI escape code for the colour.
     pub(super) colour: &'static str,
     pub(super) text: String,
 }
@@ -28,7 +28,7 @@ impl Line {
         Line { time: local_time(at), colour, text }
     }
 
-    /// A line that only the tab has.
+    /// Creates a line that appears only in the tab, not in the log.
     pub(super) fn now(text: String) -> Line {
         Line { time: local_time(OffsetDateTime::now_utc()), colour: "36", text }
     }
@@ -40,7 +40,7 @@ fn local_time(at: OffsetDateTime) -> String {
     format!("{hour:02}:{minute:02}:{second:02}.{ms:03} ")
 }
 
-/// Leaves out the fields that a record has for log processors. Only a group other than the first adds to its sentence.
+/// Strips the structured fields meant for log processors. Groups other than the first get a suffix such as `(g3)`.
 fn without_fields(mut text: &str) -> String {
     let mut group = None;
     while let Some((rest, field)) = text.rsplit_once(' ') {

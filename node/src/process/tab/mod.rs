@@ -1,7 +1,7 @@
-//! What a node shows in a terminal: a banner with its role and term, its newest events below that, and its role in the title.
+//! The node's terminal display: a banner with its role and term, recent events below, and its role in the window title.
 //!
-//! Only one thread writes to the terminal, so a terminal that takes no output never holds up the node. A restart in the same tab
-//! clears the screen, so the node begins with the end of its log file.
+//! A dedicated thread writes to the terminal, so a blocked terminal never stalls the node. Restarting in the same tab
+//! clears the screen, so the node starts by showing the tail of its log file.
 
 mod line;
 mod screen;
@@ -34,27 +34,27 @@ use crate::context::GroupContext;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// A node that takes longer for its status is shown as silent. It is also how long the end waits for the terminal.
+/// The node is shown as silent if its status takes longer than this. Also how long `close` waits for the terminal.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Most updates that wait for the terminal.
+/// Maximum number of updates queued for the terminal.
 const UPDATES_MAX: usize = 1_000;
 
-/// Most observations of one look.
+/// Maximum number of observations to read per poll.
 const PAGE_MAX: usize = 10_000;
 
-/// The end of the log file that is shown at the start.
+/// How much of the log file's tail to show on startup.
 const HISTORY_BYTES: u64 = 8 << 10;
 
-/// None unless the log goes to a terminal.
+/// The open tab, or `None` if the log is not going to a terminal.
 static TAB: Mutex<Option<Tab>> = Mutex::new(None);
 
 #[derive(Debug)]
 struct Tab {
     updates: SyncSender<Update>,
-    /// Is closed when the thread that writes has finished.
+    /// Closed when the writer thread has finished.
     written: Receiver<()>,
-    /// The lines for which the queue had no room.
+    /// The number of lines dropped because the queue was full.
     dropped: u64,
 }
 
@@ -64,7 +64,7 @@ enum Update {
     State(State),
 }
 
-/// Adds lines of the log to the tab.
+/// A writer that adds log lines to the tab.
 #[derive(Debug, Default)]
 pub(super) struct Lines;
 
@@ -81,7 +81,7 @@ impl Write for Lines {
     }
 }
 
-/// Takes stderr if it is a terminal that can move its cursor. Returns whether it is.
+/// Takes over stderr if it is a terminal with cursor control. Returns whether it did.
 pub(super) fn open(log_file: Option<&Path>) -> bool {
     if !io::stderr().is_terminal() || env::var_os("TERM").is_none_or(|terminal| terminal == "dumb") {
         return false;
@@ -93,11 +93,11 @@ pub(super) fn open(log_file: Option<&Path>) -> bool {
         drop(writes);
     });
     *TAB.lock().expect("no holder panics") = Some(Tab { updates, written, dropped: 0 });
-    let _ = log_file.map(|path| Lines.write(history(path)?.as_bytes())); // A new node has none.
+    let _ = log_file.map(|path| Lines.write(history(path)?.as_bytes())); // A new node has no log file yet.
     true
 }
 
-/// Writes until the tab is closed. Errors are ignored, because a node outlives its terminal.
+/// Writes updates until the tab is closed. Ignores write errors, since the node may outlive its terminal.
 fn write_updates(queue: &Receiver<Update>) {
     let mut screen = Screen::new(Colours::detect());
     while let Ok(first) = queue.recv() {
@@ -112,8 +112,8 @@ fn write_updates(queue: &Receiver<Update>) {
     let _ = io::stderr().write_all(screen.finish(own_size()).as_bytes());
 }
 
-/// Returns the columns and rows of the terminal if this node has it to itself. That is so in a tab of `raftdeck up`, and for the
-/// foreground command of a shell. A node in the background or in a script must not draw over the output of other programs.
+/// Returns the terminal's columns and rows, or `None` if the terminal is shared. We own it in a `raftdeck up` tab or as
+/// a shell's foreground command. In the background or in a script, we must not draw over other programs' output.
 fn own_size() -> Option<(usize, usize)> {
     let is_in_foreground = termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == process::getpid());
     if !is_in_foreground && env::var_os(OWN_TERMINAL_VARIABLE).is_none() {
@@ -128,14 +128,14 @@ fn history(log_file: &Path) -> io::Result<String> {
     let from = file.metadata()?.len().saturating_sub(HISTORY_BYTES);
     file.seek(SeekFrom::Start(from))?;
     file.take(HISTORY_BYTES).read_to_end(&mut bytes)?;
-    // After a skip, the first line is incomplete.
+    // If we started in the middle of the file, skip the partial first line.
     Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip((from > 0).into()).collect())
 }
 
-/// Shows that the node is down, and gives stderr back.
+/// Shows the node as down and releases stderr.
 pub(super) fn close() {
     let written = TAB.lock().expect("no holder panics").take().map(|tab| tab.written);
-    let _ = written.map(|written| written.recv_timeout(STATUS_TIMEOUT)); // The log file has what is left.
+    let _ = written.map(|written| written.recv_timeout(STATUS_TIMEOUT)); // Any remaining lines are in the log file.
 }
 
 fn send(update: Update) {
@@ -152,7 +152,7 @@ fn send(update: Update) {
     }
 }
 
-/// Keeps the terminal up to date.
+/// Spawns a thread that polls the node's status and updates the tab, if a tab is open.
 pub(super) fn follow(context: &Arc<GroupContext>) {
     if TAB.lock().expect("no holder panics").is_some() {
         let (context, runtime) = (Arc::downgrade(context), Handle::current());

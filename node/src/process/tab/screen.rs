@@ -1,8 +1,8 @@
-//! Turns the state and the lines of a node into escape codes.
+//! Renders a node's state and log lines as terminal escape codes.
 //!
-//! The banner stays at the top, and the newest lines fill the rows below it. A line that no longer fits is scrolled off the top of
-//! the screen, in full, so the terminal's history has the whole log. A scrolling region would be simpler, but most terminals keep no
-//! history of one.
+//! The banner stays at the top, and the newest lines fill the rows below it. Lines that no longer fit are scrolled off
+//! the top untruncated, so the terminal's scrollback holds the whole log. A scrolling region would be simpler, but most
+//! terminals keep no scrollback for one.
 
 use std::collections::VecDeque;
 
@@ -11,10 +11,10 @@ use raftdeck_shared::system;
 
 use super::{line::Line, state::State};
 
-/// With fewer rows for its lines, the screen cuts a long line instead of wrapping it.
+/// If fewer rows than this are available for log lines, long lines are truncated instead of wrapped.
 const WRAPPING_ROWS_MIN: usize = 12;
 
-/// Erasing from the first cell would make some terminals copy the screen into their history.
+/// Erases from the second row first. Erasing from the first cell makes some terminals copy the screen to scrollback.
 const ERASE_SCREEN: &str = "\x1b[2;1H\x1b[J\x1b[H\x1b[2K";
 
 const BEGIN_UPDATE: &str = "\x1b[?2026h";
@@ -23,11 +23,11 @@ const END_UPDATE: &str = "\x1b[?2026l";
 #[derive(Debug)]
 pub(super) struct Screen {
     colours: Colours,
-    /// The lines that are not in the terminal's history yet, oldest first.
+    /// The lines that have not been moved to the scrollback yet, oldest first.
     lines: VecDeque<Line>,
     state: Option<State>,
     title: String,
-    /// The size of the terminal when the banner was last drawn. None if it is not on the screen.
+    /// The terminal size when the banner was last drawn, or `None` if the banner is not on screen.
     drawn_size: Option<(usize, usize)>,
     has_changed: bool,
 }
@@ -54,7 +54,8 @@ impl Screen {
         self.state = Some(state);
     }
 
-    /// Returns what brings the terminal up to date. Without a size, the terminal is shared, and gets only the lines.
+    /// Returns the escape codes that update the terminal. If `size` is `None`, the terminal is shared and gets no
+    /// banner.
     pub(super) fn draw(&mut self, size: Option<(usize, usize)>) -> String {
         let mut codes = String::new();
         if let Some(state) = self.state.as_ref().filter(|state| state.title != self.title) {
@@ -66,7 +67,7 @@ impl Screen {
             Some(size) if has_changed || self.drawn_size != Some(size) => codes += &self.draw_pinned(size),
             Some(_) => {}
             None => {
-                // The node was sent to the background, and its lines are on the screen already.
+                // The node was moved to the background. Its lines are already on screen, so do not repeat them.
                 if self.drawn_size.take().is_some() {
                     self.lines.clear();
                 }
@@ -76,7 +77,7 @@ impl Screen {
         codes
     }
 
-    /// Returns the last update, which leaves the cursor at the start of a free row.
+    /// Returns the final update, which leaves the cursor at the start of an empty row.
     pub(super) fn finish(mut self, size: Option<(usize, usize)>) -> String {
         if let Some(down) = self.state.as_ref().map(State::down) {
             self.show(down);
@@ -86,6 +87,7 @@ impl Screen {
     }
 
     fn draw_pinned(&mut self, (columns, rows): (usize, usize)) -> String {
+        // Lay out as many of the newest lines as fit below the banner.
         let room = rows - self.state.as_ref().map_or(0, |_| banner::height(rows));
         let mut shown: VecDeque<String> = VecDeque::new();
         let mut kept = 0;
@@ -99,7 +101,7 @@ impl Screen {
         }
 
         let mut codes = BEGIN_UPDATE.to_owned();
-        // From any row, this many line feeds move everything above the cursor into the history.
+        // Wherever the cursor is, this many line feeds push everything above it into the scrollback.
         let feeds = "\n".repeat(rows - 1);
         if self.drawn_size.replace((columns, rows)).is_none() {
             codes += &feeds;
@@ -114,14 +116,14 @@ impl Screen {
         format!("{codes}\x1b[H{}{END_UPDATE}", Vec::from_iter(all).join("\r\n"))
     }
 
-    /// Removes the oldest lines, and returns them as any program would print them.
+    /// Removes the oldest `count` lines and returns them as ordinary output, without cursor movement.
     fn scroll(&mut self, count: usize) -> String {
         let lines = Vec::from_iter(self.lines.drain(..count));
         lines.iter().map(|line| self.paint("2", &line.time) + &self.paint(line.colour, &line.text) + "\n").collect()
     }
 
     fn rows_of(&self, line: &Line, columns: usize, rows_max: usize) -> Vec<String> {
-        // A narrow pane has no room for times.
+        // Omit timestamps in narrow panes.
         let time = if columns >= 3 * line.time.len() { &line.time } else { "" };
         let mut text = Vec::from_iter(line.text.chars());
         let cells = columns - time.len();

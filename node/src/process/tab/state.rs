@@ -1,4 +1,4 @@
-//! The role of a node in words, for its banner and for the title of its tab. Role and term are those of group 1.
+//! Describes a node's role for its banner and tab title. The role and term shown are group 1's.
 
 use raftdeck_look::banner::{Banner, Mood};
 use raftdeck_raft::NodeId;
@@ -51,7 +51,7 @@ impl State {
         State { title, banner: Banner { name, role, term: Some(term), mood, summary: parts.join("  ") } }
     }
 
-    /// The node runs, but has not reported its status in time.
+    /// Returns the state of a node that is running but did not report its status in time.
     pub(super) fn silent(name: &str) -> State {
         let name = plain(name);
         State { title: format!("{name} ?"), ..State::broken(&name, "SILENT", "does not answer", None) }

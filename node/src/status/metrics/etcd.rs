@@ -1,4 +1,5 @@
-//! The metrics that etcd's own alert rules and dashboards use, under its names. They are about group 1, which has the keys.
+//! The metrics that etcd's alert rules and dashboards use, under etcd's names. They cover group 1, which holds the
+//! keys.
 
 use std::fmt;
 
@@ -17,13 +18,13 @@ use raftdeck_shared::wire::NodeStatus;
 use super::out::{Labels, Out};
 use crate::{context::GroupContext, handle::RequestError};
 
-/// Those of calls are on every port. The others are empty except at that for clients of etcd.
+/// The etcd-compatible metrics. `calls` is served on every port, the other fields only on the etcd client port.
 #[derive(Debug, Default)]
 pub(super) struct AsEtcd {
     calls: Vec<(String, Method<Histogram>)>,
     numbers: Vec<(MetricType, &'static str, &'static str, u64)>,
     times: Vec<(&'static str, &'static str, Histogram)>,
-    /// For each peer its id, its failures and its round trips.
+    /// Each peer's ID, connection failures and round-trip times.
     peers: Vec<(String, u64, Histogram)>,
 }
 

@@ -1,10 +1,10 @@
-//! Metrics for Prometheus, and the health of the node for probes, over HTTP without TLS.
+//! Serves Prometheus metrics and health probes over plain HTTP.
 //!
 //! Invariants:
-//! - metrics are read from the status for each scrape, so they cost nothing otherwise;
-//! - the number of labels is bounded: no id or key of a job is one, and only the busiest queues have lines of their own;
-//! - metrics about jobs come from the leader of their group alone, so a sum over all nodes is right;
-//! - a connection has one request. If too many wait, the oldest is closed, so that probes get through.
+//! - Metrics are computed from the node's status on each scrape, so they cost nothing in between.
+//! - Label cardinality is bounded. Job IDs and keys are never labels, and only the busiest queues get their own series.
+//! - Only a group's leader reports its job metrics, so summing over all nodes gives the correct total.
+//! - Each connection serves one request. At the connection limit we close the oldest one, so that probes get through.
 
 mod etcd;
 mod out;
@@ -28,21 +28,21 @@ use tokio::{
 use super::health;
 use crate::{access::Tls, context::GroupContext};
 
-/// Most connections at a time.
+/// Maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 64;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause after an accept has failed.
+/// Delay after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The format of Prometheus.
+/// The content type of the Prometheus text format.
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The node state from which responses are built.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
-    /// A view for each group.
+    /// The context of each group.
     pub(crate) groups: Arc<[Arc<GroupContext>]>,
     pub(crate) tls: Option<Arc<Tls>>,
 }
@@ -71,17 +71,17 @@ async fn serve_one(stream: TcpStream, source: Source) {
         async move { Ok::<_, Infallible>(answer(&source, request.uri().path(), None).await) }
     });
     let serving = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service);
-    let _ = timeout(ANSWER_TIMEOUT, serving).await; // The client will ask again.
+    let _ = timeout(ANSWER_TIMEOUT, serving).await; // The client will retry.
 }
 
-/// `watches` is their number, at the port for clients of etcd.
+/// Responds to a request for `path`. On the etcd client port, `watches` is the number of open watches.
 pub(crate) async fn answer(source: &Source, path: &str, watches: Option<usize>) -> Response<String> {
     let (status, text) = match path {
         "/metrics" => match scrape::text(source, watches).await {
             Ok(text) => (StatusCode::OK, text),
             Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
         },
-        // The task that answers shares its thread with the replica.
+        // Responding at all proves liveness, since this task runs on the same runtime as the replica.
         "/livez" => (StatusCode::OK, "ok\n".into()),
         "/readyz" => match health::readiness(&source.groups[0]) {
             Ok(()) => (StatusCode::OK, "ok\n".into()),

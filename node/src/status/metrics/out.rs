@@ -1,4 +1,4 @@
-//! Writes metrics in the format of Prometheus.
+//! Writes metrics in the Prometheus text format.
 
 use std::fmt;
 

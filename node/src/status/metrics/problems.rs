@@ -1,4 +1,4 @@
-//! The metrics of the diagnosis.
+//! Metrics for diagnosed problems and for capacities.
 
 use std::{
     cmp::Reverse,
@@ -11,11 +11,11 @@ use raftdeck_shared::wire::{NodeStatus, Problem};
 
 use super::out::Out;
 
-/// The maximum of series that name an object. Critical problems come first.
+/// Maximum number of series for individual problems. Critical problems take priority.
 const SERIES_MAX: usize = 200;
 
 pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
-    // Every cause has a line at all times, so that a query can tell no problem from no data.
+    // Always emit a series for every cause, so that queries can tell "no problem" from "no data".
     let mut counts: BTreeMap<(String, Severity), f64> =
         Kind::of_nodes().map(|kind| ((kind.name(), kind.severity()), 0.0)).collect();
     for problem in &status.problems {
@@ -39,12 +39,12 @@ pub(super) fn write(status: &NodeStatus, out: &mut Out<'_>) -> fmt::Result {
     )
 }
 
-/// The labels of a queue's problem stay the same when another node leads. Prometheus drops those without a value.
+/// Returns a problem's labels. For a queue, they are stable across leader changes. Prometheus drops empty labels.
 fn labels(status: &NodeStatus, problem: &Problem) -> [(&'static str, String); 10] {
     let kind = Kind::of(problem);
     let is_of_node = problem.queue.is_empty() && problem.user.is_empty();
     let member = status.known.iter().find(|member| member.node == problem.node && is_of_node);
-    // Only the alerts about a group's replicas need a series for each group.
+    // Only alerts about a group's replicas need a separate series per group.
     let group = if matches!(kind, Kind::CutOff | Kind::Silent) { problem.group } else { 0 };
     let labels: [(_, &str); 10] = [
         ("cause", &kind.name()),

@@ -1,9 +1,9 @@
-//! The process in the names that all exporters use.
+//! The standard Prometheus process metrics.
 
 use prometheus_client::metrics::MetricType::{self, Counter, Gauge};
 use raftdeck_shared::system;
 
-/// The name of each figure, what it is, its kind and its value. Those that the system does not tell are left out.
+/// Returns each metric's name, help text, type and value. Omits metrics that the OS does not provide.
 pub(super) fn statistics() -> Vec<(&'static str, &'static str, MetricType, f64)> {
     let pid = std::process::id();
     let memory = system::resident_bytes(pid).map(|bytes| bytes as f64);

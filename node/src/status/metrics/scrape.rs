@@ -1,6 +1,7 @@
-//! The metrics of a node: their names, what they are, and their values. `config/` has rules and a dashboard for them.
+//! Defines the node's metrics and collects their values. `config/` has alert rules and a dashboard for them.
 //!
-//! Names that etcd has, too, begin with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network` and mean the same.
+//! Metrics with an etcd equivalent start with `raftdeck_server`, `raftdeck_disk` or `raftdeck_network`, and have the
+//! same meaning as in etcd.
 
 use std::{
     fmt,
@@ -28,32 +29,32 @@ use super::{
 };
 use crate::{context::GroupContext, handle::RequestError};
 
-/// The name of the line for all queues that have none of their own. No queue can have it.
+/// The queue label for the total of all queues without their own series. It is not a valid queue name.
 const OTHER_QUEUES: &str = "(others)";
 
-/// Everything that is needed for an answer.
+/// The values collected for one scrape.
 #[derive(Debug)]
 struct Scrape {
     status: NodeStatus,
     counts: [(&'static str, &'static str, u64); 5],
-    /// The name of each gauge of the keys, its help, and its value.
+    /// The key-value store's gauges: name, help text and value.
     keys: [(&'static str, &'static str, f64); 4],
     fsync: Histogram,
     commit: Histogram,
-    /// For each peer its name, whether it is connected, and its round trips.
+    /// Each peer's name, whether it is connected, and its round-trip times.
     peers: Vec<(String, bool, Histogram)>,
     led: Vec<Led>,
     capacities: Vec<Capacity>,
     certificate_expires: Option<f64>,
 }
 
-/// The jobs of a group that this node leads.
+/// Job statistics for a group that this node leads.
 #[derive(Debug)]
 struct Led {
-    /// The label of the group, if there are several.
+    /// The `group` label, if there are several groups.
     group: Option<String>,
     status: NodeStatus,
-    /// For each queue and handler, the attempts that were completed and those that failed.
+    /// The number of completed and failed attempts, per queue and handler.
     ended: Vec<(Name, Name, [u64; 2])>,
 }
 
@@ -77,7 +78,7 @@ impl Led {
     }
 }
 
-/// The metrics, as Prometheus reads them. With the number of `watches`, also under the names that etcd has.
+/// Returns the metrics in the Prometheus text format. If `watches` is given, includes all the etcd-compatible metrics.
 ///
 /// # Errors
 /// The node is stopping.
@@ -233,13 +234,13 @@ impl Scrape {
         out.histograms("raftdeck_network_peer_round_trip_time_seconds", help, trips)
     }
 
-    /// How many of these nodes this one reaches, itself included.
+    /// Returns how many of `nodes` are reachable and not stalled, counting this node too.
     fn reached(&self, nodes: &[u64], stalled: &[u64]) -> usize {
         let peers = self.status.peers.iter().filter(|peer| peer.link() == LinkState::Up).map(|peer| peer.node);
         peers.chain([self.status.node]).filter(|node| nodes.contains(node) && !stalled.contains(node)).count()
     }
 
-    /// With several groups: a line for each replica of this node.
+    /// Writes a series for each of this node's replicas, if there are several groups.
     fn groups(&self, out: &mut Out<'_>) -> fmt::Result {
         let node = self.status.node;
         let own = self.status.groups.iter().filter(|group| group.replicas.contains(&node));
