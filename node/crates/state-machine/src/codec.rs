@@ -1,7 +1,7 @@
-//! Values as bytes: one byte of format version, then postcard.
+//! The binary encoding of values: a one-byte format version, followed by postcard.
 //!
-//! Log entries and table rows outlive the release that wrote them, so a release that meets a version it does not know
-//! says which one it met instead of reading nonsense.
+//! Log entries and table rows outlive the release that wrote them. The version lets a release report data that it does
+//! not understand, instead of misreading it.
 
 use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
@@ -15,15 +15,15 @@ const FORMAT_VERSION: u8 = 1;
 pub enum DecodeError {
     #[error("nothing to decode: 0 bytes")]
     Empty,
-    /// Another release wrote the bytes.
+    /// The bytes were written by a release with a different format.
     #[error("format version {found} is unknown, this release reads versions up to {known}")]
     UnknownVersion { found: u8, known: u8 },
     #[error("malformed: {0}")]
     Malformed(String),
-    /// The value ended before the bytes did.
+    /// Bytes are left over after the value.
     #[error("{0} unexpected bytes after the value")]
     Trailing(usize),
-    /// The value can be decoded, but is not the one that was written.
+    /// The value can be decoded, but differs from what was written.
     #[error("{0}")]
     Altered(String),
 }
@@ -33,7 +33,7 @@ fn write(value: &impl Serialize, bytes: &mut [u8]) -> postcard::Result<usize> {
     postcard::serialize_with_flavor(value, Buffer { bytes, length: 0 })
 }
 
-/// As postcard's own, which calls `memmove` for every number, although most take one byte.
+/// Like postcard's slice writer, but faster: postcard calls `memmove` for every number, though most are one byte.
 struct Buffer<'a> {
     bytes: &'a mut [u8],
     length: usize,
@@ -70,7 +70,7 @@ pub fn encode(value: &impl Serialize, size_hint_bytes: usize) -> Vec<u8> {
     encode_with_capacity(FORMAT_VERSION, value, size_hint_bytes)
 }
 
-/// Encodes a value that is kept, so its buffer has no spare capacity.
+/// Encodes a value with the given version. The result is long-lived, so it is allocated without spare capacity.
 pub(crate) fn encode_as(version: u8, value: &impl Serialize) -> Vec<u8> {
     encode_with_capacity(version, value, record_bytes(value))
 }
@@ -81,7 +81,7 @@ fn encode_with_capacity(version: u8, value: &impl Serialize, capacity: usize) ->
     postcard::serialize_with_flavor(value, Appending(bytes)).expect("plain values always have an encoding")
 }
 
-/// Writes to the end of a vector, so that no byte is zeroed first.
+/// Appends to a vector, which avoids zeroing a buffer first.
 struct Appending(Vec<u8>);
 
 impl Flavor for Appending {
@@ -115,7 +115,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     }
 }
 
-/// Splits off the version.
+/// Splits the bytes into the version and the body.
 pub(crate) fn version(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
     bytes.split_first().map(|(&version, body)| (version, body)).ok_or(DecodeError::Empty)
 }
@@ -130,10 +130,10 @@ pub(crate) fn decode_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeE
     if rest.is_empty() { Ok(value) } else { Err(DecodeError::Trailing(rest.len())) }
 }
 
-/// Size of a buffer on the stack, which saves growing one on the heap. Larger values are encoded again.
+/// The size of a stack buffer that saves us growing one on the heap. Larger values fall back to a second pass.
 const SCRATCH_BYTES: usize = 1024;
 
-/// The digest of a value: a hash of its encoding, the same on every platform.
+/// Returns a value's *digest*: a hash of its encoding, which is the same on every platform.
 pub fn digest(value: &impl Serialize) -> u64 {
     let mut bytes = [0; SCRATCH_BYTES];
     bytes[0] = FORMAT_VERSION;
@@ -144,7 +144,7 @@ pub fn digest(value: &impl Serialize) -> u64 {
     }
 }
 
-/// Hashes an encoding without a copy of it.
+/// Hashes an encoding as it is produced, without buffering it.
 struct Hashing(Xxh3Default);
 
 impl Flavor for Hashing {
@@ -173,7 +173,7 @@ pub fn encode_record(value: &impl Serialize) -> Vec<u8> {
     }
 }
 
-/// The length of what [`encode_record`] would return.
+/// Returns the length that [`encode_record`] would produce.
 pub(crate) fn record_bytes(value: &impl Serialize) -> usize {
     postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
         .expect("plain values always have an encoding")

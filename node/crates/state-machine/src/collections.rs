@@ -1,4 +1,4 @@
-//! An ordered map and an ordered set for indexes. They keep the sum of what their keys and values have allocated.
+//! An ordered map and an ordered set for indexes, which keep a running total of their heap usage.
 
 use std::{
     borrow::Borrow,
@@ -8,14 +8,14 @@ use std::{
 
 use crate::{Footprint, tree_bytes, visits::visit};
 
-/// A `BTreeMap` that knows its memory.
+/// A `BTreeMap` that tracks its heap usage.
 #[derive(Clone, Debug)]
 pub struct Map<K, V> {
     entries: BTreeMap<K, V>,
     owned_bytes: u64,
 }
 
-/// A value of a [`Map`] that is being changed. It is counted again when this is dropped.
+/// A mutable reference to a value in a [`Map`]. Dropping it adds the value's new size to the map's total.
 pub struct ValueMut<'a, V: Footprint> {
     value: &'a mut V,
     owned_bytes: &'a mut u64,
@@ -150,10 +150,10 @@ impl<K: Ord + Footprint, V: Footprint> Map<K, V> {
     }
 }
 
-/// A named type, because an opaque one would borrow the bounds of the range.
+/// We name this type because `impl Iterator` would borrow the range's bounds.
 type Range<'a, K, V> = std::iter::Inspect<std::collections::btree_map::Range<'a, K, V>, fn(&(&'a K, &'a V))>;
 
-/// A `BTreeSet` that knows its memory.
+/// A `BTreeSet` that tracks its heap usage.
 #[derive(Clone, Debug)]
 pub struct Set<T>(Map<T, ()>);
 

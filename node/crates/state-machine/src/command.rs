@@ -1,15 +1,15 @@
-//! The content of a log entry: a time stamp and calls.
+//! A command is the content of a log entry: a timestamp and a batch of calls.
 //!
-//! Calls that are waiting at the leader at the same time share an entry, and with it the cost of an entry: a row, its
-//! checksums, and a round of consensus.
+//! The leader batches concurrent calls into one entry, so that they share the cost of a row, its checksums and a round
+//! of consensus.
 //!
-//! Invariant: an id that is the index of a log entry is given once. The id of a session is the index of the entry that opened
-//! it, so the call that opens a session has an entry of its own. For other ids, the service says which calls may share
-//! an entry ([`Operation::may_follow`]).
+//! Invariant: an id derived from a log index is issued only once. A session's id comes from the index of the entry that
+//! opened it, so a call that opens a session gets an entry to itself. For other ids, the service decides which calls
+//! may share an entry ([`Operation::may_follow`]).
 //!
-//! Format: version 1 has the stamp and one operation, version 2 also the session call, version 3 the stamp and any
-//! number of operations with their session calls. A single call is still written as version 1 or 2. Version 4 is version 3
-//! with [`Command::elapsed_ms`].
+//! Format: version 1 has the timestamp and one operation. Version 2 adds the session call. Version 3 has the timestamp
+//! and any number of operations with their session calls. Version 4 adds [`Command::elapsed_ms`] to version 3. We
+//! always write the lowest version that fits.
 
 use std::{fmt, sync::Arc};
 
@@ -25,82 +25,83 @@ const WITH_ELAPSED: u8 = 4;
 
 /// An operation of a service, as it is written to the log.
 pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
-    /// What a call brings for the audit log.
+    /// The data that a call carries for the audit log.
     type Note: Clone + Eq + fmt::Debug + Send;
 
-    /// Lets time take effect. The leader proposes it when [`Service::next_due_ms`](crate::Service::next_due_ms) has
-    /// come.
+    /// The operation that runs time-driven work. The leader proposes it once
+    /// [`Service::next_due_ms`](crate::Service::next_due_ms) is reached.
     const TICK: Self;
 
-    /// Writes a call without its session, in the oldest form that holds it.
+    /// Serialises a call without its session, using the oldest format that can represent it.
     fn write<S: Serializer>(call: &Call<Self>, serializer: S) -> Result<S::Ok, S::Error>;
 
-    /// Reads what any release has written for a call without its session.
+    /// Deserialises a call without its session, as written by any release.
     fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Call<Self>, D::Error>;
 
-    /// The owner of the client session that this opens, if it opens one. The machine executes that, and the service never
-    /// sees it.
+    /// If this operation opens a client session, returns the session's owner. The machine handles such an operation
+    /// itself, and the service never sees it.
     fn opens_session(&self) -> Option<SessionOwner>;
 
-    /// The session that this opens under an id that is given. The machine executes that, too.
+    /// If this operation opens a session with a given id, returns that id. The machine handles this too.
     fn joins_session(&self) -> Option<SessionId> {
         None
     }
 
-    /// The format to which this raises the log. The machine executes that, and then gives the operation to the service.
+    /// If this operation raises the log format, returns the new format. The machine raises it, then calls the service.
     fn raises_format(&self) -> Option<LogFormat> {
         None
     }
 
-    /// The digest of what the client asked for. A call that is sent again must have the same.
+    /// Returns a digest of the client's request. A retry of the call must have the same digest.
     fn request_digest(&self) -> u64;
 
-    /// The bytes that the client sent, roughly.
+    /// Returns the approximate size of the request.
     fn weight_bytes(&self) -> usize;
 
-    /// The leader refuses this when the disks have less than this share, in percent, of the space that is to stay free. So 0 is
-    /// for what must always be possible.
+    /// Returns how much free disk space this operation requires, as a percentage of the space that should stay free.
+    /// The leader refuses the operation if the disks have less. Use 0 for operations that must always be possible.
     fn free_space_percent(&self) -> u64;
 
-    /// Whether this brings new work or data. Such an operation is the first to wait or to be refused.
+    /// Returns whether this operation adds work or data. Under backpressure, these are delayed or refused first.
     fn adds_data(&self) -> bool {
         self.free_space_percent() == 100
     }
 
-    /// Whether this may come after `earlier` in the same entry.
+    /// Returns whether this operation may come after `earlier` in the same entry.
     fn may_follow(&self, earlier: &Self) -> bool;
 
-    /// Whether this needs an entry of its own.
+    /// Returns whether this operation needs an entry to itself.
     fn stands_alone(&self) -> bool {
         self.opens_session().is_some() || *self == Self::TICK
     }
 }
 
-/// One log entry for a machine.
+/// The content of one log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command<O: Operation> {
-    /// The log time when the leader made the entry, unix milliseconds. The machine's time is the greatest stamp so far.
+    /// The leader's log time when it created the entry, in Unix milliseconds. A machine's time is the highest so far.
     pub stamp_ms: u64,
-    /// The time that has certainly passed since the command before, if the stamps may differ by more. The rest is skipped: it
-    /// does not count for leases.
+    /// The time known to have passed since the previous command, set if the timestamps may differ by more than that.
+    /// The excess is [`Skipped`](crate::Skipped), and does not count against leases.
     pub elapsed_ms: Option<u64>,
-    /// What to do, in this order.
+    /// The calls to apply, in order.
     pub calls: Vec<Call<O>>,
 }
 
-/// A request: an operation, with what is known about its caller.
+/// An operation together with what we know about its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call<O: Operation> {
     pub op: O,
-    /// A call of a session runs once, however often it is in the log.
+    /// If set, the call runs only once, even if it appears in the log several times.
     pub session: Option<SessionCall>,
-    /// The user may use only its own leases, and pays for what it adds. The log keeps it only for the latter.
+    /// The calling user, who may use only their own leases and is charged for the data they add. The log stores the
+    /// user only where it is needed for charging.
     pub user: Option<Arc<str>>,
     pub audit: Option<Box<O::Note>>,
 }
 
 impl<O: Operation> Call<O> {
-    /// A call without a session, a user or a note.
+    /// Creates a call without a session, user or audit note.
     pub fn of(op: impl Into<O>) -> Self {
         Self { op: op.into(), session: None, user: None, audit: None }
     }
@@ -151,7 +152,7 @@ impl<'de, O: Operation> Deserialize<'de> for Call<O> {
 }
 
 impl<O: Operation> Command<O> {
-    /// A command of a single call.
+    /// Creates a command with a single call.
     pub fn of(stamp_ms: u64, op: impl Into<O>, session: Option<SessionCall>) -> Self {
         Self::of_call(stamp_ms, Call::of(op).in_session(session))
     }
@@ -160,7 +161,7 @@ impl<O: Operation> Command<O> {
         Self { stamp_ms, elapsed_ms: None, calls: vec![call] }
     }
 
-    /// Whether a call may be added. See the invariant at the head of this file.
+    /// Returns whether `op` may be added to this command. See the invariant at the top of this file.
     pub fn takes(&self, op: &O) -> bool {
         match self.calls.first() {
             None => true,
@@ -169,7 +170,7 @@ impl<O: Operation> Command<O> {
         }
     }
 
-    /// The bytes of a log entry.
+    /// Encodes the command as the payload of a log entry.
     pub fn encode(&self) -> Bytes {
         let stamp_ms = self.stamp_ms;
         let bytes = match (&self.calls[..], self.elapsed_ms) {
@@ -183,7 +184,7 @@ impl<O: Operation> Command<O> {
         bytes.into()
     }
 
-    /// Reads a log entry.
+    /// Decodes the payload of a log entry.
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let (version, body) = codec::version(bytes)?;
         match version {

@@ -1,16 +1,18 @@
 //! Keeps ids, tokens and revisions unique across restores and recoveries.
 //!
-//! An old state cannot tell which numbers were issued after it, or how often it was restored before. The time can: each new beginning
-//! is an *epoch*, whose numbers start at a multiple of the stamp of its first entry. So founders that were restored apart agree on it.
+//! A restored state cannot know which numbers were issued after it was saved, or how often it has been restored before.
+//! We therefore derive the numbers from the time. Each restore or recovery starts an *epoch*, whose numbers begin at a
+//! multiple of its first entry's timestamp. That timestamp is in the log, so even replicas that were restored
+//! separately agree on it.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Table;
 
-/// More numbers than a group issues on average, and few enough for its job ids to last a century.
+/// More than a group issues per millisecond on average, yet low enough for its job ids to last a century.
 const NUMBERS_PER_MS: u64 = 20;
 
-/// A clock that is centuries ahead must not take job ids into the range of the next group.
+/// Caps the start of an epoch, so that a clock that is centuries ahead cannot push job ids into the next group's range.
 const FIRST_NUMBER_MAX: u64 = 90_000_000_000_000;
 
 /// The only row of the table.
@@ -18,9 +20,9 @@ pub(crate) const ROW: u64 = 1;
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Epoch {
-    /// The wrapping difference between a token and the index of its entry.
+    /// The (wrapping) offset to add to an entry's index to get its token.
     pub(crate) token_offset: u64,
-    /// The indexes that were left out for an epoch whose first entry is still to come.
+    /// Set while we await the first entry of a new epoch: the number of log indexes that were skipped for it.
     pub(crate) pending_indexes: Option<u64>,
 }
 
@@ -30,7 +32,7 @@ impl Table for Epoch {
     type Value = Epoch;
 }
 
-/// Where the numbers of a new epoch begin.
+/// The point at which a new epoch's numbers begin.
 #[derive(Clone, Copy, Debug)]
 pub struct EpochStart {
     first: u64,
@@ -42,7 +44,7 @@ impl EpochStart {
         EpochStart { first: unix_ms.saturating_mul(NUMBERS_PER_MS).min(FIRST_NUMBER_MAX), skipped }
     }
 
-    /// By how much a counter rises. One that is ahead of the time leaves out as many numbers as the log has.
+    /// Returns how far to advance `counter`. If it is already past the start, it skips as many numbers as the log did.
     #[must_use]
     pub fn distance_from(self, counter: u64) -> u64 {
         if counter < self.first { self.first - counter } else { self.skipped }

@@ -1,20 +1,21 @@
-//! The memory that the state takes. Each table and index reports its own, and a struct adds up all of its fields.
+//! Memory accounting for the replicated state. Each table and index reports its own usage, and structs sum their
+//! fields.
 //!
-//! Sizes follow from lengths and never from capacities, because a clone must count the same as its original.
+//! We compute sizes from lengths rather than capacities, because a clone must report the same size as its original.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use compact_str::CompactString;
 use raftdeck_types::JobId;
 
-/// A value that knows its memory.
+/// A value that can report its heap usage.
 pub trait Footprint {
-    /// The bytes that it has allocated. The leader asks for each request, so this must not visit the rows of a table.
+    /// Returns the bytes allocated on the heap. The leader calls this for every request, so it must not scan a table.
     fn heap_bytes(&self) -> u64;
 }
 
-/// Implements [`Footprint`] for a struct as the sum of its fields. It does not compile unless every field is listed, and
-/// only a field that is `Copy` can be listed as `fixed`. With `flat:`, it is for types that allocate nothing.
+/// Implements [`Footprint`] for a struct as the sum of its fields. Every field must be listed, or the code does not
+/// compile. Fields listed under `fixed` count as zero, and must be `Copy`. Use `flat:` for types that never allocate.
 #[macro_export]
 macro_rules! footprint {
     (flat: $($name:ty),+) => {$(
@@ -36,14 +37,14 @@ macro_rules! footprint {
     };
 }
 
-/// The entries of a node in the B-trees of the standard library.
+/// The capacity of a node in the standard library's B-trees.
 const NODE_ENTRIES: u64 = 11;
 const NODE_HEADER_BYTES: u64 = 24;
 
-/// Nodes are filled to 55 % by keys that come in order, and to about 68 % by random ones.
+/// The assumed fill of a node. Sequential keys fill nodes to 55 %, and random keys to about 68 %.
 const FILLED_PERCENT: u64 = 60;
 
-/// The nodes of a B-tree with `len` entries of type `T`.
+/// Estimates the size of the nodes of a B-tree with `len` entries of type `T`.
 pub fn tree_bytes<T>(len: usize) -> u64 {
     let node_bytes = NODE_HEADER_BYTES + NODE_ENTRIES * size_of::<T>() as u64;
     match len as u64 {
@@ -71,7 +72,7 @@ impl<K: Copy, V: Copy> Footprint for BTreeMap<K, V> {
     }
 }
 
-/// For short lists only: it visits each item.
+/// Use this only for short lists, because it visits every item.
 impl<T: Footprint> Footprint for Vec<T> {
     fn heap_bytes(&self) -> u64 {
         self.iter().map(|item| size_of::<T>() as u64 + item.heap_bytes()).sum()

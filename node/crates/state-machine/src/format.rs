@@ -1,14 +1,14 @@
-//! The format of a log, and the features that each format brings.
+//! Log format versions, and the features that each one introduces.
 //!
-//! A log begins in the oldest format. Its leader raises the format with an entry, once every member has said that it reads
-//! the new one. So all replicas switch at the same entry, and the entries before it replay as they did in the release that
-//! wrote them.
+//! A log starts in the oldest format. Once every member has reported that it supports a newer one, the leader raises
+//! the format by appending an entry. All replicas therefore switch at the same entry, and earlier entries replay
+//! exactly as they did in the release that wrote them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Table;
 
-/// The format that a log has reached. It never falls.
+/// The format version of a log. It never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogFormat(pub u32);
 
@@ -22,85 +22,85 @@ impl LogFormat {
     }
 }
 
-/// A behaviour that all replicas of a group must share. The formats before 4 only added operations.
+/// A behaviour that all replicas of a group must switch on together. Formats before 4 only added operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    /// Commands say how much time has certainly passed, and leases run by that time.
+    /// Commands record how much time is known to have passed, and leases expire by that time.
     SteadyTime,
     /// The log records which bootstrap it descends from, so a group can be recovered.
     Origin,
-    /// A backlog counts without its payloads, and a tick changes a bounded number of bytes.
+    /// Payloads do not count towards the size of the backlog, and a tick changes a bounded number of bytes.
     LargeBacklog,
     /// Long payloads of live jobs have rows of their own, and waiting jobs are also stored in blocks.
     PayloadRows,
     /// A job remembers its parents and gets their results, also from other groups.
     ParentResults,
-    /// A job records the time of its schedule, and missed times run one after the other.
+    /// A scheduled job records the time that it was scheduled for, and missed runs are made up one at a time.
     ScheduleTimes,
     /// Retention counts the finished jobs of all groups together.
     ClusterRetention,
-    /// Long values of keys have rows of their own, and the reply to an entry leaves them out.
+    /// Long values of keys are stored in separate rows, and are left out of the reply to a log entry.
     ValueRows,
-    /// Sorts break ties by key, and of two errors the reply has the one that etcd reports.
+    /// Sorts break ties by key. If a request has two errors, we report the same one as etcd.
     EtcdReplies,
     /// Large operations on keys run in pieces.
     KeyPieces,
-    /// The row of a long payload stays when its job finishes.
+    /// A long payload keeps its row when the job finishes.
     PayloadStoredOnce,
-    /// An operation carries its entry for the audit log.
+    /// An operation carries its own audit log entry.
     Audit,
-    /// A user has several roles, and prefixes of keys.
+    /// A user can have several roles, and can be limited to key prefixes.
     Grants,
-    /// Group 1 keeps the settings of the cluster, and changed addresses.
+    /// Group 1 stores the cluster's settings and changes of address.
     StoredConfig,
-    /// Replicas ask each other for records that are corrupt.
+    /// Replicas repair corrupt records by fetching them from each other.
     Repair,
     /// A step of a bulk action is one operation.
     BulkSteps,
-    /// What a user adds is charged to that user, who may have a share.
+    /// Data is charged to the user who added it, and a user can be limited to a share.
     Shares,
-    /// A claim can take from its queues in turn.
+    /// A claim can take jobs from its queues round-robin.
     RoundRobin,
-    /// The texts of a job that has many are no part of its digest, so they can leave memory.
+    /// A job's long notes are excluded from its digest, so that they can be evicted from memory.
     NotesOnDisk,
-    /// Ticks are short, and queues take turns in them. New limits for ordering keys take effect in steps.
+    /// Ticks are short, and serve the queues in turn. New limits on ordering keys take effect incrementally.
     FairSteps,
-    /// Only an entry deletes finished jobs, and the settings on which the files agree are in the log.
+    /// Finished jobs are deleted only by log entries. The settings that the cluster files agree on are in the log.
     LoggedRetention,
-    /// A job records which of its conditions has cancelled it, and the state database finds such jobs by their conditions.
+    /// A job records which of its conditions cancelled it, and the state database can look such jobs up by condition.
     CancelCauses,
-    /// Nodes ask each other for the prospect of a call without wrapping that call.
+    /// A node can ask another to predict a call's outcome by setting a flag, instead of wrapping the call.
     Predictions,
-    /// A queue says how long its jobs may wait.
+    /// A queue can specify how long its jobs may wait.
     MaxWait,
     /// The end of a payload may be stored in pieces, which fill the pages of the state database.
     PayloadPieces,
-    /// A schedule records that its last job has a replaced definition, and the next run supersedes that job.
+    /// A schedule records that its last job has an outdated definition, and the next run supersedes that job.
     SupersededJobs,
     /// Group 1 records the client certificates that were issued or presented.
     CertificateRecords,
-    /// Group 1 records the files that differ when its members change, so that the change alters no setting.
+    /// On a membership change, group 1 records the cluster files that differ, so that the change alters no setting.
     RecordedFiles,
-    /// A queue says which share of its jobs may be discarded.
+    /// A queue can specify what fraction of its jobs may be discarded.
     MaxDiscarded,
-    /// A job names the one of which it is a retry.
+    /// A job records which job it is a retry of.
     RetryOf,
-    /// After a recovery, ids, tokens and revisions continue at a number that follows from the time.
+    /// After a recovery, ids, tokens and revisions continue from a number derived from the time.
     Epochs,
-    /// Retention has a bound in bytes, and can delete completed jobs alone.
+    /// Retention has a limit in bytes, and can be restricted to completed jobs.
     RetentionBytes,
     /// A restored group can be held until an operator releases it.
     Hold,
     /// The payloads of a submit may be compressed in the log.
     CompressedPayloads,
-    /// Replacing a setting keeps the state of the fields that did not change: the used part of a rate, and the missed times of a schedule.
+    /// Replacing a setting keeps the state of its unchanged fields: a rate's usage, and a schedule's missed runs.
     NarrowChanges,
-    /// Running a schedule by hand retries the job that blocks it during its backoff.
+    /// If a job in backoff blocks a schedule, running the schedule by hand retries that job.
     RunRetries,
 }
 
 impl Feature {
-    /// The first format that has it.
+    /// Returns the first format that has this feature.
     #[must_use]
     pub const fn since(self) -> LogFormat {
         match self {
@@ -136,10 +136,10 @@ impl Feature {
     }
 }
 
-/// The row of the format with which a new log began, from [`Feature::RetentionBytes`] on.
+/// The row that records the format in which a new log began. Written since [`Feature::RetentionBytes`].
 pub(crate) const FIRST_FORMAT_ROW: u64 = 2;
 
-/// Has a row from format 5 on. Format 4 has none: it begins with the first skipped time.
+/// Stores the log format, from format 5 on. Format 4 has no row, and is implied by a record of skipped time.
 #[derive(Clone, Debug)]
 pub(crate) struct FormatTable;
 
@@ -148,7 +148,8 @@ impl Table for FormatTable {
     type Key = u64;
     type Value = LogFormat;
 
-    /// A release that does not know this table would take a database with another state hash for corrupt, and set it aside.
+    /// Excluded from the state hash. Otherwise a release that predates this table would compute a different hash, and
+    /// set the database aside as corrupt.
     fn digest(_: &u64, _: &LogFormat) -> u64 {
         0
     }

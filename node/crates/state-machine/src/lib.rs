@@ -1,14 +1,14 @@
-//! What every replicated service needs: the contract with the log, commands, client sessions, log time, and tables.
+//! The framework for replicated services: the `Service` trait, commands, client sessions, log time and tables.
 //!
 //! ```text
-//! Raft log ──> Replica ──> Machine ──> Service        jobs today; a key store, access control ... later
+//! Raft log ──> Replica ──> Machine ──> Service        jobs, keys, users, placement
 //!                          │  time and sessions       its own state, operations and rules
 //!                          └> Changes ──> state database
 //! ```
 //!
-//! A [`Service`] holds state and applies operations to it. The [`Machine`] around it does what is the same for every
-//! service: it keeps the log time, runs each call of a client session once, and hands out the rows that changed. The
-//! replica knows the machine and none of the rules inside.
+//! A [`Service`] holds state and applies operations to it. A [`Machine`] wraps the service and does the work common to
+//! all services: it tracks log time, deduplicates the calls of client sessions, and collects the changed rows for
+//! storage. The replica only talks to the machine, and knows nothing of the service's rules.
 
 mod codec;
 mod collections;

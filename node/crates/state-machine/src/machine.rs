@@ -1,4 +1,4 @@
-//! Applies commands to a service: the log time, client sessions, and what is persisted.
+//! Applies commands to a service, and takes care of log time, client sessions and persistence.
 
 use std::fmt;
 
@@ -13,11 +13,11 @@ use crate::{
     skipped::{ROW, SkippedTable},
 };
 
-/// A service behind the log. The entries are applied in order, each once.
+/// A replicated state machine that wraps a service. Each log entry must be applied exactly once, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Machine<S: Service> {
     applied: u64,
-    /// The log time: the greatest stamp so far.
+    /// The log time: the highest timestamp applied so far.
     now_ms: u64,
     skipped: Tracked<SkippedTable>,
     format: Tracked<FormatTable>,
@@ -26,10 +26,10 @@ pub struct Machine<S: Service> {
     service: S,
 }
 
-/// What a log entry did.
+/// The result of applying a log entry.
 #[derive(Clone, Debug)]
 pub struct Applied<S: Service> {
-    /// One for each call, in their order.
+    /// One answer per call, in order.
     pub answers: Vec<Answer<S::Reply>>,
     pub events: Vec<S::Event>,
 }
@@ -37,12 +37,12 @@ pub struct Applied<S: Service> {
 /// The reply to a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer<R> {
-    /// The entry that ran the call: an earlier one, if this call was sent again.
+    /// The index of the entry that ran the call. For a retried call, this is an earlier entry.
     pub index: u64,
     pub reply: R,
 }
 
-/// What must be written, in one transaction, for the state database to hold the state as of `applied`.
+/// The changes that bring the state database up to entry `applied`. They must be written in one transaction.
 #[derive(Clone, Debug)]
 pub struct Changes<S: Service> {
     pub applied: u64,
@@ -51,7 +51,7 @@ pub struct Changes<S: Service> {
     pub records: S::Records,
 }
 
-/// Why the state in the database is not one that was written.
+/// Why the state in the database differs from what was written.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum RestoreError<E: fmt::Display> {
     #[error("{0}")]
@@ -63,19 +63,19 @@ pub enum RestoreError<E: fmt::Display> {
 }
 
 impl<S: Service> Machine<S> {
-    /// A machine before the first entry.
+    /// Creates a machine that has applied no entries.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// As [`Machine::new`]. The ids of its service begin after `offset`.
+    /// Like [`Machine::new`], but the service's ids begin after `offset`.
     pub fn with_id_offset(offset: u64) -> Self {
         let mut machine = Self::default();
         machine.service.begin_new_cluster(offset);
         machine
     }
 
-    /// As [`Machine::new`], with the service and the limits of a test.
+    /// Like [`Machine::new`], but with a given service and session limits, for tests.
     pub fn with_limits(service: S, limits: SessionLimits) -> Self {
         Self { service, sessions: Sessions::new(limits), ..Self::default() }
     }
@@ -87,7 +87,7 @@ impl<S: Service> Machine<S> {
             self.skip_time(command.stamp_ms, elapsed_ms);
         }
         self.now_ms = self.now_ms.max(command.stamp_ms);
-        // The entries that a restore or a recovery makes itself have no stamp.
+        // A pending epoch starts with the first timestamped entry. Entries made by a restore or recovery have none.
         if let Some(skipped) = self.epoch().pending_indexes
             && command.stamp_ms > 0
         {
@@ -103,20 +103,20 @@ impl<S: Service> Machine<S> {
         Applied { answers, events }
     }
 
-    /// Passes over the entry at `index`, which is not for this machine: the first entry of a leader, a new membership.
+    /// Skips the entry at `index`, which has no command: it is a leader's first entry or a membership change.
     pub fn apply_nothing(&mut self, index: u64) {
         self.advance(index);
         self.service.leader_changed();
     }
 
-    /// Leaves out the next `count` indexes, and as many ids of the service. For a state that continues another one
-    /// without an [epoch](Machine::await_epoch): indexes are also tokens and the ids of sessions, which may have been given out.
+    /// Skips `count` log indexes, and as many of the service's ids. Use this to continue an old state without an
+    /// [epoch](Machine::await_epoch): tokens and session ids derive from indexes, and may already have been issued.
     pub fn skip(&mut self, count: u64) {
         self.applied += count;
         self.service.begin_new_cluster(count);
     }
 
-    /// Leaves out the next `count` indexes, and lets the next entry of a leader begin a new epoch of ids and tokens.
+    /// Skips `count` log indexes. The next entry from a leader then starts a new epoch of ids and tokens.
     pub fn await_epoch(&mut self, count: u64) {
         self.applied += count;
         self.service.begin_new_cluster(0);
@@ -130,7 +130,7 @@ impl<S: Service> Machine<S> {
         self.epoch().pending_indexes.is_some()
     }
 
-    /// The token of the last entry.
+    /// Returns the token of the last applied entry.
     pub fn last_token(&self) -> u64 {
         self.applied.wrapping_add(self.epoch().token_offset)
     }
@@ -150,9 +150,9 @@ impl<S: Service> Machine<S> {
         self.service.set_token_offset(epoch.token_offset);
     }
 
-    /// Skips the time up to a stamp that is more than `elapsed_ms` away.
+    /// Records any advance of the timestamp beyond `elapsed_ms` as skipped time.
     fn skip_time(&mut self, stamp_ms: u64, elapsed_ms: u64) {
-        // Before the first stamp, nothing has begun to last.
+        // Nothing can be running before the first timestamp, so there is nothing to skip.
         let step_ms = if self.now_ms == 0 { 0 } else { stamp_ms.saturating_sub(self.now_ms) };
         let skipped = Skipped(self.skipped().unwrap_or_default().0 + step_ms.saturating_sub(elapsed_ms));
         self.skipped.insert(ROW, skipped);
@@ -178,7 +178,7 @@ impl<S: Service> Machine<S> {
             return SessionReply::Opened(session).into();
         }
         if let Some(session) = op.joins_session() {
-            // To open it again would forget its last call.
+            // Reopening an existing session would forget its last call.
             if self.sessions.table.get(&session).is_some() {
                 return SessionReply::Refused(SessionRefusal::Reused { session, seq: 0 }).into();
             }
@@ -195,6 +195,7 @@ impl<S: Service> Machine<S> {
         self.service.apply(request, at, events)
     }
 
+    /// Runs a session's call, or repeats the stored answer if the call has already run.
     fn run_once(
         &mut self,
         call: SessionCall,
@@ -224,7 +225,7 @@ impl<S: Service> Machine<S> {
         answer
     }
 
-    /// The answer to a call that has run, if its session still keeps it.
+    /// Returns the answer to a call that has already run, if its session still has it.
     pub fn kept_answer(&self, call: SessionCall, op: &S::Op) -> Option<Answer<S::Reply>> {
         let last = self.sessions.table.get(&call.session)?.last.as_ref()?;
         (last.seq == call.seq && last.request_digest == op.request_digest()).then(|| Self::repeat(&self.service, last))
@@ -235,12 +236,12 @@ impl<S: Service> Machine<S> {
         Answer { index: last.index, reply: reply.expect("written by this machine, or checked when it was restored") }
     }
 
-    /// The state of the service.
+    /// Returns the service.
     pub fn service(&self) -> &S {
         &self.service
     }
 
-    /// As [`Service::overhead_bytes`], with the tables of the machine.
+    /// Like [`Service::overhead_bytes`], but including the machine's own tables.
     pub fn overhead_bytes(&self) -> u64 {
         let Self { applied: _, now_ms: _, skipped, format, epoch, sessions, service } = self;
         skipped.heap_bytes()
@@ -255,22 +256,22 @@ impl<S: Service> Machine<S> {
         self.service.take_settings(from);
     }
 
-    /// The index of the last entry applied.
+    /// Returns the index of the last applied entry.
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
-    /// The log time.
+    /// Returns the log time.
     pub fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    /// The time that was skipped; `None` if no command has had [`Command::elapsed_ms`].
+    /// Returns the skipped time, or `None` if no command has had [`Command::elapsed_ms`] yet.
     pub fn skipped(&self) -> Option<Skipped> {
         self.skipped.get(&ROW).copied()
     }
 
-    /// The format that the log has reached with the last entry.
+    /// Returns the log format as of the last applied entry.
     pub fn format(&self) -> LogFormat {
         match (self.format.get(&ROW), self.skipped()) {
             (Some(format), _) => *format,
@@ -279,22 +280,22 @@ impl<S: Service> Machine<S> {
         }
     }
 
-    /// Whether the log has neither a format nor any data yet.
+    /// Returns whether the log has no recorded format and no data yet.
     pub fn is_unused(&self) -> bool {
         self.format.is_empty() && !self.service.has_history()
     }
 
-    /// Whether the log was new when it got a feature, and not upgraded to it.
+    /// Returns whether the log has had a feature from its beginning, rather than through an upgrade.
     pub fn began_with(&self, feature: Feature) -> bool {
         self.format.get(&FIRST_FORMAT_ROW).is_some_and(|first| first.has(feature))
     }
 
-    /// Whether this call would run if it were applied now, because neither it nor a later call of its session has run.
+    /// Returns whether this call would run if applied now: neither it nor a later call of its session has run.
     pub fn is_new_call(&self, call: SessionCall) -> bool {
         self.sessions.is_new(call)
     }
 
-    /// Whether this is the last call of its session that has run.
+    /// Returns whether this is the most recent call that its session has run.
     pub fn has_run(&self, call: SessionCall) -> bool {
         self.sessions
             .table
@@ -303,12 +304,12 @@ impl<S: Service> Machine<S> {
             .is_some_and(|last| last.seq == call.seq)
     }
 
-    /// For how long a session had not been used at the last entry.
+    /// Returns how long a session had been idle as of the last entry.
     pub fn idle_ms(&self, session: SessionId) -> Option<u64> {
         Some(self.steady_ms().saturating_sub(self.sessions.table.get(&session)?.active_ms))
     }
 
-    /// A hash of everything that replicas must agree on.
+    /// Returns a hash of all state that replicas must agree on.
     pub fn state_hash(&self) -> u64 {
         let own = self.sessions.table.digest().wrapping_add(self.skipped.digest()).wrapping_add(self.epoch.digest());
         self.service.state_hash(self.now_ms, own)
@@ -341,7 +342,7 @@ impl<S: Service> Machine<S> {
         self.service.load_values(values, warm_bytes);
     }
 
-    /// Every persisted table.
+    /// Returns all persisted tables.
     pub fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let mut tables = self.service.tables();
         tables.push(&mut self.sessions.table);
@@ -351,8 +352,8 @@ impl<S: Service> Machine<S> {
         tables
     }
 
-    /// Completes a new machine whose [`Machine::tables`] have been loaded. It is then the machine that wrote them,
-    /// after entry `applied`.
+    /// Finishes restoring a new machine to its state after entry `applied`, and verifies the state hash. The caller
+    /// must first load the [`Machine::tables`].
     pub fn restore(
         self,
         applied: u64,
@@ -362,7 +363,7 @@ impl<S: Service> Machine<S> {
         self.restore_with(applied, meta, |service| service.restore(meta, records))
     }
 
-    /// As [`Machine::restore`], for records that do not fit into memory at once: `complete` gives them to the service.
+    /// Like [`Machine::restore`], for records too large to load at once. `complete` feeds them to the service.
     pub fn restore_with(
         self,
         applied: u64,
@@ -373,7 +374,7 @@ impl<S: Service> Machine<S> {
         machine.compare_hash(meta).map(|()| machine)
     }
 
-    /// As [`Machine::restore_with`], with any state hash. For the salvage of a database that has lost rows.
+    /// Like [`Machine::restore_with`], but ignores the state hash. Used to salvage a database that has lost rows.
     pub fn restore_unverified(
         mut self,
         applied: u64,
@@ -389,6 +390,7 @@ impl<S: Service> Machine<S> {
         }
         complete(&mut self.service).map_err(RestoreError::Service)?;
         self.sessions.restore();
+        // Check that the stored replies decode, because `repeat` panics if one does not.
         for (&session, entry) in self.sessions.table.iter() {
             if let Some(last) = &entry.last {
                 let reply = self.service.repeat_reply(&last.reply, last.index);
@@ -398,7 +400,7 @@ impl<S: Service> Machine<S> {
         Ok(self)
     }
 
-    /// Opens a session again that such a database has lost.
+    /// Reopens a session that a salvaged database may have lost.
     pub fn revive_session(&mut self, session: SessionId) {
         if self.sessions.table.get(&session).is_some() {
             self.sessions.touch(session, self.steady_ms(), None);
@@ -407,8 +409,8 @@ impl<S: Service> Machine<S> {
         }
     }
 
-    /// Checks what [`Machine::restore`] checks, after the rows were given to [`Persisted::check`]. `complete` does that for the
-    /// service.
+    /// Verifies a database like [`Machine::restore`] does, once its rows have been passed to [`Persisted::check`].
+    /// `complete` verifies the service's part.
     pub fn check(
         &mut self,
         meta: &S::Meta,

@@ -1,25 +1,23 @@
-//! Client sessions: a call that arrives twice runs once.
+//! Client sessions, which make retries safe: a call that arrives twice runs only once.
 //!
-//! A client that gets no answer to a call sends it again, perhaps to another node, although the first one may have run
-//! or may still run. So the client opens a session and numbers its calls. A call that is sent again keeps its number:
-//! the first one in the log runs, and the others get its answer (Ongaro's thesis, section 6.3). The table of sessions
-//! is part of the replicated state, so every leader has it, also after a restart.
+//! A client that gets no answer retries the call, perhaps on another node, although the first attempt may have run or
+//! may still run. To deduplicate, the client opens a session and numbers its calls, and a retry reuses the number. The
+//! first copy in the log runs, and later copies get the same answer (Ongaro's thesis, section 6.3). The sessions are
+//! part of the replicated state, so they survive restarts and leader changes.
 //!
-//! A session has one call at a time: the next number says that the client has received the answers to all calls before
-//! it, or has given them up. So only one answer has to be kept for each session. A client with concurrent calls uses
-//! several sessions. (If a session allowed several calls at a time, a long poll of half a minute would make it keep the
-//! answers to all calls since.)
+//! A session has one call in flight at a time. Using the next number tells us that the client is done with all earlier
+//! calls, so we store only one answer per session. A client with concurrent calls uses several sessions. (If a session
+//! allowed concurrent calls, a 30-second long poll would force us to store every answer since it began.)
 //!
 //! # Invariants
 //!
-//! - Of all entries with the same session and number, at most one has an effect.
-//! - The others are answered with its answer and its log index, or are refused.
-//! - The log alone decides when a session expires: when it was idle for too long in steady time, or when there are too
-//!   many sessions, or their answers are too large, and it was idle the longest. Calls of an expired session are
-//!   refused and never run: only their client can know whether they ran before.
-//! - A number below the last is refused: the client has moved on. A number that comes again with another request is an
-//!   error of the client, and refused.
-//! - A long poll that got nothing changed nothing, and is not kept: sent again, it may get something.
+//! - Of all entries with the same session and number, at most one takes effect.
+//! - The others get that entry's answer and log index, or are refused.
+//! - Expiry depends only on the log. A session expires when it has been idle for too long in steady time. Also, the
+//!   least recently used sessions are evicted when there are too many, or when their answers are too large.
+//! - Calls in an expired session are refused and never run, because we can no longer tell whether they ran before.
+//! - A number below the last one is refused, since the client has moved on. So is a number reused for another request.
+//! - A long poll that returned nothing has changed nothing, so its answer is not stored and a retry runs it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,20 +26,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Key, KeyKind, Table, TableKey, Tracked, digest, footprint};
 
-/// Most sessions; beyond them the one that was idle the longest expires.
+/// Maximum number of sessions. Beyond this, the least recently used session expires.
 pub const SESSIONS_MAX: usize = 100_000;
 /// How long a session may be idle.
 pub const SESSION_TTL_MS: u64 = 60 * 60 * 1000;
-/// Most bytes of answers that sessions keep; beyond them the session that was idle the longest expires.
+/// Maximum total size of the stored answers. Beyond this, the sessions of the owner with the most bytes expire first.
 pub const SESSION_BYTES_MAX: usize = 64 << 20;
 
-/// One owner has at most one in so many of all sessions; beyond that, its own sessions expire.
+/// One owner may have at most 1/`OWNER_SHARE` of the maximum number of sessions. Beyond that, its own sessions expire.
 const OWNER_SHARE: usize = 10;
 
-/// The bits of a session id that hold the log index.
+/// The number of low bits of a session id that hold the log index.
 const INDEX_BITS: u32 = 40;
 
-/// The bit above the owner marks a session of all groups.
+/// The bit that marks a session shared by all groups.
 const SHARED: u64 = 1 << 63;
 
 /// The user that a session belongs to, as a short hash of its name.
@@ -52,13 +50,14 @@ impl SessionOwner {
     /// For nodes, and for clients of a cluster without TLS.
     pub const NONE: Self = Self(0);
 
-    /// Two names have the same hash with a probability of one in eight million. Only administrators choose names.
+    /// Hashes a user name. Two names collide with a chance of one in eight million, and only administrators choose
+    /// names.
     pub fn named(name: &str) -> Self {
         Self((digest(&name) >> (INDEX_BITS + 1)).max(1))
     }
 }
 
-/// A client session: its owner in the upper bits, and the log index of the entry that opened it in the lower ones.
+/// A session id. The high bits hold the owner, and the low bits the index of the entry that opened the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u64);
 
@@ -67,7 +66,7 @@ impl SessionId {
         Self((owner.0 << INDEX_BITS) | (index % (1 << INDEX_BITS)))
     }
 
-    /// The id of a session that all groups of a cluster open. It has a random number instead of an index.
+    /// Creates the id of a session shared by all groups of a cluster. It uses a random number instead of an index.
     pub fn shared(owner: SessionOwner, random: u64) -> Self {
         Self(Self::new(owner, random).0 | SHARED)
     }
@@ -81,37 +80,37 @@ impl SessionId {
     }
 }
 
-/// A session, and the number of a call in it.
+/// Identifies a call by its session and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SessionCall {
     pub session: SessionId,
-    /// Greater than the numbers of all calls before it.
+    /// Must be greater than that of all earlier calls in the session.
     pub seq: u64,
 }
 
 /// A session as it is persisted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEntry {
-    /// When it was opened or last used, in steady time.
+    /// When the session was opened or last used, in steady time.
     pub active_ms: u64,
     pub last: Option<LastCall>,
 }
 
-/// The last call of a session that ran.
+/// The most recent call that a session has run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastCall {
     pub seq: u64,
     pub request_digest: u64,
-    /// The entry that ran it.
+    /// The index of the entry that ran the call.
     pub index: u64,
-    /// What the service kept of its reply.
+    /// The part of the reply that the service chose to store.
     pub reply: Bytes,
 }
 
 /// Why a call did not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SessionRefusal {
-    /// The session has expired, or never existed. So it is unknown whether the call ran before.
+    /// The session has expired or never existed, so we cannot tell whether the call has already run.
     #[error("session {session} has expired")]
     Expired { session: SessionId },
     /// A later call of the session has run.
@@ -122,7 +121,7 @@ pub enum SessionRefusal {
     Reused { session: SessionId, seq: u64 },
 }
 
-/// When sessions expire. All replicas must use the same values, so a change of them is a change of the log format.
+/// The limits at which sessions expire. All replicas must agree on them, so changing them changes the log format.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionLimits {
     pub sessions_max: usize,
@@ -155,9 +154,9 @@ impl Table for SessionTable {
 pub(crate) struct Sessions {
     pub(crate) table: Tracked<SessionTable>,
     limits: SessionLimits,
-    /// The sessions by the time of their last use; among those of one time, the one that was opened first goes first.
+    /// The sessions, ordered by time of last use and then by id.
     by_age: BTreeSet<(u64, SessionId)>,
-    /// Sum of the sizes of all kept answers.
+    /// The total size of all stored answers.
     reply_bytes: usize,
     reply_bytes_of: BTreeMap<SessionOwner, usize>,
     count_of: BTreeMap<SessionOwner, usize>,
@@ -165,7 +164,7 @@ pub(crate) struct Sessions {
 
 footprint!(Sessions { table, by_age, reply_bytes_of, count_of }, fixed { limits, reply_bytes });
 
-/// Whether a call is to run.
+/// Whether a call is new or has already run.
 pub(crate) enum CallState<'a> {
     New,
     Done(&'a LastCall),
@@ -176,7 +175,7 @@ impl Sessions {
         Self { limits, ..Self::default() }
     }
 
-    /// Completes a table that has been loaded.
+    /// Rebuilds the indexes after the table has been loaded.
     pub(crate) fn restore(&mut self) {
         self.by_age = self.table.iter().map(|(id, entry)| (entry.active_ms, *id)).collect();
         for (session, entry) in self.table.iter() {
@@ -197,7 +196,7 @@ impl Sessions {
         self.expire_surplus();
     }
 
-    /// Whether a call with this request is to run.
+    /// Decides whether a call should run, repeat its stored answer, or be refused.
     pub(crate) fn check(
         &mut self,
         call: SessionCall,
@@ -219,13 +218,13 @@ impl Sessions {
         }
     }
 
-    /// Whether a call would run, were it the next entry of the log and its session not expired by then.
+    /// Returns whether a call would run as the next log entry, assuming that its session has not expired by then.
     pub(crate) fn is_new(&self, call: SessionCall) -> bool {
         let entry = self.table.get(&call.session);
         entry.is_some_and(|entry| entry.last.as_ref().is_none_or(|last| last.seq < call.seq))
     }
 
-    /// Notes that a session is in use; a call that ran replaces the one before.
+    /// Marks a session as used. If a call ran, stores it in place of the previous one.
     pub(crate) fn touch(&mut self, session: SessionId, now_ms: u64, ran: Option<LastCall>) {
         let Some(entry) = self.table.get_mut(&session) else { return };
         if entry.active_ms != now_ms {
@@ -249,7 +248,7 @@ impl Sessions {
         }
     }
 
-    /// Expires the longest idle session of an owner that has its full share, so that it cannot push out those of others.
+    /// Expires the owner's least recently used session if the owner is at its share, to protect other owners' sessions.
     fn make_room_for(&mut self, owner: SessionOwner) {
         let from = |first: SessionId| {
             let is_own = move |id: &SessionId| id.0 >> INDEX_BITS == first.0 >> INDEX_BITS;
@@ -271,7 +270,7 @@ impl Sessions {
         {
             self.remove(active_ms, session);
         }
-        // The owner with the largest answers pays for them.
+        // If the answers are too large, evict from the owner that uses the most space.
         while self.reply_bytes > self.limits.bytes_max
             && let Some((&owner, _)) = self.reply_bytes_of.iter().max_by_key(|(_, bytes)| **bytes)
             && let Some(&(active_ms, session)) = self.by_age.iter().find(|(_, id)| id.owner() == owner)
@@ -287,7 +286,7 @@ impl Sessions {
         self.count_reply(session, bytes, 0);
     }
 
-    /// Records that the kept answer of a session has changed its size.
+    /// Updates the totals after a session's stored answer has changed size.
     fn count_reply(&mut self, session: SessionId, before: usize, now: usize) {
         for sum in [&mut self.reply_bytes, self.reply_bytes_of.entry(session.owner()).or_default()] {
             *sum = *sum - before + now;

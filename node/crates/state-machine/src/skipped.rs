@@ -1,14 +1,14 @@
-//! Skipped time: by how much log time has run ahead of the time that has certainly passed.
+//! Skipped time: how far log time has run ahead of the time that is known to have passed.
 //!
-//! Log time follows the wall clocks, so it steps when they do, and after a restart nobody knows whether they did. What must last
-//! for a duration, such as a lease, therefore runs by *steady time*: log time without what was skipped. Its deadline is stored in
-//! steady time, so a step changes one number, however many leases there are. Clients are shown log time.
+//! Log time follows the nodes' wall clocks, so it jumps when they do, and after a restart we cannot tell whether they
+//! did. Durations such as leases therefore use *steady time*, which is log time minus skipped time. Deadlines are
+//! stored in steady time, so a clock jump updates a single number rather than every lease. Clients always see log time.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Table;
 
-/// The milliseconds of log time that were skipped so far.
+/// The total log time skipped so far, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skipped(pub u64);
 
@@ -18,14 +18,14 @@ impl Skipped {
         log_ms.saturating_sub(self.0)
     }
 
-    /// The log time at which a steady time comes, unless more is skipped.
+    /// Converts steady time to log time, assuming that no more time is skipped.
     #[must_use]
     pub fn to_log(self, steady_ms: u64) -> u64 {
         steady_ms.saturating_add(self.0)
     }
 }
 
-/// Has one row from the first command with [`Command::elapsed_ms`](crate::Command::elapsed_ms) on.
+/// Has a single row, created by the first command with [`Command::elapsed_ms`](crate::Command::elapsed_ms).
 #[derive(Clone, Debug)]
 pub(crate) struct SkippedTable;
 

@@ -1,7 +1,8 @@
-//! Tables in memory that know which of their rows changed.
+//! In-memory tables that track which of their rows have changed.
 //!
-//! A [`Table`] is declared once. Its rows are in a [`Tracked`], which keeps the sum of their digests for the state hash
-//! and collects changes until storage takes them. Storage makes, writes and reads the table from its [`Schema`] alone.
+//! Implement [`Table`] to declare a table, and keep its rows in a [`Tracked`]. That maintains the sum of the rows'
+//! digests for the state hash, and collects changes until storage takes them. Storage needs only the [`Schema`] to
+//! create, write and read the table.
 
 use std::{
     borrow::Borrow,
@@ -19,23 +20,23 @@ use crate::{DecodeError, Footprint, codec, tree_bytes, visits::visit};
 pub trait Table {
     const NAME: &'static str;
     type Key: TableKey;
-    /// `()` for a table of keys alone.
+    /// Use `()` for a table that has only keys.
     type Value: Clone + fmt::Debug + Serialize + DeserializeOwned;
-    /// It may take a good part of the memory, so [`Persisted::check`] keeps none of its rows.
+    /// Whether the table may take up much of the memory. If so, [`Persisted::check`] does not keep its rows.
     const IS_LARGE: bool = false;
 
-    /// What a value has allocated. The default suits one that is mostly bytes or text.
+    /// Returns a value's heap usage. The default suits values that are mostly bytes or text.
     fn heap_bytes(value: &Self::Value) -> u64 {
         if std::mem::needs_drop::<Self::Value>() { codec::record_bytes(value) as u64 } else { 0 }
     }
 
-    /// The share of a row in the state hash.
+    /// Returns a row's contribution to the state hash.
     fn digest(key: &Self::Key, value: &Self::Value) -> u64 {
         codec::digest(&(key, value))
     }
 }
 
-/// The columns of a table in the state database: a key, and perhaps a record.
+/// The columns of a table in the state database: a key and an optional record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schema {
     pub table: &'static str,
@@ -50,7 +51,7 @@ pub enum KeyKind {
     Text,
 }
 
-/// The key of a row as storage knows it.
+/// A row's key, in the form that storage uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     Number(u64),
@@ -63,7 +64,7 @@ pub trait TableKey: Clone + Ord + fmt::Debug + Serialize {
     fn to_key(&self) -> Key;
     fn from_key(key: Key) -> Option<Self>;
 
-    /// What it has allocated.
+    /// Returns the key's heap usage.
     fn owned_bytes(&self) -> u64 {
         0
     }
@@ -73,11 +74,11 @@ pub trait TableKey: Clone + Ord + fmt::Debug + Serialize {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableChanges {
     pub schema: Schema,
-    /// Rows to insert or replace: the record as bytes, empty without one.
+    /// Rows to insert or replace, with their encoded records. The record is empty if the table has only keys.
     pub put: Vec<(Key, Vec<u8>)>,
-    /// Rows to delete. One may never have been written.
+    /// Rows to delete. These may include rows that were never written.
     pub delete: Vec<Key>,
-    /// Rows with a smaller number are to be deleted.
+    /// Also delete all rows with a numeric key below this one.
     pub delete_below: u64,
 }
 
@@ -87,39 +88,40 @@ impl TableChanges {
     }
 }
 
-/// A table as storage sees it.
+/// The interface through which storage reads and writes a table.
 pub trait Persisted {
     fn schema(&self) -> Schema;
 
     /// Takes the changes since the last call.
     fn take_changes(&mut self) -> TableChanges;
 
-    /// Whether a start reads it. If not, the service asks for single rows ([`Service::absent`](crate::Service::absent)).
+    /// Returns whether the table is loaded at startup. If not, the service requests rows on demand through
+    /// [`Service::absent`](crate::Service::absent).
     fn is_loaded(&self) -> bool {
         true
     }
 
-    /// Adds a row that was read.
+    /// Adds a row that was read from the database.
     fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError>;
 
-    /// Like [`Persisted::load`], for a machine that only checks a database. A large table keeps only the digest of the row.
+    /// Like [`Persisted::load`], when we only verify a database. A large table keeps just the row's digest.
     fn check(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
         self.load(key, record)
     }
 }
 
-/// The rows of a table, and which of them changed.
+/// A table's rows, with a record of which ones have changed.
 #[derive(Clone, Debug)]
 pub struct Tracked<T: Table> {
     rows: BTreeMap<T::Key, TrackedValue<T::Value>>,
-    /// The sum of the digests of all rows except those in `changed`. So a row that changes often before storage takes
-    /// the changes is digested once.
+    /// The sum of the digests of all rows that are not in `changed`. Deferring the changed rows means that a row is
+    /// hashed once per write to storage, however often it changes.
     digest: u64,
     /// Keys of rows that changed or were removed since the last [`Persisted::take_changes`].
     changed: BTreeSet<T::Key>,
-    /// What all keys and values have allocated, except the value of `lent`.
+    /// The heap usage of all keys and values, except the value of the `lent` row.
     owned_bytes: u64,
-    /// The row that [`Tracked::get_mut`] has returned last. It is counted again with the next change of the table.
+    /// The row last returned by [`Tracked::get_mut`]. Its size may have changed, so the next mutation recounts it.
     lent: Option<T::Key>,
 }
 
@@ -154,7 +156,7 @@ impl<T: Table> Tracked<T> {
         self.lent = None;
     }
 
-    /// Adds or replaces a row, and counts it.
+    /// Adds or replaces a row, and updates the heap usage.
     fn put(&mut self, key: T::Key, row: TrackedValue<T::Value>) -> Option<TrackedValue<T::Value>> {
         self.end_loan();
         let key_bytes = key.owned_bytes();
@@ -179,12 +181,12 @@ impl<T: Table> Tracked<T> {
         self.rows.get(key).map(|row| &row.value)
     }
 
-    /// The rows, by key.
+    /// Iterates over the rows in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&T::Key, &T::Value)> {
         self.rows.iter().inspect(visit).map(|(key, row)| (key, &row.value))
     }
 
-    /// The rows with a greater key.
+    /// Iterates over the rows with keys greater than `key`.
     pub fn after<'a, Q: Ord + ?Sized>(
         &'a self,
         key: &Q,
@@ -196,7 +198,7 @@ impl<T: Table> Tracked<T> {
         rows.inspect(visit).map(|(key, row)| (key, &row.value))
     }
 
-    /// A row that is about to change.
+    /// Returns a row for modification, and marks it as changed.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut T::Value>
     where
         T::Key: Borrow<Q>,
@@ -215,7 +217,7 @@ impl<T: Table> Tracked<T> {
     }
 
     pub fn insert(&mut self, key: T::Key, value: T::Value) {
-        // The row gets the clone, which has no spare capacity.
+        // Store the cloned key in the row, because a clone has no spare capacity.
         if let Some(TrackedValue { digest: Some(digest), .. }) =
             self.put(key.clone(), TrackedValue { value, digest: None })
         {
@@ -238,7 +240,7 @@ impl<T: Table> Tracked<T> {
         Some(value)
     }
 
-    /// The sum of the digests of all rows.
+    /// Returns the sum of the digests of all rows.
     pub fn digest(&self) -> u64 {
         let changed = self.changed.iter().filter_map(|key| Some(T::digest(key, &self.rows.get(key)?.value)));
         changed.fold(self.digest, u64::wrapping_add)

@@ -1,5 +1,5 @@
-//! Counts the rows that a thread has visited in tables and indexes, so that tests can measure work without a clock.
-//! Nothing that a replica decides may depend on it.
+//! Counts the table and index rows that a thread visits, so that tests can measure work without a clock. A replica's
+//! decisions must never depend on this count.
 
 use std::cell::Cell;
 
@@ -7,7 +7,7 @@ thread_local! {
     static VISITS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// The rows that this thread has iterated over.
+/// Returns the number of rows that this thread has iterated over.
 pub fn visits() -> u64 {
     VISITS.get()
 }
