@@ -1,8 +1,8 @@
-//! Durations as people write them, and in milliseconds.
+//! Parses human-readable durations, and converts durations to milliseconds.
 
 use std::time::Duration;
 
-/// The names of each unit, and its microseconds.
+/// The names of each unit, and its length in microseconds.
 const UNITS: [(&[&str], u64); 7] = [
     (&["w", "week", "weeks"], 604_800_000_000),
     (&["d", "day", "days"], 86_400_000_000),
@@ -13,11 +13,11 @@ const UNITS: [(&[&str], u64); 7] = [
     (&["us"], 1),
 ];
 
-/// Above so many milliseconds, `f64` does not hold each of them.
+/// The longest duration that we accept. Above this, an `f64` cannot represent every whole millisecond.
 const MS_MAX: f64 = (1_u64 << 53) as f64;
 
-/// Parses numbers with units, the largest first: `500ms`, `1.5s`, `90 s`, `5min`, `1h30m`, `7d`, also `us`. A unit may be in either
-/// case, except for a lone `M`, which could mean months.
+/// Parses numbers with units, largest unit first: `500ms`, `1.5s`, `90 s`, `5min`, `1h30m`, `7d`, `10us`. Units are
+/// case-insensitive, except that a lone `M` is refused because it could mean months.
 pub fn parse(text: &str) -> Option<Duration> {
     if text.chars().filter(char::is_ascii_alphabetic).eq(['M']) {
         return None;
@@ -37,14 +37,14 @@ pub fn parse(text: &str) -> Option<Duration> {
     }
 }
 
-/// Parses digits with an optional fraction. `f64` alone would also take `1e3`, `.5`, `-1` and `inf`.
+/// Parses digits with an optional fraction. Unlike `f64`'s parser, refuses `1e3`, `.5`, `-1` and `inf`.
 pub fn decimal(text: &str) -> Option<f64> {
     let is_decimal =
         text.chars().all(|c| c.is_ascii_digit() || c == '.') && !text.starts_with('.') && !text.ends_with('.');
     text.parse().ok().filter(|_| is_decimal)
 }
 
-/// Whole milliseconds; a time beyond 580 million years stays there.
+/// Returns the whole milliseconds of a duration, saturating at about 580 million years.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

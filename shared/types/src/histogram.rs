@@ -1,9 +1,9 @@
-//! Counts of durations in buckets whose width grows with the duration, for percentiles at a fixed cost.
+//! A fixed-size histogram of durations with logarithmic buckets, for computing percentiles.
 
 use std::ops::Range;
 
-/// Each doubling has `2^BITS` buckets, so a percentile is at most one part in so many off. The first values have a bucket each,
-/// and all that are too large share the last one.
+/// Each power of two is divided into `2^BITS` buckets, so the relative error of a percentile is at most `1 / 2^BITS`.
+/// Small values get a bucket each, and values that are too large all go into the last bucket.
 #[derive(Clone, Debug)]
 pub struct Histogram<const BITS: u32, const BUCKETS: usize>([u32; BUCKETS]);
 
@@ -21,13 +21,13 @@ impl<const BITS: u32, const BUCKETS: usize> Histogram<BITS, BUCKETS> {
         *count = count.saturating_add(1);
     }
 
-    /// Returns the counts of both.
+    /// Returns the sum of two histograms.
     #[must_use]
     pub fn with(&self, other: &Self) -> Self {
         Self(std::array::from_fn(|bucket| self.0[bucket].saturating_add(other.0[bucket])))
     }
 
-    /// The values of the bucket that so many percent of all values reach at most; `None` without values.
+    /// Returns the range of the bucket that contains the given percentile, or `None` if the histogram is empty.
     pub fn percentile(&self, percent: u64) -> Option<Range<u64>> {
         let total: u64 = self.0.iter().copied().map(u64::from).sum();
         let mut left = Some((total * percent).div_ceil(100)).filter(|_| total > 0)?;

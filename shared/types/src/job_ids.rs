@@ -1,13 +1,13 @@
-//! Ids and names. All ids are derived from the log.
+//! Job ids, lease tokens and names. Ids and tokens are derived from the log.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The name of a queue, a handler or a worker, or another short word. Up to 24 bytes need no allocation.
+/// The name of a queue, handler or worker, or another short string. Up to 24 bytes are stored without allocating.
 pub type Name = compact_str::CompactString;
 
-/// Joins a name and one within it, such as a queue and a key, with a space. The first has no space.
+/// Joins an outer and an inner name with a space, such as a queue and a key. `outer` must not contain a space.
 pub fn scoped(outer: &str, inner: &str) -> Name {
     let mut name = Name::new(outer);
     name.push(' ');
@@ -20,19 +20,20 @@ pub fn scoped(outer: &str, inner: &str) -> Name {
 pub struct JobId(pub u64);
 
 impl JobId {
-    /// The ids of each group. A power of ten lets people read the group in an id, and all ids stay below 2^53, which JSON can hold.
+    /// The size of each group's id range. With a power of ten, people can read the group off an id. All ids stay below
+    /// 2^53, so they are safe in JSON.
     pub const PER_GROUP: u64 = 100_000_000_000_000;
 
-    /// The Raft group that has the job.
+    /// Returns the Raft group that holds the job.
     pub fn group(self) -> u64 {
         (self.0 / Self::PER_GROUP).max(1)
     }
 }
 
-/// The fencing token of an attempt: it follows from the log index of the claim. A later claim has a greater token,
-/// so a worker whose lease expired can be distinguished from the one that has the job now.
+/// The fencing token of an attempt, derived from the log index of the claim. Later claims have greater tokens, which
+/// distinguishes a worker whose lease has expired from the worker that holds the job now.
 ///
-/// One claim may lease many jobs under one token; a lease is named by job and token together.
+/// One claim may lease many jobs under the same token, so a lease is identified by both job and token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseToken(pub u64);
 

@@ -1,4 +1,4 @@
-//! The states of a job, in one table: names, numbers and everything that counts or lists jobs by state follow from it.
+//! The states of a job. Their names, numbers and order are all generated from the single table below.
 
 use std::{fmt, str::FromStr};
 
@@ -17,12 +17,12 @@ macro_rules! job_states {
                 match self { $(Self::$state => $name),+ }
             }
 
-            /// Its number in the state database and on the wire.
+            /// Returns the state's number in the state database and on the wire.
             pub const fn number(self) -> u8 {
                 match self { $(Self::$state => $number),+ }
             }
 
-            /// Whether a job stays in this state.
+            /// Returns whether a job in this state has finished.
             pub const fn is_final(self) -> bool {
                 match self { $(Self::$state => matches!(Phase::$phase, Phase::Finished)),+ }
             }
@@ -35,7 +35,7 @@ enum Phase {
     Finished,
 }
 
-// New states are added at the end: their place is part of what is persisted.
+// Add new states at the end, because their position is persisted.
 job_states! {
     /// Waits for its first run-at time.
     Scheduled = 1, "scheduled", Live;
@@ -43,12 +43,12 @@ job_states! {
     Available = 2, "available", Live;
     /// Leased by a worker.
     Running = 3, "running", Live;
-    /// An attempt failed; the job waits for the next.
+    /// An attempt failed, and the job is waiting for its retry.
     Retryable = 4, "retryable", Live;
     Completed = 5, "completed", Finished;
     /// Cancelled on request.
     Cancelled = 6, "cancelled", Finished;
-    /// Failed for good: no attempts are left, or its worker said that another is of no use.
+    /// Failed permanently: the job has no attempts left, or its worker said not to retry.
     Discarded = 7, "discarded", Finished;
     /// Waits for other jobs or for events.
     Blocked = 8, "blocked", Live;
@@ -68,7 +68,7 @@ impl fmt::Display for JobState {
     }
 }
 
-/// A word that is not the name of a state.
+/// The error for a word that is not the name of a state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a job state; the states are {states}", states = JobState::ALL.map(JobState::as_str).join(", "))]
 pub struct UnknownState(pub String);

@@ -1,8 +1,8 @@
-//! Conventions for coordination keys: ranges by prefix, and the values of a lock.
+//! Conventions for the key-value store: prefix ranges and lock values.
 
 const LIMIT: &str = " limit=";
 
-/// The end of the range of keys that begin with `prefix`. One zero byte stands for no end.
+/// Returns the exclusive end of the range of keys with this prefix. A single zero byte means that it is unbounded.
 pub fn end_of_prefix(prefix: &[u8]) -> Vec<u8> {
     match prefix.iter().rposition(|byte| *byte < u8::MAX) {
         Some(last) => [&prefix[..last], &[prefix[last] + 1]].concat(),
@@ -10,12 +10,12 @@ pub fn end_of_prefix(prefix: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Returns the value of the key by which a client holds a lock, or waits for it. `limit` clients may hold it at a time.
+/// Returns the value that a client stores to hold or wait for a lock, which `limit` clients may hold at once.
 pub fn lock_value(client: &str, limit: usize) -> String {
     if limit > 1 { format!("{client}{LIMIT}{limit}") } else { client.to_owned() }
 }
 
-/// Returns the number of holders that a value permits.
+/// Returns the maximum number of holders encoded in a lock value.
 pub fn lock_limit(value: &[u8]) -> usize {
     let end = String::from_utf8_lossy(&value[value.len().saturating_sub(32)..]);
     end.rsplit_once(LIMIT).and_then(|(_, limit)| limit.parse().ok()).unwrap_or(1)

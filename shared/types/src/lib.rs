@@ -1,6 +1,6 @@
-//! The values that the clients and the nodes of Raftdeck share: ids, job states, roles, and the limits of requests.
+//! Types shared by Raftdeck's clients and nodes: ids, job states, roles and request limits.
 //!
-//! There is no clock, I/O or randomness here, so the state machines can use all of it.
+//! This crate uses no clock, I/O or source of randomness, so the state machines can use all of it.
 
 pub mod duration;
 pub mod histogram;

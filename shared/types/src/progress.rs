@@ -1,6 +1,6 @@
-//! What the workers of a job report while it runs: finished steps, how far it is, and the end of its log.
+//! The progress that workers report for a running job: finished steps, units of work done, and the tail of its log.
 //!
-//! All of it outlives the attempt. The next worker gets the steps, so that it need not repeat them.
+//! Progress is kept across attempts. The next worker receives the finished steps, so that it can skip them.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ pub struct Progress {
     pub steps: BTreeMap<Name, Bytes>,
     /// Units of work that are done, out of `total`.
     pub done: u64,
-    /// 0 if the worker has not said how far it is.
+    /// 0 if the worker has not reported any units of work.
     pub total: u64,
     pub log: Vec<String>,
 }
 
 impl Progress {
-    /// Adds a later report. A step replaces the one of its name.
+    /// Merges in a later report. A step replaces any earlier step with the same name.
     pub fn add(&mut self, later: Progress) {
         self.steps.extend(later.steps);
         if later.total > 0 {

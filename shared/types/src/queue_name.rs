@@ -1,4 +1,5 @@
-//! Names of queues: `mail`, `{shop}.mail` with a tag, `mail@8` with partitions. Both decide which Raft groups hold the queue.
+//! Queue names: plain (`mail`), with a tag (`{shop}.mail`) or with partitions (`mail@8`). The tag and the partitions
+//! determine which Raft groups hold the queue.
 
 use crate::{
     Subject,
@@ -6,16 +7,16 @@ use crate::{
     validation::{Invalid, at_most, between, name},
 };
 
-/// As many as there can be groups with queues.
+/// Equal to the maximum number of groups that can hold queues.
 const PARTITIONS_MAX: usize = 63;
 
-/// Splits a queue's name into the part before `@`, and its number of partitions.
+/// Splits a queue name into the part before `@` and the number of partitions.
 pub fn partitions(queue: &str) -> (&str, usize) {
     let parts = queue.split_once('@').filter(|(_, count)| !count.starts_with(['0', '+']));
     parts.and_then(|(base, count)| Some((base, count.parse().ok()?))).unwrap_or((queue, 1))
 }
 
-/// Returns the part of a name in its first braces, or else the whole name.
+/// Returns the part of a name inside its first pair of braces, or the whole name if there is none.
 pub fn tag(name: &str) -> &str {
     let inside = name.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
     inside.map(|(tag, _)| tag).filter(|tag| !tag.is_empty()).unwrap_or(name)

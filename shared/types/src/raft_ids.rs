@@ -1,4 +1,4 @@
-//! The numbers of Raft as types, so that a term is never taken for an index.
+//! Newtypes for Raft's numbers, so that a term cannot be mixed up with an index.
 
 use std::fmt;
 
@@ -15,28 +15,28 @@ pub struct NodeId(pub u64);
 pub struct GroupId(pub u64);
 
 impl GroupId {
-    /// The group that holds what concerns the whole cluster.
+    /// The group that holds cluster-wide state.
     pub const FIRST: GroupId = GroupId(1);
 
-    /// The groups of a cluster that has `count` of them.
+    /// Iterates over the ids of a cluster with `count` groups.
     pub fn all(count: usize) -> impl Iterator<Item = GroupId> + Clone {
         (1..=count as u64).map(GroupId)
     }
 
-    /// The position in a list of all groups. The invalid id 0 is beyond the end of any list.
+    /// Returns the group's zero-based position in a list of all groups. The invalid id 0 is always out of bounds.
     #[must_use]
     pub fn position(self) -> usize {
         usize::try_from(self.0.wrapping_sub(1)).unwrap_or(usize::MAX)
     }
 }
 
-/// A term: a period with at most one leader (paper 5.1). Terms only grow; 0 is before the first election.
+/// A period with at most one leader (Raft paper, 5.1). Terms only increase, and are 0 before the first election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Term(pub u64);
 
 impl Term {
-    /// The term after this one.
+    /// Returns the next term.
     #[must_use]
     pub fn next(self) -> Term {
         Term(self.0 + 1)
@@ -49,13 +49,13 @@ impl Term {
 pub struct Index(pub u64);
 
 impl Index {
-    /// The index after this one.
+    /// Returns the next index.
     #[must_use]
     pub fn next(self) -> Index {
         Index(self.0 + 1)
     }
 
-    /// The index before this one; 0 stays 0.
+    /// Returns the previous index, saturating at 0.
     #[must_use]
     pub fn prev(self) -> Index {
         Index(self.0.saturating_sub(1))

@@ -1,4 +1,4 @@
-//! Sizes as people write them.
+//! Parses and formats human-readable sizes.
 
 use crate::duration::decimal;
 
@@ -14,10 +14,10 @@ const UNITS: [(&str, u64); 9] = [
     ("tib", 1 << 40),
 ];
 
-/// Above so many bytes, `f64` does not hold each of them.
+/// The largest size that we accept. Above this, an `f64` cannot represent every whole byte.
 const BYTES_MAX: f64 = (1_u64 << 53) as f64;
 
-/// Parses a number with a unit, in any case, to bytes: `512B`, `1.5 GB`, `16KiB`. `2G` is refused, because it has two meanings.
+/// Parses a size such as `512B`, `1.5 GB` or `16KiB` into bytes, ignoring case. Refuses the ambiguous `2G`.
 pub fn parse(text: &str) -> Option<u64> {
     let (number, unit) = text.trim().split_at(text.trim().find(|c: char| c.is_ascii_alphabetic())?);
     let (_, unit_bytes) = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Option<u64> {
     (bytes <= BYTES_MAX).then_some(bytes as u64)
 }
 
-/// Such as `12.5 kB` or `2048.0 MB`.
+/// Formats a size like `12.5 kB` or `2048.0 MB`.
 pub fn format(bytes: u64) -> String {
     if bytes < 1_000_000 { format!("{:.1} kB", bytes as f64 / 1e3) } else { format!("{:.1} MB", bytes as f64 / 1e6) }
 }

@@ -1,8 +1,8 @@
-//! The values of a request that can be out of bounds.
+//! Names for the parts of a request that can fail validation.
 
 use std::fmt;
 
-/// Declares each subject with its name and, if the HTTP API has one, the field of the request that holds it.
+/// Declares each subject with its name and the corresponding field of the HTTP API, if there is one.
 macro_rules! subjects {
     ($($subject:ident: $name:literal, $field:expr;)+) => {
         /// What an [`Invalid`](crate::validation::Invalid) is about.
@@ -11,12 +11,13 @@ macro_rules! subjects {
         pub enum Subject { $($subject,)+ }
 
         impl Subject {
-            /// It begins the error, and is the released value of the header `raftdeck-invalid`.
+            /// Returns the name that starts the error message. It is also the stable value of the `raftdeck-invalid`
+            /// header.
             pub const fn name(self) -> &'static str {
                 match self { $(Subject::$subject => $name,)+ }
             }
 
-            /// Reads that header.
+            /// Looks up a subject by its name, as found in the `raftdeck-invalid` header.
             pub fn named(name: &str) -> Option<Subject> {
                 match name {
                     $($name => Some(Subject::$subject),)+

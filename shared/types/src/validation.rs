@@ -1,4 +1,4 @@
-//! Checks of a request against its limits, shared by the operations.
+//! Helpers that all operations use to check a request against its limits.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use crate::{
     limits::{LEASE_MS_MAX, LEASE_MS_MIN, NAME_BYTES_MAX},
 };
 
-/// A request that is out of bounds, in one line: `payload is 1048577 bytes, the limit is 1048576`.
+/// A validation error. Displays as one line, such as `payload is 1048577 bytes, the limit is 1048576`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what} is {value}, {limit}")]
 pub struct Invalid {
     pub what: Subject,
     pub value: String,
-    /// The limit as the end of the sentence: `the limit is 1048576`.
+    /// The last part of the message, such as `the limit is 1048576`.
     pub limit: String,
 }
 

@@ -1,34 +1,34 @@
-//! Reduces an error to what it has in common with others of its kind: `timeout, request 7f3a9c01` becomes `timeout, request *`.
+//! Reduces an error to a pattern that similar errors share: `timeout, request 7f3a9c01` becomes `timeout, request *`.
 //!
-//! Whatever varies becomes the same `*`, because a random id may happen to look like a number. Status and exit codes stay, because
-//! they tell causes apart.
+//! All variable parts use the same mask, `*`, because a random id may happen to look like a number. Status and exit
+//! codes are kept, because they distinguish causes.
 
 use std::net::{IpAddr, SocketAddr};
 
 /// Maximum length of a pattern.
 const PATTERN_CHARS: usize = 200;
 
-/// A longer number is no status or exit code.
+/// Maximum number of digits in a status or exit code.
 const CODE_DIGITS_MAX: usize = 5;
 
-/// From this length on, the letters a to f alone are an id and no word.
+/// At this length or above, a token of only the letters a to f is treated as a hex id rather than a word.
 const HEX_ID_CHARS: usize = 8;
 
-/// A code follows a word that ends like one of these, such as `status`, `ExitCode` or `HTTPError`.
+/// A number is a code if the preceding word ends in one of these, as in `status`, `ExitCode` or `HTTPError`.
 const BEFORE_CODES: [&str; 12] = [
     "http", "smtp", "status", "code", "exit", "exited", "errno", "error", "signal", "sqlstate", "returned", "answered",
 ];
 
-/// A number from 400 to 599 after one of these words is a status of HTTP.
+/// A number from 400 to 599 after one of these words is an HTTP status.
 const BEFORE_STATUSES: [&str; 8] = ["", "with", "got", "received", "response", "responded", "failed", "exception"];
 
-/// Names that have digits.
+/// Well-known names that contain digits and must not be masked.
 const NAMES: [&str; 16] = [
     "s3", "ec2", "md5", "sha1", "sha256", "utf8", "utf-8", "base64", "ipv4", "ipv6", "x509", "oauth2", "python3",
     "sqlite3", "urllib3", "psycopg2",
 ];
 
-/// The line of an error that says what went wrong: the first one that is not empty, or the last one of a Python traceback.
+/// Returns the line that says what went wrong: the first non-empty line, or the last line of a Python traceback.
 #[must_use]
 pub fn error_line(error: &str) -> &str {
     let mut lines = error.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -36,7 +36,7 @@ pub fn error_line(error: &str) -> &str {
     if first.ends_with("Traceback (most recent call last):") { lines.next_back().unwrap_or(first) } else { first }
 }
 
-/// The [`error_line`] of an error, with a `*` for each id, address, time and other number that is no status or exit code.
+/// Returns the [`error_line`] with its ids, addresses, times and numbers masked by `*`. Status and exit codes are kept.
 #[must_use]
 pub fn error_pattern(error: &str) -> String {
     let is_in_token = |c: char| c.is_ascii_alphanumeric() || ".:-_@+".contains(c);
@@ -56,7 +56,7 @@ pub fn error_pattern(error: &str) -> String {
 #[derive(Default)]
 struct Masker {
     text: String,
-    /// The word before the next one, in lower case. It is empty at the start and after a code, and `*` after a mask.
+    /// The previous word, in lower case. Empty at the start and after a code, and `*` after a mask.
     last_word: String,
 }
 
@@ -115,7 +115,7 @@ impl Masker {
         matches!(word.parse(), Ok(400..=599_u32)) && (has_reason || stands_apart || is_announced)
     }
 
-    /// The parts of a date, a decimal or a UUID share one mask.
+    /// Appends a `*`, merging it with an adjacent one so that a date, decimal or UUID becomes a single mask.
     fn add_mask(&mut self) {
         let joined = self.text.trim_end_matches(['.', ':', '-', '_', '+', ',']);
         if joined.ends_with('*') {

@@ -1,8 +1,8 @@
-//! Decodes the escapes of JSON strings, so that a search finds text however its sender has encoded it.
+//! Decodes JSON string escapes, so that a search finds text regardless of how the submitter encoded it.
 //!
 //! Python, for example, writes `Müller` as `M\u00fcller`. The payload need not be valid JSON.
 
-/// Returns the bytes with their escapes decoded, or `None` if they have no backslash. An invalid escape stays as it is.
+/// Returns the bytes with their escapes decoded, or `None` if there is no backslash. Invalid escapes are kept.
 pub(super) fn decoded(mut rest: &[u8]) -> Option<Vec<u8>> {
     memchr::memchr(b'\\', rest)?;
     let mut plain = Vec::with_capacity(rest.len());
@@ -16,7 +16,7 @@ pub(super) fn decoded(mut rest: &[u8]) -> Option<Vec<u8>> {
     Some(plain)
 }
 
-/// Returns the character for the escape at the start of the bytes, and the length of that escape.
+/// Decodes the escape at the start of `bytes`. Returns the character and the length of the escape.
 fn escape_at(bytes: &[u8]) -> Option<(char, usize)> {
     let character = match *bytes.get(1)? {
         literal @ (b'"' | b'\\' | b'/') => char::from(literal),

@@ -1,11 +1,11 @@
 //! Evaluates a query for one job.
 //!
-//! A payload may have to be read from disk. So the conditions that need it are evaluated apart from the others, and last.
+//! A payload may have to be read from disk, so the conditions that need it are evaluated separately, and last.
 
 use super::{NameField, NumberField, Pattern, Query, Term, Test, TextField, error_pattern, json_escapes};
 use crate::JobState;
 
-/// What a query can see of a job, apart from its payload. A name or a text that the job does not have is empty.
+/// The fields of a job that a query can test, apart from its payload. Missing names and texts are empty.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct JobFields<'a> {
@@ -31,7 +31,7 @@ pub struct JobFields<'a> {
 
 #[doc(hidden)]
 impl Query {
-    /// Whether a job with this state, queue and handler can match.
+    /// Returns whether a job with this state, queue and handler could match.
     #[must_use]
     pub fn may_match(&self, state: JobState, queue: &str, handler: &str) -> bool {
         self.terms.iter().all(|term| match &term.test {
@@ -42,13 +42,13 @@ impl Query {
         })
     }
 
-    /// Whether the job meets all conditions that do not look at its payload.
+    /// Returns whether the job meets all conditions that do not involve its payload.
     #[must_use]
     pub fn matches_fields(&self, job: &JobFields<'_>, now_ms: u64) -> bool {
         self.terms.iter().filter(|term| term.payload_text().is_none()).all(|term| term.holds(job, &[], now_ms))
     }
 
-    /// Whether the job meets all other conditions. The payload is searched both as it is and with its JSON escapes decoded.
+    /// Returns whether the job meets the payload conditions. Searches both the raw and the JSON-unescaped payload.
     #[must_use]
     pub fn matches_payload(&self, job: &JobFields<'_>, payload: &[u8]) -> bool {
         let mut forms = vec![folded(payload)];
@@ -56,22 +56,22 @@ impl Query {
         self.terms.iter().filter(|term| term.payload_text().is_some()).all(|term| term.holds(job, &forms, 0))
     }
 
-    /// Whether any condition looks at the payload.
+    /// Returns whether any condition involves the payload.
     #[must_use]
     pub fn reads_payload(&self) -> bool {
         self.terms.iter().any(|term| term.payload_text().is_some())
     }
 
-    /// Whether these bytes may contain any text that the query looks for in payloads. If they do not, a payload among them counts as
-    /// an empty one.
+    /// A quick prefilter on a buffer that contains a payload. If it returns false, none of the query's search texts
+    /// occur in the payload, and the caller may treat the payload as empty.
     #[must_use]
     pub fn may_find_in(&self, bytes: &[u8]) -> bool {
-        // Escapes cannot be decoded here, because the bytes before the payload may end in a backslash.
+        // We cannot decode escapes here, because the bytes before the payload may end in a backslash.
         let may_have_escapes = memchr::memchr(b'\\', bytes).is_some();
         self.terms.iter().filter_map(Term::payload_text).any(|text| may_have_escapes || contains(bytes, text))
     }
 
-    /// Whether no job with an empty payload matches.
+    /// Returns whether only jobs with a non-empty payload can match.
     #[must_use]
     pub fn needs_payload(&self) -> bool {
         self.terms.iter().any(|term| matches!(term.test, Test::Text(TextField::Payload, _)) && !term.is_negated)
@@ -86,7 +86,7 @@ impl Term {
         }
     }
 
-    /// Each form of the payload is [`folded`].
+    /// Returns whether the job meets this condition. The `payload_forms` must be [`folded`].
     fn holds(&self, job: &JobFields<'_>, payload_forms: &[String], now_ms: u64) -> bool {
         let payload_contains = |text: &str| payload_forms.iter().any(|form| form.contains(text));
         let holds = match &self.test {
@@ -137,7 +137,7 @@ impl JobFields<'_> {
     }
 }
 
-/// A job without the name matches no pattern.
+/// Returns whether any pattern matches `name`. An empty (missing) name never matches.
 fn any_matches(patterns: &[Pattern], name: &str) -> bool {
     let matches = |pattern: &Pattern| match pattern {
         Pattern::Exact(exact) => exact == name,
@@ -155,7 +155,7 @@ fn matches_glob(glob: &str, name: &str) -> Option<()> {
     Some(())
 }
 
-/// Bytes as text in lower case. No other character becomes an ASCII one, on which [`contains`] relies.
+/// Converts bytes to lower-case text. Never maps a non-ASCII character to an ASCII one, which [`contains`] relies on.
 pub(super) fn folded(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     if text.is_ascii() {
@@ -165,7 +165,7 @@ pub(super) fn folded(bytes: &[u8]) -> String {
     text.chars().map(fold).collect()
 }
 
-/// Whether bytes contain a text that is [`folded`], in any case.
+/// Returns whether `bytes` contains `text`, ignoring case. `text` must be [`folded`].
 fn contains(bytes: &[u8], text: &str) -> bool {
     if text.is_ascii() {
         memchr::memmem::find(&bytes.to_ascii_lowercase(), text.as_bytes()).is_some()

@@ -1,4 +1,4 @@
-//! The names that a query mentions, so that a command can warn of a typo.
+//! Extracts the names that a query mentions, so that a command can warn about typos.
 
 use super::{NameField, Pattern, Query, Test, TextField};
 
@@ -9,7 +9,7 @@ pub enum NameKind {
     Handler,
     Batch,
     Worker,
-    /// A part of the name of a worker, in lower case.
+    /// A substring of a worker's name, in lower case.
     PartOfWorker,
 }
 
@@ -21,7 +21,7 @@ pub struct Mention {
 }
 
 impl Mention {
-    /// The query for all jobs that have this name.
+    /// Returns a query for all jobs with this name.
     #[must_use]
     pub fn jobs(&self) -> Query {
         let all = Query::default();
@@ -36,7 +36,7 @@ impl Mention {
 }
 
 impl Query {
-    /// Includes the names in negated conditions, where a typo selects more jobs than were meant.
+    /// Returns the exact names in the query. Includes negated conditions, where a typo selects too many jobs.
     #[doc(hidden)]
     #[must_use]
     pub fn mentions(&self) -> Vec<Mention> {

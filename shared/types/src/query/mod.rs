@@ -1,4 +1,5 @@
-//! The query that selects jobs for lists, counts and bulk actions. Nodes evaluate it; `docs/reference/queries.md` has its syntax.
+//! Queries, which select jobs for lists, counts and bulk actions. Nodes evaluate them. The syntax is described in
+//! `docs/reference/queries.md`.
 
 mod error_pattern;
 mod json_escapes;
@@ -20,8 +21,8 @@ use crate::{JobState, duration::millis};
 
 /// Conditions on jobs. A job matches if it meets all of them, so the default query matches every job.
 ///
-/// A query is parsed from text such as `state:failed queue:mail age>1h !error:"rate limit"`, or built with the methods
-/// below. Its `Display` gives such text again.
+/// Parse a query from text such as `state:failed queue:mail age>1h !error:"rate limit"`, or build it with the methods
+/// below. `Display` turns it back into such text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     terms: Vec<Term>,
@@ -37,9 +38,9 @@ struct Term {
 enum Test {
     /// The job is in one of these states.
     State(Vec<JobState>),
-    /// A name of the job matches one of these patterns.
+    /// The name field matches one of these patterns.
     Name(NameField, Vec<Pattern>),
-    /// A text of the job contains this one, which is in lower case and not empty.
+    /// The text field contains this string, which is lower case and not empty.
     Text(TextField, String),
     Number(NumberField, Comparison, u64),
 }
@@ -52,17 +53,17 @@ enum NameField {
     Key,
     Unique,
     Schedule,
-    /// The worker that holds its lease. This is a field of its own, so that a node that can only search for a part of a worker's
-    /// name refuses the query, instead of selecting more jobs.
+    /// The exact name of the worker that holds the job's lease. This is separate from `worker` so that an older node,
+    /// which only has substring search, refuses the query instead of selecting too many jobs.
     Holder,
-    /// The [`error_pattern`] of its error.
+    /// The [`error_pattern`] of the job's error.
     Cause,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Pattern {
     Exact(String),
-    /// Has at least one `*`, which stands for any characters.
+    /// Contains at least one `*`, which matches any sequence of characters.
     Glob(String),
 }
 
@@ -83,7 +84,7 @@ enum NumberField {
     Attempt,
     /// The time since the submit. This and the following fields are in milliseconds.
     Age,
-    /// The time since the job finished or, if it has not, since the submit.
+    /// The time since the job finished, or since it was submitted if it is unfinished.
     Since,
     /// The duration of the last attempt.
     Ran,
@@ -113,7 +114,7 @@ impl Comparison {
 }
 
 impl Query {
-    /// Its text for logs and reports, which must have no part of a payload.
+    /// Returns the query's text for logs and reports, with any search for payload contents hidden.
     #[must_use]
     pub fn to_logged(&self) -> String {
         let mut query = self.clone();
@@ -126,7 +127,7 @@ impl Query {
     }
 }
 
-/// Each of these methods adds a condition. An empty list, an empty text or a duration of zero adds none.
+/// Each of these methods adds a condition. Passing an empty list, an empty text or a zero duration adds nothing.
 impl Query {
     /// The job is in one of these states.
     #[must_use]
@@ -158,37 +159,37 @@ impl Query {
         self.with_names(NameField::Key, [key])
     }
 
-    /// The worker with exactly this name runs the job. Nodes up to release 0.5.0 refuse this condition.
+    /// The job is held by the worker with exactly this name. Nodes up to release 0.5.0 refuse this condition.
     #[must_use]
     pub fn held_by(self, worker: &str) -> Query {
         self.with_names(NameField::Holder, [worker])
     }
 
-    /// The error of the job has this [`error_pattern`].
+    /// The job's error has this [`error_pattern`].
     #[must_use]
     pub fn with_cause(self, pattern: &str) -> Query {
         self.with_names(NameField::Cause, [pattern])
     }
 
-    /// The error of the job contains this text, in any case.
+    /// The job's error contains this text, ignoring case.
     #[must_use]
     pub fn with_error(self, text: &str) -> Query {
         self.with_text(TextField::Error, text)
     }
 
-    /// The payload of the job contains this text, in any case.
+    /// The job's payload contains this text, ignoring case.
     #[must_use]
     pub fn with_payload(self, text: &str) -> Query {
         self.with_text(TextField::Payload, text)
     }
 
-    /// The id, the state, the queue, the handler, the worker or the error of the job contains this text, in any case.
+    /// The job's id, state, queue, handler, worker or error contains this text, ignoring case.
     #[must_use]
     pub fn with_word(self, text: &str) -> Query {
         self.with_text(TextField::Row, text)
     }
 
-    /// The job finished longer ago than this. For an unfinished job, its submit counts.
+    /// The job finished more than `age` ago. For an unfinished job, the submit time is used instead.
     #[must_use]
     pub fn older_than(self, age: Duration) -> Query {
         self.with_age(Comparison::Greater, age)
@@ -231,13 +232,13 @@ impl Query {
 }
 
 impl Query {
-    /// Whether the query has no condition.
+    /// Returns whether the query has no conditions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.terms.is_empty()
     }
 
-    /// The states that a matching job can have.
+    /// Returns the states that a matching job can be in.
     #[must_use]
     pub fn states(&self) -> Vec<JobState> {
         let allows = |term: &Term, state: &JobState| match &term.test {
@@ -247,13 +248,13 @@ impl Query {
         JobState::ALL.into_iter().filter(|state| self.terms.iter().all(|term| allows(term, state))).collect()
     }
 
-    /// Whether a condition asks for certain states. One that excludes states does not.
+    /// Returns whether the query asks for specific states. Excluding states does not count.
     #[must_use]
     pub fn names_states(&self) -> bool {
         self.terms.iter().any(|term| matches!(term.test, Test::State(_)) && !term.is_negated)
     }
 
-    /// The same query without its conditions on the state.
+    /// Returns the query without its conditions on the state.
     #[doc(hidden)]
     #[must_use]
     pub fn in_any_state(mut self) -> Query {
@@ -261,7 +262,7 @@ impl Query {
         self
     }
 
-    /// The queues that a condition names, so that no job of another queue matches. Empty if there is no such condition.
+    /// Returns the queues that the query is restricted to by exact name. Empty if there is no such restriction.
     #[must_use]
     pub fn queues(&self) -> Vec<String> {
         let exact = |pattern: &Pattern| match pattern {
@@ -275,7 +276,7 @@ impl Query {
         named.unwrap_or_default()
     }
 
-    /// Whether an unfinished job matches either during its whole life or never, however it waits, runs and fails.
+    /// Returns whether a match stays the same while an unfinished job waits, runs and fails.
     #[doc(hidden)]
     #[must_use]
     pub fn ignores_progress(&self) -> bool {

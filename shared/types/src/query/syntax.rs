@@ -1,4 +1,4 @@
-//! Reads and writes the text of a query.
+//! Parses and formats queries.
 
 use std::{
     fmt::{self, Write as _},
@@ -11,11 +11,11 @@ use crate::{
     validation::{self, Invalid},
 };
 
-/// Maximum length of a query, and maximum number of its conditions. Each condition is evaluated for each job.
+/// Limits on a query's length and number of conditions, since every condition is evaluated for every job.
 const QUERY_BYTES_MAX: usize = 4096;
 const TERMS_MAX: usize = 32;
 
-/// An error quotes so many characters of the condition at fault.
+/// Maximum number of characters of the offending condition to quote in an error.
 const QUOTED_CHARS: usize = 60;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,11 +49,11 @@ const FIELDS: [(&str, Field); 20] = [
     ("due", Field::Number(NumberField::Due)),
 ];
 
-/// Further names of fields, from the columns of the console.
+/// Alternative field names, which match the console's column headings.
 const ALIASES: [(&str, Field); 2] =
     [("prio", Field::Number(NumberField::Priority)), ("node", Field::Text(TextField::Worker))];
 
-/// A longer operator comes before one with which it begins.
+/// An operator must be listed before any operator that is a prefix of it.
 const OPERATORS: [(&str, Comparison); 6] = [
     (":", Comparison::Equal),
     ("=", Comparison::Equal),
@@ -63,10 +63,10 @@ const OPERATORS: [(&str, Comparison); 6] = [
     (">", Comparison::Greater),
 ];
 
-/// The words that stand for states, beside their own names.
+/// Words that select states, in addition to the states' own names.
 const STATE_WORDS: [&str; 4] = ["waiting", "failed", "unfinished", "finished"];
 
-/// Why a text is not a query.
+/// Why a query could not be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum QueryError {
@@ -85,11 +85,11 @@ pub enum QueryError {
     ImpossibleName { condition: String, invalid: Invalid },
 }
 
-/// The states that a word stands for: the name of one, `waiting`, `failed`, `unfinished` or `finished`. An unambiguous beginning of
-/// the word is enough.
+/// Returns the states that a word selects. The word can be the name of a state, `waiting`, `failed`, `unfinished` or
+/// `finished`, or an unambiguous prefix of one of these.
 ///
 /// # Errors
-/// There is no such word.
+/// If the word is unknown or ambiguous.
 pub fn states_named(word: &str) -> Result<Vec<JobState>, QueryError> {
     let lower = word.to_ascii_lowercase();
     let names = JobState::ALL.map(JobState::as_str).into_iter().chain(STATE_WORDS);
@@ -123,7 +123,7 @@ impl FromStr for Query {
 }
 
 impl Query {
-    /// The names of the fields that a query can test.
+    /// Returns the names of the fields that a query can test.
     pub fn field_names() -> impl Iterator<Item = &'static str> {
         FIELDS.into_iter().chain(ALIASES).map(|(name, _)| name)
     }
@@ -136,7 +136,7 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
         Some(text) => Ok(text),
         None => Err(malformed(r#"quotes around the whole value, and \" for one inside"#)),
     };
-    // Under a negation, a text that was meant as syntax would match every job.
+    // Refuse search text that looks like syntax. It would find nothing, and so match every job when negated.
     let searched = |value: &str| {
         if !value.starts_with('"') && value.contains([',', '*', '|', '(', ')']) {
             return Err(malformed("one plain text, or quotes to search for , * | ( or ) themselves"));
@@ -149,6 +149,7 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
     if word.starts_with(['<', '>', '=', ':']) {
         return Err(malformed("a field before it, without a space, such as age>10m"));
     }
+    // Split the term into its negation, field name, operator and value. A term without an operator is a text search.
     let mut is_negated = word.starts_with('!');
     let body = word.strip_prefix('!').unwrap_or(word);
     let (name, mut rest) = body.split_at(body.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(body.len()));
@@ -205,14 +206,15 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
     Ok(Term { is_negated, test })
 }
 
-/// Whether a text begins with a field and an operator. As an item of a list, it would widen the query that it was meant to narrow.
+/// Returns whether `text` starts with a field and an operator. In a list of names, such an item is a mistyped
+/// condition, and would widen the query instead of narrowing it.
 fn is_condition(text: &str) -> bool {
     let Some((name, _)) = text.split_once([':', '=', '<', '>']) else { return false };
     Query::field_names().any(|field| field.eq_ignore_ascii_case(name))
 }
 
 impl NameField {
-    /// Refuses a name that no job can have. Under a negation, it would match every job.
+    /// Refuses a name that no job can have, because negating it would match every job.
     fn check(self, pattern: &Pattern) -> Result<(), Invalid> {
         let what = match self {
             NameField::Queue => Subject::Queue,
@@ -250,8 +252,8 @@ fn split_outside_quotes(text: &str, is_separator: fn(char) -> bool) -> Vec<&str>
     text.split(separates).collect()
 }
 
-/// Returns `None` if a quote is not closed, or stands in the middle of the value. Other kinds of quotes are refused too, because
-/// the search for them would silently find nothing.
+/// Removes the quotes around a value. Returns `None` if a quote is unclosed or in the middle of the value. Single and
+/// typographic quotes are refused too, because searching for them would silently find nothing.
 fn unquote(value: &str) -> Option<String> {
     let Some(quoted) = value.strip_prefix('"') else {
         let is_plain = !value.contains('"') && !value.starts_with(['\'', '“', '„', '‘']);
@@ -323,7 +325,7 @@ fn quote(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-/// Writes milliseconds in the largest unit that loses none.
+/// Formats milliseconds in the largest unit that represents them exactly.
 fn with_unit(ms: u64) -> String {
     let units = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
     let (unit, unit_ms) = units.into_iter().find(|(_, unit_ms)| ms.is_multiple_of(*unit_ms)).unwrap_or(("ms", 1));
