@@ -1,11 +1,12 @@
-//! Keeps operations independent of which values are in memory.
+//! Makes the results of operations independent of which values are in memory. An evicted value is called *absent*.
 //!
-//! - An operation that *decides* by values (it compares, sorts or keeps them) runs only when they are here. The replica, or whoever
-//!   steps a [`Scan`](crate::Scan), asks which are absent, reads them, and gives them [back](Keys::load_values). While such an operation
-//!   is in flight, no value leaves.
-//! - A reply and an event may lack values. The node that answers [looks them up](Keys::stored_as).
-//! - Sessions and operations in flight keep replies, which must be the same on all replicas. So from format 4 on, the reply to a log
-//!   entry lacks every value that may be absent. Before, it has all of them, and its entry waits for these too.
+//! - An operation that *depends* on values (it compares, sorts or keeps them) runs only once they are in memory. The
+//!   replica, or the caller of a [`Scan`](crate::Scan), asks which values are absent, reads them from disk, and
+//!   [loads](Keys::load_values) them. No value is evicted while such an operation is in flight.
+//! - Replies and events may lack values. The node that answers the client [looks them up](Keys::stored_as).
+//! - Sessions and operations in flight store replies, which must be identical on all replicas. From format 4 on, the
+//!   reply to a log entry therefore omits every value that could be evicted. In older formats the reply has all values,
+//!   so these must be loaded before the entry is applied.
 
 use std::collections::BTreeSet;
 
@@ -17,12 +18,12 @@ use crate::{
     limits::VISITED_KEYS_MAX,
 };
 
-/// The ranges whose values an action may need, whichever branches it takes.
+/// The ranges whose values an action may need, across all of its branches.
 #[derive(Default)]
 pub(crate) struct Needs {
-    /// It needs the values that it returns.
+    /// Whether values that are merely returned are needed too.
     returns: bool,
-    /// Each with the revision that it names, or 0.
+    /// The ranges, each with the revision to read it at (0 for the current one).
     spans: Vec<(Span, i64)>,
 }
 
@@ -65,7 +66,8 @@ impl Needs {
         self.spans.iter().filter(move |(span, named)| seen.insert((&span.key, &span.end, *named)))
     }
 
-    /// The places of the absent values in each range, or in its next piece, as of any of these revisions unless it names one.
+    /// Returns the places of the absent values in these ranges. A range without a revision of its own is checked at
+    /// each of `revisions`. If `piece` is set, only the next piece of each range is checked.
     pub(crate) fn absent(&self, history: &History, revisions: &[i64], piece: Option<usize>) -> Vec<u64> {
         let mut places = Vec::new();
         for (span, named) in self.distinct().filter(|_| history.changes.absent_bytes() > 0) {
@@ -81,7 +83,7 @@ impl Needs {
 }
 
 impl Action {
-    /// Whether it decides by more than one value.
+    /// Returns whether the action may depend on more than one value.
     pub fn needs_many_values(&self) -> bool {
         let mut needs = Needs::default();
         needs.action(self);
@@ -90,7 +92,7 @@ impl Action {
 }
 
 impl Keys {
-    /// The places of the values that must be here before an entry with this operation is applied, whatever else the entry does.
+    /// Returns the places of the values to load before applying this operation, whatever else its entry does.
     pub fn absent_for(&self, op: &Op) -> Vec<u64> {
         let mut needs = self.needs_of_entry();
         match op.split().1 {
@@ -101,7 +103,7 @@ impl Keys {
         self.absent_for_entry(&needs)
     }
 
-    /// The same for the rest of the operation in flight. Only a store that was just restored lacks any.
+    /// Like [`Keys::absent_for`], for the operation in flight. Only non-empty right after a restore.
     pub fn absent_in_flight(&self) -> Vec<u64> {
         self.absent_for_entry(&self.needs_in_flight())
     }
@@ -116,16 +118,16 @@ impl Keys {
         needs
     }
 
-    /// An entry may also see the changes of the operation in flight.
+    /// Checks the current revision, and also the changes of any operation in flight, which an entry may see.
     fn absent_for_entry(&self, needs: &Needs) -> Vec<u64> {
         let revisions = [self.revision(), i64::MAX];
         needs.absent(&self.history, &revisions[..1 + usize::from(self.in_flight().is_some())], None)
     }
 
-    /// Checks a write before it is proposed: every replica reads the values by which it decides in one go.
+    /// Limits the values that a write depends on, since every replica loads them all at once. Call before proposing.
     ///
     /// # Errors
-    /// Not all values are in memory, and its ranges have too many keys, or values of more than `bytes_max`.
+    /// If some values are evicted, and the write's ranges have too many keys or more than `bytes_max` of values.
     pub fn check_values(&self, action: &Action, bytes_max: u64) -> Result<(), String> {
         let (mut needs, mut keys, mut bytes) = (Needs::default(), 0, 0);
         needs.action(action);
@@ -142,12 +144,12 @@ impl Keys {
         Ok(())
     }
 
-    /// The change that a key in a reply or an event stands for, with its place. `None` if a compaction has removed it.
+    /// Looks up the stored change for a key in a reply or event, with its place. `None` if it has been compacted.
     pub fn stored_as(&self, key: &KeyValue) -> Option<(u64, &KeyValue)> {
         self.history.put_at(&key.key, key.modified)
     }
 
-    /// Keeps values that were read from the state database, by their places. Others first leave memory until they take `warm_bytes`.
+    /// Loads values read from the state database, given by place, after evicting others down to `warm_bytes`.
     pub fn load_values(&mut self, values: &[(u64, Bytes)], warm_bytes: u64) {
         if self.needs_in_flight().spans.is_empty() {
             self.history.changes.cool(warm_bytes);
@@ -155,7 +157,7 @@ impl Keys {
         values.iter().for_each(|(place, value)| self.history.changes.load_value(*place, value));
     }
 
-    /// The state database has all changes that were taken.
+    /// Records that all changes taken so far are in the state database.
     pub fn persisted(&mut self) {
         self.history.changes.persisted();
     }

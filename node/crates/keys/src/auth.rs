@@ -1,9 +1,9 @@
-//! Users and roles as etcd has them: a role permits reading or writing ranges of keys.
+//! Users and roles with etcd's semantics: a role permits reading or writing ranges of keys.
 //!
 //! Invariants:
-//! - until authentication is enabled, every sender may do everything within its prefixes, if it has some;
-//! - while it is enabled, the user `root` exists and has the role `root`, which permits everything;
-//! - permissions are checked when an operation is applied, so a revocation holds from its log entry on.
+//! - While authentication is disabled, a sender may do anything, limited only by its key prefixes if it has any.
+//! - While authentication is enabled, the user `root` exists and has the role `root`, which permits everything.
+//! - Permissions are checked when an operation is applied, so a revocation takes effect at its log entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ const ROOT: &str = "root";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Auth {
     pub is_enabled: bool,
-    /// Counts the changes of this value.
+    /// Incremented by every change to the users, roles or `is_enabled`.
     pub revision: u64,
     pub users: BTreeMap<String, User>,
     pub roles: BTreeMap<String, BTreeMap<Span, Access>>,
@@ -32,14 +32,14 @@ pub struct User {
     pub roles: BTreeSet<String>,
 }
 
-/// A hashed password. The node hashes it before it enters the log.
+/// A hashed password. The node hashes a password before proposing it, so the log never has the plain text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
     pub salt: [u8; 16],
     pub hash: [u8; 32],
 }
 
-/// Ends the hash of a password that bcrypt has made: 23 bytes, and its cost. Any other hash is from PBKDF2.
+/// The suffix that marks a bcrypt hash, after its 23-byte digest and its cost. All other hashes are PBKDF2.
 const BCRYPT: [u8; 8] = *b"$bcrypt$";
 
 impl Password {
@@ -47,7 +47,7 @@ impl Password {
         Password { salt, hash: [&digest[..], &[cost], &BCRYPT].concat().try_into().expect("23, 1 and 8 bytes") }
     }
 
-    /// The cost and the digest, if bcrypt has made it.
+    /// Returns the cost and the digest if this is a bcrypt hash.
     pub fn bcrypt(&self) -> Option<(u8, &[u8])> {
         let (cost, digest) = self.hash.strip_suffix(&BCRYPT)?.split_last()?;
         Some((*cost, digest))
@@ -62,29 +62,29 @@ pub enum Access {
     ReadWrite,
 }
 
-/// The sender of an operation, as the node that received it has established.
+/// The sender of an operation, as authenticated by the node that received it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Sender {
     Anonymous,
-    /// A user that logged in with the password of this salt. A new password has a new salt, which ends the login.
+    /// A user that logged in with a password. Changing the password changes the salt, which invalidates the login.
     Login {
         name: String,
         salt: [u8; 16],
     },
-    /// A user that is known by its certificate.
+    /// A user identified by a certificate.
     Certified {
         name: String,
     },
     /// A node itself, which may do everything.
     Node,
-    /// A sender that Raftdeck's own users limit to these ranges, ordered by their first key. It needs its roles here in addition.
+    /// A sender that Raftdeck's own access control limits to `spans` (sorted by first key). Its etcd roles apply too.
     Within {
         spans: Vec<Span>,
         sender: Box<Sender>,
     },
 }
 
-/// A change of users or roles. New changes are added at the end: the position of a variant is its number in the log.
+/// A change to users or roles. Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuthChange {
     Enable,
@@ -104,9 +104,9 @@ pub enum AuthChange {
 #[derive(Debug)]
 pub enum Rights<'a> {
     All,
-    /// The ranges of all its roles, ordered by their first key.
+    /// The ranges from all of the sender's roles, sorted by first key.
     Ranges(Vec<(&'a Span, &'a Access)>),
-    /// What both permit.
+    /// The intersection of two sets of permissions.
     Both(Box<[Rights<'a>; 2]>),
 }
 
@@ -125,10 +125,10 @@ impl Auth {
     pub(crate) const NEW: Auth =
         Auth { is_enabled: false, revision: 0, users: BTreeMap::new(), roles: BTreeMap::new() };
 
-    /// Returns the permissions of a sender. This alone decides who may see or change a key, wherever it is shown.
+    /// Returns a sender's permissions. Every code path that shows or changes a key must get them from here.
     ///
     /// # Errors
-    /// Authentication is enabled, and the sender is not a user.
+    /// If authentication is enabled and the sender is not a valid user.
     pub fn rights<'a>(&'a self, sender: &'a Sender) -> Result<Rights<'a>, Refusal> {
         let user = match sender {
             Sender::Within { spans, sender } => {
@@ -151,7 +151,7 @@ impl Auth {
         Ok(Rights::Ranges(ranges))
     }
 
-    /// Whether authentication is enabled, and nobody could change that.
+    /// Returns whether authentication is enabled without a root user, in which case nobody could disable it.
     pub fn lacks_root(&self) -> bool {
         self.is_enabled && !self.users.get(ROOT).is_some_and(|root| root.roles.contains(ROOT))
     }
@@ -167,13 +167,13 @@ impl Auth {
                 Some(_) => Refusal::NoRootRole,
             });
         }
-        // Those of a snapshot of etcd may be beyond the limit.
+        // Users imported from an etcd snapshot may exceed the limit, so always allow changes that add no bytes.
         let bytes = |auth: &Auth| encode(&(&auth.users, &auth.roles), 1024).len();
         require(bytes(&next) <= AUTH_BYTES_MAX || bytes(&next) <= bytes(self), Refusal::AuthTooLarge)?;
         Ok(next)
     }
 
-    /// Makes a change. After an error, this value must be discarded.
+    /// Applies a change in place. After an error, the caller must discard `self`.
     fn change(&mut self, change: AuthChange) -> Result<(), Refusal> {
         match change {
             AuthChange::Enable => self.is_enabled = true,
@@ -224,16 +224,16 @@ impl Auth {
 }
 
 impl Rights<'_> {
-    /// Permits reading and writing these ranges, which are ordered by their first key.
+    /// Returns rights to read and write these ranges, which must be sorted by first key.
     pub fn within(spans: &[Span]) -> Rights<'_> {
         Rights::Ranges(spans.iter().map(|span| (span, &Access::ReadWrite)).collect())
     }
 
-    /// Whether an operation of another sender may be shown, as in the log: it must name only keys that these rights can read.
+    /// Returns whether another sender's operation may be shown, as in the log viewer. All its keys must be readable.
     pub fn may_see(&self, op: &Op) -> bool {
         match op.split().1 {
             Op::Do(action) | Op::Large(action) => self.may_read_all(action),
-            // It has the hash of a password, from which a login token can be made.
+            // These may contain a password hash, from which a login token could be forged.
             Op::Auth(_) => false,
             _ => self.check_root().is_ok(),
         }
@@ -257,7 +257,7 @@ impl Rights<'_> {
         require(matches!(self, Self::All), Refusal::Denied)
     }
 
-    /// Requires access to every key of a range. Several permissions can cover it together.
+    /// Requires access to every key in a range. Several permissions may combine to cover it.
     pub fn check(&self, span: &Span, wanted: Access) -> Result<(), Refusal> {
         let ranges = match self {
             Self::All => return Ok(()),
@@ -271,7 +271,7 @@ impl Rights<'_> {
         require(span.is_covered_by(granted.map(|(span, _)| *span)), Refusal::Denied)
     }
 
-    /// Requires read or write access to each of these keys. The work depends on the permissions, not on the number of keys.
+    /// Requires read or write access to each of these keys. The cost grows with the permissions, not with the keys.
     pub(crate) fn check_keys(&self, keys: &BTreeSet<bytes::Bytes>, wanted: Access) -> Result<(), Refusal> {
         let ranges = match self {
             Self::All => return Ok(()),

@@ -1,22 +1,23 @@
-//! The quota of the keys in which the Python package stores Celery's results and chords.
+//! The quota for the keys in which the Python package stores Celery's results and chords.
 //!
-//! Results that no one reads would fill the store, and stop the locks of all other programs. So they may take only a part of it.
-//! The leader checks that before it proposes a write; applying an entry does not depend on it.
+//! Unread results could fill the store and block every other program's locks, so they are limited to a part of it. The
+//! leader checks the quota before proposing a write. Applying an entry does not check it.
 
 use crate::{Action, KeyValue, Keys, Op, Put, limits::KEPT_VALUE_BYTES_MAX};
 
 const DIRECTORY: &[u8] = b"celery/";
 
-/// These folders have one key for each exchange or binding. Workers need them to start and for remote control.
+/// These directories are exempt because workers need them for startup and remote control. They have only one key per
+/// exchange or binding.
 const EXEMPT_DIRECTORIES: [&[u8]; 2] = [b"broadcasts", b"bindings"];
 
-/// The first byte of a value that tells a caller that its result was refused.
+/// The first byte of a *notice*, a value that tells a caller that its result was refused.
 const NOTICE: u8 = b'!';
 
-/// One part in so many of the quota is only for notices.
+/// 1/`RESERVE_SHARE` of the quota is reserved for notices.
 const RESERVE_SHARE: u64 = 8;
 
-/// What the present values of Celery's keys take. Their history does not count, because it is compacted when the store gets tight.
+/// The space used by Celery's current keys. Their history does not count, because it is compacted when space runs low.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CeleryUse {
     pub store_bytes: u64,
@@ -24,7 +25,7 @@ pub struct CeleryUse {
 }
 
 impl CeleryUse {
-    /// The part of a quota that results may take.
+    /// Returns the part of this quota that results may use.
     #[must_use]
     pub fn for_results(self) -> CeleryUse {
         let part = |quota: u64| quota - quota / RESERVE_SHARE;
@@ -39,7 +40,7 @@ impl CeleryUse {
         CeleryUse { store_bytes: change.bytes(), memory_bytes: change.bytes() - on_disk }
     }
 
-    /// Counts a change of a key in place of the one before it.
+    /// Updates the usage when `change` replaces the key's previous version.
     pub(crate) fn replace(&mut self, before: Option<&KeyValue>, change: &KeyValue) {
         let old = before.map(CeleryUse::of).unwrap_or_default();
         let new = CeleryUse::of(change);
@@ -53,7 +54,7 @@ impl Keys {
         self.history.celery
     }
 
-    /// Why an operation that [adds to Celery's keys](Op::adds_to_celery) is refused with this quota, if it is.
+    /// Returns why an operation that [adds to Celery's keys](Op::adds_to_celery) exceeds this quota, if it does.
     pub fn celery_refusal(&self, op: &Op, quota: CeleryUse) -> Option<String> {
         let has_result = op.has_put(&|put| put.value.first().is_some_and(|mark| *mark != NOTICE));
         let quota = if has_result { quota.for_results() } else { quota };
@@ -68,7 +69,7 @@ impl Keys {
 }
 
 impl Op {
-    /// Whether it may put a key that counts towards Celery's quota.
+    /// Returns whether the operation may put a key that counts towards Celery's quota.
     pub fn adds_to_celery(&self) -> bool {
         self.has_put(&|put| is_counted(&put.key))
     }
@@ -86,7 +87,8 @@ fn has_put(action: &Action, matches: &impl Fn(&Put) -> bool) -> bool {
     }
 }
 
-/// A key is `celery/KIND/..`, `celery/apps/NAME/KIND/..` or `celery/queues/NAME/KIND/..`.
+/// Returns whether a key counts towards the quota. Celery's keys have the form `celery/KIND/..`,
+/// `celery/apps/NAME/KIND/..` or `celery/queues/NAME/KIND/..`.
 fn is_counted(key: &[u8]) -> bool {
     let Some(path) = key.strip_prefix(DIRECTORY) else { return false };
     let mut directories = path.split(|byte| *byte == b'/');

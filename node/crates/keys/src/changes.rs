@@ -1,7 +1,8 @@
-//! The changes of keys by their places. Most long values are *absent*: only the state database has them.
+//! Stores the changes to keys, indexed by *place* (their sequence number), and evicts their values from memory.
 //!
-//! Each replica decides by itself which values it holds, so nothing that replicas agree on may depend on that (see `absent`). A value leaves
-//! memory only when the state database has it, the one that came first.
+//! Most long values are *absent*: only the state database has them. Values are evicted oldest first, and only once they
+//! are on disk. Each replica evicts on its own, so replicated state must not depend on what is in memory (see
+//! `absent`).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,16 +13,16 @@ use raftdeck_state_machine::{
 
 use crate::{KeyValue, limits::APART_BYTES_MIN};
 
-/// The table with a row for each change: the change itself, or its head.
+/// The table with one row per change. For a long value, the row is only a *head*: the change without its value.
 pub const CHANGE_TABLE: &str = "key_changes";
 
-/// The table with the changes of which the other one has only the head. A start does not read it.
+/// The table with the full changes for the heads in [`CHANGE_TABLE`]. It is not read at startup.
 pub const VALUE_TABLE: &str = "key_values";
 
-/// Consecutive places share a page.
+/// The number of consecutive places in one page.
 const PAGE_PLACES: u64 = 64;
 
-/// Memory for the values that are kept when a database is read.
+/// How many bytes of evictable values to keep in memory while loading a database.
 const LOADED_WARM_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
@@ -30,11 +31,11 @@ pub(crate) struct Changes {
     count: usize,
     /// The sum of the digests of all changes.
     digest: u64,
-    /// The places of the values that may leave memory, in the order in which they came. Some have been removed since.
+    /// The places of the evictable values in memory, oldest first. May include changes that have since been removed.
     warm: VecDeque<u64>,
     warm_bytes: u64,
     absent_bytes: u64,
-    /// The last place that was added, that storage has taken, and that it has written.
+    /// The last place that was added, the last that storage has taken, and the last that storage has written.
     last: u64,
     taken: u64,
     written: u64,
@@ -50,7 +51,7 @@ struct Slot {
     change: KeyValue,
 }
 
-/// Rows that wait for the state database.
+/// Row changes that have yet to be written to the state database.
 #[derive(Clone, Debug, Default)]
 struct Rows {
     put: Vec<(Key, Vec<u8>)>,
@@ -61,7 +62,7 @@ struct Rows {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Values {
     rows: Rows,
-    /// The sum of the digests of the rows that a check has read. It must be that of the heads.
+    /// The sum of the digests of the rows read during a check. It must equal the sum for the heads.
     checked: u64,
 }
 
@@ -87,13 +88,13 @@ impl Changes {
         Some(&page[position(page, place)?].change)
     }
 
-    /// The changes after a place, with their places.
+    /// Iterates over the changes after `place`, with their places.
     pub(crate) fn after(&self, place: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
         let slots = self.pages.range(place / PAGE_PLACES..).flat_map(|(_, page)| page);
         slots.skip_while(move |slot| slot.place <= place).map(|slot| (slot.place, &slot.change))
     }
 
-    /// Adds a change behind all others. With `apart`, a long value gets a row there.
+    /// Appends a change. If `apart` is given, a long value is stored in that table.
     pub(crate) fn push(&mut self, place: u64, change: KeyValue, apart: Option<&mut Values>) {
         let (digest, mut record) = (digest(&(place, &change)), encode_record(&change));
         if let Some(values) = apart.filter(|_| change.value.len() >= APART_BYTES_MIN && change.may_be_absent()) {
@@ -138,12 +139,12 @@ impl Changes {
         position(page, place).map(|at| &mut page[at])
     }
 
-    /// The state database has all that storage has taken.
+    /// Records that everything that storage has taken is now on disk.
     pub(crate) fn persisted(&mut self) {
         self.written = self.taken;
     }
 
-    /// Lets values leave memory until the others take at most `warm_bytes`.
+    /// Evicts values that are on disk, until the evictable values left in memory take at most `warm_bytes`.
     pub(crate) fn cool(&mut self, warm_bytes: u64) {
         while self.warm_bytes > warm_bytes
             && let Some(place) = self.warm.pop_front_if(|place| *place <= self.written)
@@ -155,7 +156,7 @@ impl Changes {
         }
     }
 
-    /// Keeps a value that was read from the state database, if it is the one that is absent at this place.
+    /// Restores an absent value that was read from the state database. Ignores a value that does not match the digest.
     pub(crate) fn load_value(&mut self, place: u64, value: &Bytes) {
         let Some(slot) = self.slot_mut(place).filter(|slot| slot.change.is_absent()) else { return };
         let whole = KeyValue { value: value.clone(), absent_bytes: 0, ..slot.change.clone() };
@@ -169,13 +170,13 @@ impl Changes {
 }
 
 fn position(page: &[Slot], place: u64) -> Option<usize> {
-    // Until a compaction, a page has no gaps.
+    // A page has no gaps until it is compacted, so try the direct offset first.
     let without_gaps = (place % PAGE_PLACES) as usize;
     let guess = page.get(without_gaps).filter(|slot| slot.place == place).map(|_| without_gaps);
     guess.or_else(|| page.binary_search_by_key(&place, |slot| slot.place).ok())
 }
 
-/// Whether a record of [`CHANGE_TABLE`] has its value in [`VALUE_TABLE`].
+/// Returns whether a record in [`CHANGE_TABLE`] is a head, whose value is in [`VALUE_TABLE`].
 #[must_use]
 pub fn is_head(record: &[u8]) -> bool {
     read_row(Key::Number(0), record).is_ok_and(|slot| slot.change.is_absent())
@@ -184,7 +185,7 @@ pub fn is_head(record: &[u8]) -> bool {
 fn read_row(key: Key, record: &[u8]) -> Result<Slot, DecodeError> {
     let place = u64::from_key(key).ok_or_else(|| DecodeError::Malformed("the place of a change".into()))?;
     match decode_record::<KeyValue>(record) {
-        // A head has the digest of the whole change behind it.
+        // A head is followed by the digest of the full change.
         Err(DecodeError::Trailing(_)) => decode_record(record).map(|(change, digest)| Slot { place, digest, change }),
         change => change.map(|change| Slot { place, digest: digest(&(place, &change)), change }),
     }
@@ -211,7 +212,7 @@ impl Persisted for Changes {
         self.rows.take(schema(CHANGE_TABLE))
     }
 
-    /// The rows must come in the order of their places.
+    /// The rows must be loaded in order of place.
     fn load(&mut self, key: Key, record: &[u8]) -> Result<(), DecodeError> {
         let mut slot = read_row(key, record)?;
         if self.warm_bytes >= LOADED_WARM_BYTES {

@@ -1,5 +1,5 @@
-//! Limits the work of an action before it runs. A small transaction can read the same large range many times, and every replica
-//! would do that work and keep its reply.
+//! Checks the cost of an action before it runs. Otherwise a small transaction could read the same large range many
+//! times, and every replica would have to do that work and store the reply.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,49 +9,49 @@ use crate::{
     limits::{CHANGE_WORK, TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX},
 };
 
-/// The work of a change with so many bytes.
+/// Returns the units of work for a change of this size.
 pub(crate) fn of_change(bytes: usize) -> usize {
     CHANGE_WORK + bytes / 1024
 }
 
-/// What an action may still visit, and return or compare.
+/// An action's remaining budget: the keys that it may visit, and the bytes that it may return or compare.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Allowance {
     keys: usize,
     bytes: usize,
 }
 
-/// A range that an action looks at.
+/// The state of costing one range that an action reads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Visit {
-    /// What is left of the range.
+    /// The part of the range that has not been costed yet.
     span: Span,
     revision: i64,
-    /// Most keys that are returned.
+    /// Maximum number of keys returned.
     returned: usize,
     keys_only: bool,
-    /// Most bytes of each value that are compared.
+    /// Maximum number of bytes compared per value.
     compared: usize,
-    /// The bytes of all keys so far, and of the largest.
+    /// The total size of the keys visited so far, and the size of the largest.
     sum: usize,
     largest: usize,
 }
 
-/// Returns `None` for an action that needs no allowance: a put returns at most one key, a delete none, and a single read has the
-/// limits of a reply.
+/// Returns an action's budget, or `None` if it needs none. A put returns at most one key, a plain delete returns none,
+/// and a single read is bounded by the limits on replies.
 pub(crate) fn allowance(action: &Action) -> Option<Allowance> {
     let is_free = matches!(action, Action::Put(_) | Action::Delete(Delete { returns_previous: false, .. }));
     (!is_free && action.sole_range().is_none())
         .then_some(Allowance { keys: VISITED_KEYS_MAX, bytes: TXN_REPLY_BYTES_MAX })
 }
 
-/// Checks an action against the limits, all at once. `now` is the revision before it.
+/// Checks an action's cost in a single pass. `now` is the revision before the action.
 pub(crate) fn check(action: &Action, history: &History, now: i64) -> Result<(), Refusal> {
     allowance(action).map_or(Ok(()), |mut allowance| allowance.spend_all(action, history, now, &mut Vec::new()))
 }
 
 impl Visit {
-    /// The visits of an action, without those of its branches. `now` is the revision before it.
+    /// Returns the ranges that an action reads, excluding its branches. `now` is the revision before the action.
     pub(crate) fn all_of(action: &Action, now: i64) -> Vec<Visit> {
         let all_if = |is_wanted| if is_wanted { usize::MAX } else { 0 };
         let of = |span: &Span, returned| Visit { span: span.clone(), revision: now, returned, ..Visit::default() };
@@ -72,7 +72,7 @@ impl Visit {
     }
 
     fn add(&mut self, key: &[u8], value_bytes: usize) {
-        /// The numbers that come with a key.
+        /// The size of the numeric fields that accompany a key.
         const OVERHEAD: usize = 32;
         let bytes = OVERHEAD + key.len() + if self.keys_only { 0 } else { value_bytes };
         (self.sum, self.largest) = (self.sum + bytes, self.largest.max(bytes));
@@ -104,8 +104,8 @@ impl Allowance {
         Ok(())
     }
 
-    /// Charges for each key in the next piece of a visit, and at its end for an upper bound on the bytes that it returns. `puts` are
-    /// those before it, whose keys it returns too. Returns the rest of the visit.
+    /// Charges for the next piece of a visit, and returns the rest of the visit. After the last piece, also charges an
+    /// upper bound on the bytes returned. `puts` are the transaction's earlier puts, whose keys the read would see too.
     pub(crate) fn spend<'a>(
         &mut self,
         mut visit: Visit,

@@ -2,7 +2,7 @@
 
 use crate::{KeyValue, Span};
 
-/// A batch of events ends at the first revision after it has this size.
+/// Once a batch of events reaches this size, it ends at the next revision boundary.
 const BATCH_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Event {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Events {
     pub events: Vec<Event>,
-    /// The first revision after them.
+    /// The first revision after this batch.
     pub next: i64,
 }
 
@@ -27,13 +27,13 @@ impl Event {
 }
 
 impl Events {
-    /// The changes and the previous keys.
+    /// Iterates over all key-values in the events, both new and previous.
     pub fn keys_mut(&mut self) -> impl Iterator<Item = &mut KeyValue> {
         self.events.iter_mut().flat_map(|event| [&mut event.change].into_iter().chain(&mut event.previous))
     }
 
-    /// Collects the events of `span` from about `limit` changes. Each change comes with a function that makes its event, and `end`
-    /// is the first revision after all changes.
+    /// Collects the events in `span`, looking at about `limit` changes. Each change comes with a function that builds
+    /// its event. `end` is the first revision after all of `changes`.
     pub(crate) fn collect<'a>(
         changes: impl Iterator<Item = (&'a KeyValue, impl FnOnce() -> Event)>,
         span: &Span,

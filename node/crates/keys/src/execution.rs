@@ -1,7 +1,7 @@
-//! Executes an action in pieces. It is a value between them, which can be stored.
+//! Executes an action in pieces. The state between two pieces is an `Execution`, which can be persisted.
 //!
-//! There are two passes. The first only reads: it evaluates the comparisons, finds every reason to refuse the action, and lists
-//! the steps. The second runs the steps, so nothing fails after the first change.
+//! Execution has two passes. The first only reads: it evaluates the comparisons, finds any reason to refuse the action,
+//! and lists the steps to run. The second runs those steps. This way, nothing can fail after the first change.
 
 use std::collections::VecDeque;
 
@@ -22,25 +22,25 @@ pub(crate) struct Execution {
     pub(crate) before: i64,
     writes: bool,
     is_txn: bool,
-    /// A read ends when it has reached its limit, and so counts only some keys.
+    /// Whether a read stops at its limit, instead of going on to count all keys in its range.
     pub(crate) counts_partly: bool,
-    /// Why the first read cannot be done. A put that cannot be done is named instead.
+    /// Why the first failing read fails. We defer this error, because an error from a put takes precedence.
     unreadable: Option<Refusal>,
-    /// `None` for an action without limits of this kind.
+    /// The remaining cost budget. `None` if the action has no budget.
     allowance: Option<Allowance>,
-    /// The rest of the first pass, the next check last.
+    /// The remaining work of the first pass, as a stack.
     checks: Vec<Check>,
     steps: VecDeque<Step>,
-    /// What the steps have done, except for transactions that are not closed.
+    /// The results of the finished steps. Closing a transaction replaces its steps' results with a single one.
     done: Vec<Done>,
 }
 
-/// A span in a check or a step is what is left of its range.
+/// A unit of work in the first pass. In checks and steps, a span is the part of the range still to be processed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Check {
     Action(Action),
     Visit(Visit),
-    /// Evaluates the comparisons, the last one first. `has_key`: the range of that one had a key so far.
+    /// Evaluates the comparisons, last to first. `has_key` says whether the current one's range has had a key so far.
     Decide {
         txn: Txn,
         has_key: bool,
@@ -57,7 +57,7 @@ enum Step {
         count: i64,
         previous: Vec<KeyValue>,
     },
-    /// Ends a transaction whose branch had so many actions.
+    /// Ends a transaction whose branch had this many actions.
     Close {
         succeeded: bool,
         actions: usize,
@@ -69,7 +69,7 @@ impl Execution {
         Execution { allowance: cost::allowance(action), ..Execution::unlimited(action.clone(), before) }
     }
 
-    /// For an action whose reply is small, or is in no log and no session.
+    /// Creates an execution without a cost budget, for an action whose reply is small or is never stored.
     pub(crate) fn unlimited(action: Action, before: i64) -> Execution {
         Execution {
             before,
@@ -84,7 +84,7 @@ impl Execution {
         }
     }
 
-    /// Continues until the work that is `left` is used up, or the next step changes keys. Returns the result at the end.
+    /// Runs until the work budget `left` is used up or the next step is a write. Returns the result once finished.
     pub(crate) fn read(&mut self, keys: &Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
         while *left > 0
             && let Some(check) = self.checks.pop()
@@ -100,7 +100,7 @@ impl Execution {
                 }
                 Some(Step::Read(range, gathered)) if *left > 0 => {
                     keys.is_readable(range.revision)?;
-                    // A transaction sees its own changes, and a read none of those that others make meanwhile.
+                    // A transaction sees its own changes. A read must not see changes made by others between pieces.
                     let revision = range.revision_or(self.before + i64::from(self.writes));
                     let ((piece, rest), count) = keys.history.split_and_count(&range.span, revision, left);
                     gathered.add(range, (piece, count), revision, &keys.history);
@@ -117,7 +117,7 @@ impl Execution {
         Ok(None)
     }
 
-    /// Like [`Execution::read`], with the steps that change keys.
+    /// Like [`Execution::read`], but also runs the steps that write.
     pub(crate) fn run(&mut self, keys: &mut Keys, left: &mut usize) -> Result<Option<Done>, Refusal> {
         loop {
             let ended = self.read(keys, left)?;
@@ -153,7 +153,7 @@ impl Execution {
         }
     }
 
-    /// Adds what the rest of it may need.
+    /// Adds the ranges whose values the remaining work may need.
     pub(crate) fn add_needs(&self, needs: &mut Needs) {
         let mut steps = Vec::from_iter(&self.steps);
         for check in &self.checks {
@@ -174,7 +174,7 @@ impl Execution {
         }
     }
 
-    /// Makes what it has found so far the same on all replicas.
+    /// Strips evictable values from the results so far, so that they are identical on all replicas.
     pub(crate) fn leave_values(&mut self) {
         match self.steps.front_mut() {
             Some(Step::Read(_, gathered)) => gathered.leave_values(),
@@ -184,7 +184,7 @@ impl Execution {
         self.done.iter_mut().for_each(|done| done.for_each_key(&mut KeyValue::leave_value));
     }
 
-    /// The keys that its reads have found so far.
+    /// Returns the number of keys that the reads have found so far.
     pub(crate) fn key_count(&self) -> usize {
         let under_way = if let Some(Step::Read(_, gathered)) = self.steps.front() { gathered.len() } else { 0 };
         under_way + self.done.iter().map(Done::key_count).sum::<usize>()
@@ -233,7 +233,7 @@ impl Execution {
         self.checks.extend(actions.into_iter().rev().map(Check::Action));
     }
 
-    /// Replaces an action by its checks.
+    /// Pushes the checks for an action: first its cost, then its step or its comparisons.
     fn plan(&mut self, action: Action, keys: &Keys) -> Result<(), Refusal> {
         let visits = Visit::all_of(&action, self.before);
         let then = match action {

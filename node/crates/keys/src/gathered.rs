@@ -1,6 +1,6 @@
-//! Puts the pieces of a range read together, in the order and within the limit of the whole read.
+//! Merges the pieces of a range read, applying the sort order and the limit of the whole read.
 //!
-//! A large range is read in pieces, so that it does not hold up the replica. Each is a part of its span, at the same revision.
+//! A large range is read in pieces so that it does not block the replica. All pieces use the same revision.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -10,22 +10,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Found, KeyValue, Range, SortBy, Span, history::History};
 
-/// The sort field, which is a number or the value, and then the key to break ties, in one of two directions.
+/// The sort field (a number or the value), followed by the key as an ascending or descending tie-breaker.
 type SortKey = (i64, Bytes, Bytes, Reverse<Bytes>);
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Gathered {
-    /// What is found in the order of the keys needs no sorting.
+    /// The result so far. A read in key order needs no sorting, and collects its keys here.
     found: Found,
-    /// Reversed, because keys mostly arrive in ascending order, and a `BTreeMap` inserts fastest at its front.
+    /// The keys of any other read. Reversed, because keys mostly arrive ascending and `BTreeMap` is fastest at its
+    /// front.
     sorted: BTreeMap<Reverse<SortKey>, KeyValue>,
 }
 
 impl Gathered {
-    /// Reads a piece of `count` keys, and drops those beyond the limit of the range.
+    /// Reads a piece of `count` keys, and drops any keys beyond the read's limit.
     pub(crate) fn add(&mut self, range: &Range, (span, count): (Span, i64), revision: i64, history: &History) {
         self.found.count += count;
-        // In the order of the keys, later pieces cannot change a reply that has reached its limit.
+        // When reading in key order, later pieces cannot change a reply that has reached its limit.
         if range.count_only || (self.found.more && range.is_in_key_order()) {
             return;
         }
@@ -53,7 +54,7 @@ impl Gathered {
         self.found.keys.len() + self.sorted.len()
     }
 
-    /// Whether there are more keys than the limit.
+    /// Returns whether we have found more keys than the limit.
     pub(crate) fn is_full(&self) -> bool {
         self.found.more
     }

@@ -1,7 +1,8 @@
-//! The changes of all keys since the last compaction.
+//! The history of all keys since the last compaction.
 //!
-//! Each change has a place: 1, 2, .. in the order of the log. Changes of one revision are next to each other. The newest change of a
-//! key is what the key is now, so there is no second table of keys.
+//! Each change has a *place*, a sequence number that starts at 1 and follows the order of the log. The changes of one
+//! revision have consecutive places. A key's current state is simply its newest change, so there is no separate table
+//! of keys.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,9 +18,9 @@ use crate::{
 pub(crate) struct History {
     pub(crate) changes: Changes,
     pub(crate) values: Values,
-    /// The places of the changes of each key, the oldest first.
+    /// The places of each key's changes, oldest first.
     places: BTreeMap<Bytes, VecDeque<u64>>,
-    /// How many keys exist now.
+    /// The number of keys that currently exist.
     pub(crate) key_count: usize,
     /// See [`KeyValue::bytes`].
     pub(crate) bytes: u64,
@@ -28,7 +29,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Completes a history whose table was loaded.
+    /// Rebuilds the index and the totals after the table has been loaded.
     pub(crate) fn restore(&mut self) {
         for (place, change) in self.changes.after(0) {
             self.bytes += change.bytes();
@@ -39,7 +40,8 @@ impl History {
         self.key_count = newest.filter(|change| !change.is_deleted()).count();
     }
 
-    /// Removes changes before [`History::restore`], with all earlier ones of their keys: no key may get an older value.
+    /// Removes lost changes before [`History::restore`]. Also removes their keys' earlier changes, so that no key
+    /// reverts to an older value.
     pub(crate) fn forget(&mut self, places: &[u64]) {
         let last_lost: BTreeMap<Bytes, u64> =
             places.iter().filter_map(|place| Some((self.changes.get(*place)?.key.clone(), *place))).collect();
@@ -52,7 +54,7 @@ impl History {
         }
     }
 
-    /// Adds a change at a new place, behind all others.
+    /// Appends a change at a new place.
     pub(crate) fn add(&mut self, place: u64, change: KeyValue) {
         let places = self.places.entry(change.key.clone()).or_insert_with(|| VecDeque::with_capacity(1));
         let newest = places.back().and_then(|place| self.changes.get(*place));
@@ -61,7 +63,7 @@ impl History {
         self.key_count += usize::from(!change.is_deleted());
         self.bytes += change.bytes();
         places.push_back(place);
-        // A member of an older release could not read a snapshot with heads.
+        // Use heads only if the log format allows it, because older releases cannot read a snapshot that has them.
         self.changes.push(place, change, self.format.has(Feature::ValueRows).then_some(&mut self.values));
     }
 
@@ -69,17 +71,17 @@ impl History {
         self.changes.get(place).expect("the places are those of changes")
     }
 
-    /// A key as it is now.
+    /// Returns the current version of a key, if it exists.
     pub(crate) fn newest(&self, key: &[u8]) -> Option<&KeyValue> {
         self.existing(self.places.get(key)?, i64::MAX)
     }
 
-    /// The keys of a range that existed as of a revision, in their order.
+    /// Iterates in key order over the keys in `span` that existed at `revision`.
     pub(crate) fn read<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
         self.scan(span, revision).flatten()
     }
 
-    /// Like [`History::read`], with `None` for each key that has a history but did not exist then.
+    /// Like [`History::read`], but yields `None` for each key that has a history and did not exist at `revision`.
     pub(crate) fn scan<'a>(
         &'a self,
         span: &Span,
@@ -88,7 +90,7 @@ impl History {
         self.keys_of(span).map(move |(_, places)| self.existing(places, revision))
     }
 
-    /// Like [`History::scan`], with the name of each key.
+    /// Like [`History::scan`], but also yields each key's name.
     pub(crate) fn scan_named<'a>(
         &'a self,
         span: &Span,
@@ -97,7 +99,7 @@ impl History {
         self.keys_of(span).map(move |(key, places)| (key, self.existing(places, revision)))
     }
 
-    /// The deletions that a revision made in a range.
+    /// Iterates over the deletions that `revision` made in `span`.
     pub(crate) fn deleted_by<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
         let as_of = move |places: &'a VecDeque<u64>| {
             places.iter().rev().map(|place| self.change(*place)).find(|change| change.modified <= revision)
@@ -106,13 +108,13 @@ impl History {
         changes.filter(move |change| change.modified == revision && change.is_deleted())
     }
 
-    /// Splits a range into a piece and the rest, and takes the size of the piece from `left`, which must not be 0. See
-    /// [`crate::Keys::split_span`].
+    /// Splits a range into its next piece and the rest, and subtracts the piece's cost from `left`, which must not be
+    /// 0. See [`crate::Keys::split_span`].
     pub(crate) fn split(&self, span: &Span, revision: i64, left: &mut usize) -> (Span, Option<Span>) {
         self.split_and_count(span, revision, left).0
     }
 
-    /// Like [`History::split`], and counts the keys of the piece.
+    /// Like [`History::split`], but also counts the keys that exist in the piece.
     pub(crate) fn split_and_count(&self, span: &Span, revision: i64, left: &mut usize) -> ((Span, Option<Span>), i64) {
         let mut count = 0;
         for (key, places) in self.keys_of(span) {
@@ -128,13 +130,14 @@ impl History {
         ((span.clone(), None), count)
     }
 
-    /// The keys of a range that have a history, with the places of their changes.
+    /// Iterates over the keys in `span` that have a history, with the places of their changes.
     fn keys_of<'a>(&'a self, span: &Span) -> impl Iterator<Item = (&'a Bytes, &'a VecDeque<u64>)> + use<'a> {
         span.bounds().map(|bounds| self.places.range::<[u8], _>(bounds)).into_iter().flatten()
     }
 
-    /// The events of a range at one revision, from `limit` changes after a place; 0 at first. Also returns the place at which
-    /// to continue. `places` is the last place of all.
+    /// Returns the next piece of one revision's events in `span`, and the place to continue from if there may be more.
+    /// Looks at `limit` changes after the place `after`, which is 0 for the first piece. `places` is the store's last
+    /// place.
     pub(crate) fn piece_of_revision(
         &self,
         span: &Span,
@@ -144,7 +147,7 @@ impl History {
     ) -> (Vec<Event>, Option<u64>) {
         let is_of_revision = |(_, change): &(u64, &KeyValue)| change.modified == revision;
         let (changes, next): (Vec<_>, _) = if after == 0 && self.keys_of(span).nth(limit).is_none() {
-            // Few keys are found faster by their names.
+            // If the range has few keys, looking them up is faster than scanning the whole revision.
             let of_keys = self.keys_of(span).flat_map(|(_, places)| {
                 let first = places.partition_point(|place| self.change(*place).modified < revision);
                 places.range(first..).map(|place| (*place, self.change(*place))).take_while(is_of_revision)
@@ -160,12 +163,12 @@ impl History {
         (wanted.map(|(place, change)| self.event(place, change)).collect(), next)
     }
 
-    /// The key with these changes as of a revision, if it existed.
+    /// Given the places of a key's changes, returns the key as of `revision`, if it existed.
     fn existing(&self, places: &VecDeque<u64>, revision: i64) -> Option<&KeyValue> {
         self.as_of(places, revision).map(|(_, change)| change).filter(|change| !change.is_deleted())
     }
 
-    /// The last of these changes up to a revision.
+    /// Returns the last of these changes at or before `revision`.
     fn as_of(&self, places: &VecDeque<u64>, revision: i64) -> Option<(u64, &KeyValue)> {
         let at = |place: &u64| (*place, self.change(*place));
         places.back().map(at).filter(|(_, newest)| newest.modified <= revision).or_else(|| {
@@ -174,26 +177,26 @@ impl History {
         })
     }
 
-    /// The places of the absent values of a range as of a revision.
+    /// Iterates over the places of the absent values in `span` as of `revision`.
     pub(crate) fn absent_in<'a>(&'a self, span: &Span, revision: i64) -> impl Iterator<Item = u64> + use<'a> {
         let changes = self.keys_of(span).filter_map(move |(_, places)| self.as_of(places, revision));
         changes.filter(|(_, change)| change.is_absent()).map(|(place, _)| place)
     }
 
-    /// The change by which a revision put a key.
+    /// Returns the change with which `revision` put `key`, and its place.
     pub(crate) fn put_at(&self, key: &[u8], revision: i64) -> Option<(u64, &KeyValue)> {
         let found = self.as_of(self.places.get(key)?, revision);
         found.filter(|(_, change)| change.modified == revision && !change.is_deleted())
     }
 
-    /// The changes after a place, with their places.
+    /// Iterates over the changes after `place`, with their places.
     pub(crate) fn after(&self, place: u64) -> impl Iterator<Item = (u64, &KeyValue)> {
         self.changes.after(place)
     }
 
-    /// The place after which the changes from a revision on begin. `places` is the last place of all.
+    /// Returns the place just before the first change at or after `revision`. `places` is the store's last place.
     pub(crate) fn place_before(&self, revision: i64, places: u64) -> u64 {
-        // Changes up to `older` are older than the revision, those from `newer` on are not.
+        // Binary search. Changes up to `older` are before the revision, and changes from `newer` on are not.
         let (mut older, mut newer) = (0, places + 1);
         while older + 1 < newer {
             let middle = older + (newer - older) / 2;
@@ -205,7 +208,7 @@ impl History {
         older
     }
 
-    /// A change with the one before it.
+    /// Builds the event for a change, including the key's previous version.
     pub(crate) fn event(&self, place: u64, change: &KeyValue) -> Event {
         let places = &self.places[&change.key];
         let before = places.binary_search(&place).ok().and_then(|at| at.checked_sub(1));
@@ -213,13 +216,13 @@ impl History {
         Event { change: change.clone(), previous: previous.cloned() }
     }
 
-    /// Whether [`History::clean`] would look at a change.
+    /// Returns whether [`History::clean`] has any work to do.
     pub(crate) fn has_unclean(&self, after: u64, revision: i64) -> bool {
         self.changes.after(after).next().is_some_and(|(_, change)| change.modified < revision)
     }
 
-    /// Looks at the next changes after a place that are older than a revision, and removes what no one can read any more: the
-    /// change before each, and deletions. Returns the place of the last one.
+    /// Garbage-collects after a compaction. Visits up to `limit` changes after the place `after` that are older than
+    /// `revision`, and removes the versions that they replaced, as well as deletions. Returns the last place visited.
     pub(crate) fn clean(&mut self, after: u64, revision: i64, limit: usize) -> u64 {
         let next = self.changes.after(after).take(limit).take_while(|(_, change)| change.modified < revision);
         let next: Vec<_> = next.map(|(place, change)| (place, change.key.clone(), change.is_deleted())).collect();

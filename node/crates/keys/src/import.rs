@@ -1,26 +1,26 @@
-//! A store that begins with the contents of another one.
+//! Creates a store from the contents of another one, such as an etcd snapshot.
 
 use crate::{Auth, KeyValue, Keys, LeaseId};
 
-/// All that clients can see of a store.
+/// The contents of a store, as far as clients can see them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
     pub revision: i64,
     /// The revision of the last compaction; -1 if there was none.
     pub compacted: i64,
-    /// In the order of their revisions, none of which is beyond `revision`.
+    /// The changes, in revision order. None may be later than `revision`.
     pub changes: Vec<KeyValue>,
-    /// Each with its TTL in seconds.
+    /// The leases, each with its TTL in seconds.
     pub leases: Vec<(LeaseId, i64)>,
     pub auth: Auth,
 }
 
 impl From<Contents> for Keys {
-    /// The leases count from the first entry after it.
+    /// The leases' TTLs start with the first entry applied after the import.
     fn from(Contents { revision, compacted, changes, leases, auth }: Contents) -> Keys {
         let mut keys = Keys::default();
         for (lease, ttl_s) in leases {
-            let _ = keys.leases.grant(lease, ttl_s, 0); // Of two with one number, the first stays.
+            let _ = keys.leases.grant(lease, ttl_s, 0); // If an id occurs twice, the first lease wins.
         }
         for change in changes {
             let old_lease = keys.history.newest(&change.key).map(|old| old.lease);

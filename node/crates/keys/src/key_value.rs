@@ -9,27 +9,27 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use crate::limits::KEPT_VALUE_BYTES_MAX;
 
-/// A key as one of its changes left it.
+/// One version of a key: its state after one change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
     pub key: Bytes,
-    /// Empty if it is absent.
+    /// Empty if the value is absent (evicted from memory).
     pub value: Bytes,
-    /// The size of a value that must be [looked up](crate::Keys::stored_as); else 0.
+    /// The size of the value if it is absent and must be [looked up](crate::Keys::stored_as), otherwise 0.
     pub absent_bytes: u32,
     /// The revision that created the key.
     pub created: i64,
     /// The revision of this change.
     pub modified: i64,
-    /// Counts the changes since the key was created, from 1. 0 if this change deleted the key; it then has no value, and no
-    /// revision that created it.
+    /// The number of changes since the key was created, starting at 1. For a deletion this is 0, as is `created`, and
+    /// the value is empty.
     pub version: i64,
-    /// The lease with which the key ends.
+    /// The lease that the key is attached to. The key is deleted when the lease ends.
     pub lease: LeaseId,
 }
 
 impl KeyValue {
-    /// The change that deletes a key.
+    /// Creates the change that deletes a key.
     pub(crate) fn deletion(key: Bytes, revision: i64) -> Self {
         Self { key, modified: revision, ..Self::default() }
     }
@@ -42,18 +42,18 @@ impl KeyValue {
         self.absent_bytes > 0
     }
 
-    /// The size of the value, also of an absent one.
+    /// Returns the size of the value, even if it is absent.
     pub fn value_bytes(&self) -> usize {
         self.value.len() + self.absent_bytes as usize
     }
 
-    /// The value, for a decision that all replicas must agree on.
+    /// Returns the value for use in a replicated decision. Panics if it has not been loaded.
     pub(crate) fn deciding_value(&self) -> &Bytes {
         assert!(!self.is_absent(), "the value of revision {} was not read before it was needed", self.modified);
         &self.value
     }
 
-    /// Whether it has a value that may leave memory. Fences read the number of a lock's holders from its values.
+    /// Returns whether the value may be evicted. A shared lock's values stay, because fences read its limit from them.
     pub(crate) fn may_be_absent(&self) -> bool {
         self.value.len() > KEPT_VALUE_BYTES_MAX && lock_limit(&self.value) == 1
     }
@@ -70,15 +70,15 @@ impl KeyValue {
         self
     }
 
-    /// What a change counts towards the size of the store: about its memory with the value.
+    /// Returns how much this change counts towards the store's size: roughly its memory, including the value.
     pub(crate) fn bytes(&self) -> u64 {
-        /// With its places in the history and in the state database.
+        /// The overhead per change, including its entries in the history and the state database.
         const RECORD_BYTES: u64 = 300;
         (self.key.len() + self.value_bytes()) as u64 + RECORD_BYTES
     }
 }
 
-/// An absent value is written as its size, with a negative version. Other keys have the bytes that they have in every release.
+/// An absent value is encoded as its size, and flagged by a negative version. Other keys keep the original encoding.
 impl Serialize for KeyValue {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self { key, value, absent_bytes, created, modified, version, lease } = self;
@@ -101,7 +101,7 @@ impl<'de> Deserialize<'de> for KeyValue {
     }
 }
 
-/// The number of a lease, which its client chooses; 0 is no lease.
+/// A lease id, chosen by the client. 0 means no lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LeaseId(pub i64);
 
@@ -121,7 +121,7 @@ impl TableKey for LeaseId {
     }
 }
 
-/// As etcd's tools show it.
+/// Formats the id in hex, as etcd's tools do.
 impl fmt::Display for LeaseId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)

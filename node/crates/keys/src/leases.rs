@@ -1,11 +1,12 @@
-//! Leases: keys that end when their client does.
+//! Leases, which delete a client's keys when the client goes away.
 //!
-//! A lease ends when it was not renewed for its whole time. The time without a leader does not count: no client could renew anything
-//! meanwhile. A new leader that knows that time says so first, and the clock of the leases stands still for as long. Otherwise, as
-//! after a restart of all nodes, there is a time from which all leases count at least. Neither changes every lease.
+//! A lease expires if it is not renewed within its TTL. Time without a leader does not count, since clients cannot
+//! renew then. If a new leader knows how long the outage lasted, it reports that first, and we pause the lease clock
+//! for that long. If not, as after a restart of all nodes, we record a time (`from_ms`) at which all leases count as
+//! renewed. Neither case has to update every lease.
 //!
-//! The table is in steady time less these pauses, so a step of the clocks ends no lease. Arguments named `now_ms` and results are in log
-//! time.
+//! The table uses steady time minus these pauses, so a clock jump never expires a lease. Arguments named `now_ms`, and
+//! all results, are in log time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,12 +20,12 @@ use crate::{LeaseId, Refusal};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub ttl_s: i64,
-    /// When it was granted or renewed, in steady time.
+    /// When the lease was granted or last renewed, in steady time.
     pub renewed_ms: u64,
 }
 
 impl Lease {
-    /// When it ends, if all leases count from this time at least.
+    /// Returns when the lease expires, treating it as renewed no earlier than `from_ms`.
     fn ends_ms(self, from_ms: u64) -> u64 {
         let ttl_ms = u64::try_from(self.ttl_s).unwrap_or(0).saturating_mul(1000);
         self.renewed_ms.max(from_ms).saturating_add(ttl_ms)
@@ -36,12 +37,12 @@ impl Lease {
 pub struct LeaseView {
     pub lease: LeaseId,
     pub ttl_s: i64,
-    /// When it ends, in log time.
+    /// When the lease expires, in log time.
     pub ends_ms: u64,
     pub keys: Vec<Bytes>,
 }
 
-/// A [`LeaseView`] without a copy of the keys, which may be many.
+/// Like [`LeaseView`], but borrows the keys, since there may be many.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseRef<'a> {
     pub id: LeaseId,
@@ -62,9 +63,9 @@ impl Table for LeaseTable {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pauses {
-    /// For so long the clock has stood still.
+    /// The total time for which the lease clock has been paused.
     sum_ms: u64,
-    /// The leaders that have begun since the last operation. Each knows only the outage before its own term.
+    /// The number of new leaders since the last operation. Each leader only knows the outage before its own term.
     new_leaders: u8,
 }
 
@@ -77,7 +78,7 @@ impl Table for PauseTable {
     type Value = Pauses;
 }
 
-/// The only row of that table. It exists from the first operation of format 4 at which there is a lease.
+/// The only row of the pause table. It is created by the first operation in format 4 at which a lease exists.
 const ROW: u64 = 1;
 
 #[derive(Clone, Debug, Default)]
@@ -86,32 +87,32 @@ pub(crate) struct Leases {
     pub(crate) pauses: Tracked<PauseTable>,
     pub(crate) skipped: Skipped,
     keys: BTreeMap<LeaseId, BTreeSet<Bytes>>,
-    /// By the time at which they end, were there no time from which all count.
+    /// The leases ordered by expiry, ignoring `from_ms`.
     due: BTreeSet<(u64, LeaseId)>,
 }
 
 impl Footprint for Leases {
     fn heap_bytes(&self) -> u64 {
         let Self { table, pauses, skipped: _, keys, due } = self;
-        // Each set has at least its root. What a further key adds is counted with that key.
+        // Count one root node per set. The space for further keys is counted with those keys.
         let sets = tree_bytes::<(LeaseId, BTreeSet<Bytes>)>(keys.len()) + keys.len() as u64 * tree_bytes::<Bytes>(1);
         table.heap_bytes() + pauses.heap_bytes() + due.heap_bytes() + sets
     }
 }
 
 impl Leases {
-    /// Completes leases whose table was loaded.
+    /// Rebuilds the indexes after the table has been loaded.
     pub(crate) fn restore(&mut self, keys: impl Iterator<Item = (LeaseId, Bytes)>) {
         self.due = self.table.iter().map(|(id, lease)| (lease.ends_ms(0), *id)).collect();
         keys.for_each(|(lease, key)| self.attach(lease, key));
     }
 
-    /// Converts between log time and that of the table.
+    /// Returns the offset between log time and the table's time.
     pub(crate) fn clock(&self) -> Skipped {
         Skipped(self.skipped.0.saturating_add(self.pauses.get(&ROW).map_or(0, |pauses| pauses.sum_ms)))
     }
 
-    /// Begins to count new leaders anew, if there are leases.
+    /// Resets the count of new leaders. Counting only starts once a lease exists.
     pub(crate) fn count_leaders(&mut self) {
         let known = self.pauses.get(&ROW).copied();
         if known.map_or(!self.table.is_empty(), |pauses| pauses.new_leaders > 0) {
@@ -125,7 +126,8 @@ impl Leases {
         }
     }
 
-    /// Lets the clock stand still for the outage before the last leader. Returns false if there was another one, of unknown length.
+    /// Pauses the clock for the outage before the current leader. Returns false, and does nothing, unless exactly one
+    /// leader has started since the last operation: we would not know the length of any earlier outage.
     pub(crate) fn pause(&mut self, ms: u64) -> bool {
         let Some(&Pauses { sum_ms, new_leaders: 1 }) = self.pauses.get(&ROW) else { return false };
         self.pauses.insert(ROW, Pauses { sum_ms: sum_ms.saturating_add(ms), new_leaders: 0 });
@@ -144,7 +146,7 @@ impl Leases {
         Ok(())
     }
 
-    /// Returns its whole time; 0 if there is no such lease.
+    /// Renews a lease and returns its TTL, or 0 if it does not exist.
     pub(crate) fn renew(&mut self, id: LeaseId, now_ms: u64) -> i64 {
         let Some(&lease) = self.table.get(&id) else { return 0 };
         self.due.remove(&(lease.ends_ms(0), id));
@@ -181,13 +183,13 @@ impl Leases {
         self.keys.get(&id).unwrap_or(&NO_KEYS)
     }
 
-    /// When the first lease may end.
+    /// Returns the earliest time at which a lease may expire.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         self.due.first().map(|(due_ms, _)| self.clock().to_log(*due_ms))
     }
 
-    /// The next lease that has ended, if all count from `from_ms` at least. Each one that turns out to last longer takes one
-    /// from `left`, and at 0 the search ends.
+    /// Returns the next expired lease, treating all leases as renewed no earlier than `from_ms`. Each lease that only
+    /// survives thanks to `from_ms` is updated, which costs one unit of `left`. The search stops when `left` is 0.
     pub(crate) fn next_ended(&mut self, from_ms: u64, now_ms: u64, left: &mut usize) -> Option<LeaseId> {
         let now_ms = self.clock().to_steady(now_ms);
         while *left > 0
@@ -211,7 +213,7 @@ impl Leases {
         })
     }
 
-    /// A lease without its keys.
+    /// Returns a view of a lease, without its keys.
     pub(crate) fn view(&self, id: LeaseId, from_ms: u64) -> Option<LeaseView> {
         let lease = self.table.get(&id)?;
         Some(LeaseView {

@@ -1,17 +1,18 @@
-//! The coordination store of Raftdeck: keys for locks, elections, service discovery and configuration.
+//! Raftdeck's key-value store, meant for locks, elections, service discovery and configuration.
 //!
-//! [`Keys`] is a pure function of the log, like the job service beside it. It has the semantics of etcd's version 3, so that
-//! existing clients work: `node/src/api/etcd` speaks their protocol.
+//! Like the job service, [`Keys`] is a deterministic function of the log. It has the semantics of etcd v3, so that
+//! existing etcd clients work. Their protocol is implemented in `node/src/api/etcd`.
 //!
 //! # Invariants
 //!
-//! - Everything that an operation changes has one revision, the next one. An operation that changes nothing has none.
-//! - A large operation takes several entries, and its revision appears with the last of them (`pieces`).
-//! - A change stays readable until a compaction. So a watch can begin at any revision since, and loses nothing.
-//! - Nothing that replicas agree on depends on which values are in memory (`absent`).
-//! - A lease ends by log time, in an entry of the log. All its keys are deleted at one revision.
-//! - Time without a leader counts for no lease: each lasts its whole time again after a new leader has begun.
-//! - [`Keys::apply`] accepts whatever the log holds. Limits on requests are checked before ([`Op::validate`]).
+//! - All changes made by one operation share one new revision. An operation that changes nothing creates no revision.
+//! - A large operation runs over several log entries, and its revision becomes visible with the last one (`pieces`).
+//! - A change stays readable until it is compacted, so a watch can start at any later revision and miss nothing.
+//! - Replicated state never depends on which values are in memory (`absent`).
+//! - A lease expires in a log entry, based on log time. All of its keys are deleted in one revision.
+//! - Time without a leader does not count against leases: they are extended by the outage, or restart their TTL
+//!   (`leases`).
+//! - [`Keys::apply`] accepts anything in the log. Requests are checked before they are proposed ([`Op::validate`]).
 
 mod absent;
 mod auth;

@@ -1,7 +1,8 @@
 //! The convention by which clients build locks from keys.
 //!
-//! A client that holds the lock `NAME`, or waits for it, has a key below `NAME/` with its lease. The oldest key holds, and the
-//! revision that created it is its fencing token. A lock for several holders has their number at the end of each value.
+//! A client that holds or waits for the lock `NAME` has a key under `NAME/`, attached to its lease. The oldest key
+//! holds the lock, and its creation revision is the fencing token. If a lock allows several holders, each value ends
+//! with that limit.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +10,13 @@ use raftdeck_types::keys::lock_limit;
 
 use crate::{Keys, LeaseId, Span};
 
-/// Most holders and waiters of a lock that a fence can check.
+/// Maximum number of holders and waiters that a fence check examines. With more, the check fails.
 const QUEUE_MAX: usize = 10_000;
 
-/// Most answers that [`Fences`] keeps.
+/// Maximum number of results cached in [`Fences`].
 const FENCES_MAX: usize = 1_000;
 
-/// The fences that were checked at one revision. They are no part of the replicated state.
+/// A cache of the fence checks at one revision. It is not part of the replicated state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fences {
     revision: i64,
@@ -23,7 +24,7 @@ pub(crate) struct Fences {
 }
 
 impl Keys {
-    /// Like [`Keys::holds_lock`]. Many submits with the same fence read the queue of its lock only once.
+    /// Like [`Keys::holds_lock`], but cached, so that many submits with the same fence read the lock's keys only once.
     pub fn passes_fence(&mut self, lock: &str, token: i64) -> bool {
         if self.fences.revision != self.revision() || self.fences.checked.len() >= FENCES_MAX {
             self.fences = Fences { revision: self.revision(), ..Fences::default() };
@@ -34,12 +35,12 @@ impl Keys {
         holds
     }
 
-    /// Whether the client with a fencing token holds a lock. A client that only waits for it does not.
+    /// Returns whether the client with this fencing token holds the lock, rather than just waiting for it.
     pub fn holds_lock(&self, lock: &str, token: i64) -> bool {
         self.oldest_holder(lock, token).is_some()
     }
 
-    /// The token of the oldest holder of a lock, if the client with `token` holds it.
+    /// If the client with `token` holds the lock, returns the token of the lock's oldest holder.
     pub fn oldest_holder(&self, lock: &str, token: i64) -> Option<i64> {
         let queue = self.page(&Span::prefix(format!("{lock}/")), self.revision(), QUEUE_MAX + 1).unwrap_or_default();
         let ahead = queue.iter().filter(|key| key.created < token).count();

@@ -7,15 +7,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Alarm, AuthChange, Found, KeyValue, LeaseId, LeaseView, Range, Refusal, Sender, Span, Txn};
 
-/// Everything that can be done to keys. New operations are added at the end: the place of an operation is its number in the log.
+/// An operation on the store. Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
     Do(Action),
-    /// Forgets what the keys were before a revision.
+    /// Discards the history before a revision.
     Compact {
         revision: i64,
     },
-    /// Begins a lease. The client chooses its number.
+    /// Creates a lease with an id chosen by the client.
     Grant {
         lease: LeaseId,
         ttl_s: i64,
@@ -24,15 +24,15 @@ pub enum Op {
     Revoke {
         lease: LeaseId,
     },
-    /// Lets a lease last its whole time again.
+    /// Restarts a lease's TTL.
     Renew {
         lease: LeaseId,
     },
-    /// Reads a lease ...
+    /// Reads a lease, with its keys.
     Lease {
         lease: LeaseId,
     },
-    /// ... or the numbers of all.
+    /// Lists the ids of all leases.
     Leases,
     /// An operation with its sender. Without this wrapper, the sender is anonymous.
     From {
@@ -45,7 +45,7 @@ pub enum Op {
         alarm: Alarm,
         is_raised: bool,
     },
-    /// From now on, an entry does about this much work at most, and larger operations continue with the next ticks.
+    /// Limits each later entry to about this much work. Larger operations then continue in the following ticks.
     Pieces {
         work: usize,
     },
@@ -53,19 +53,19 @@ pub enum Op {
     LeaseTime {
         lease: LeaseId,
     },
-    /// An action of any size. Its reply has no keys: the node reads them from the history, see [`crate::Outline`].
+    /// An action of any size. Its reply has no keys, which the node reads from the history: see [`crate::Outline`].
     Large(Action),
-    /// Renews many leases, if the sender may renew all of them.
+    /// Renews several leases. The sender must be allowed to renew all of them.
     RenewAll {
         leases: Vec<LeaseId>,
     },
-    /// The first operation of a new leader: there was none for at most this long.
+    /// A new leader's first operation, which reports that the group had no leader for at most this long.
     Outage {
         ms: u64,
     },
 }
 
-/// An action, alone or in a transaction. New ones are added at the end, as above.
+/// An action, run on its own or in a transaction. As with [`Op`], add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     Range(Range),
@@ -74,7 +74,7 @@ pub enum Action {
     Txn(Txn),
 }
 
-/// Gives a key a value.
+/// Sets a key's value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Put {
     pub key: Bytes,
@@ -82,9 +82,9 @@ pub struct Put {
     pub lease: LeaseId,
     /// Reply with the key as it was before.
     pub returns_previous: bool,
-    /// The key must exist, and keeps its value ...
+    /// Keep the key's current value. The key must exist.
     pub keeps_value: bool,
-    /// ... or its lease.
+    /// Keep the key's current lease. The key must exist.
     pub keeps_lease: bool,
 }
 
@@ -104,7 +104,7 @@ pub struct Reply {
     pub outcome: Result<Outcome, Refusal>,
 }
 
-/// What an operation did. New outcomes are added at the end: the place of an outcome is its number in the sessions.
+/// The result of an operation. Add new variants at the end, because sessions store a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     Done(Done),
@@ -113,7 +113,7 @@ pub enum Outcome {
         ttl_s: i64,
     },
     Revoked,
-    /// 0 if there is no such lease.
+    /// The TTL is 0 if the lease does not exist.
     Renewed {
         ttl_s: i64,
     },
@@ -124,18 +124,18 @@ pub enum Outcome {
         is_changed: bool,
     },
     PiecesSet,
-    /// The operation continues in pieces. After the last one, [`crate::Keys::reply_to`] has its reply.
+    /// The operation continues in pieces. After the last piece, [`crate::Keys::reply_to`] returns its reply.
     Begun {
         index: u64,
     },
-    /// As `Renewed`, for each lease.
+    /// Like `Renewed`, with one TTL per lease.
     RenewedAll {
         ttls_s: Vec<i64>,
     },
     OutageNoted,
 }
 
-/// What an action did.
+/// The result of an action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
     Range(Found),
@@ -146,7 +146,7 @@ pub enum Done {
         count: i64,
         previous: Vec<KeyValue>,
     },
-    /// One for each action of the branch that ran.
+    /// `done` has one result for each action of the branch that ran.
     Txn {
         succeeded: bool,
         done: Vec<Done>,
@@ -154,7 +154,7 @@ pub enum Done {
 }
 
 impl Done {
-    /// Whether a key was put or deleted.
+    /// Returns whether any key was put or deleted.
     pub fn has_changed(&self) -> bool {
         match self {
             Self::Range(_) => false,
@@ -164,7 +164,7 @@ impl Done {
         }
     }
 
-    /// The number of keys in it.
+    /// Returns the number of keys in this result.
     pub fn key_count(&self) -> usize {
         match self {
             Self::Range(Found { keys, .. }) | Self::Deleted { previous: keys, .. } => keys.len(),
@@ -181,7 +181,7 @@ impl Done {
         }
     }
 
-    /// The bytes of the keys and values in it.
+    /// Returns the total size of the keys and values in this result.
     pub fn bytes(&self) -> usize {
         let keys = match self {
             Self::Range(Found { keys, .. }) | Self::Deleted { previous: keys, .. } => keys,
@@ -193,7 +193,7 @@ impl Done {
 }
 
 impl Action {
-    /// Whether it names more than single keys. Otherwise the limits of a request bound its work.
+    /// Returns whether the action involves a range of keys. If not, the limits on request size bound its work.
     pub(crate) fn has_range(&self) -> bool {
         match self {
             Self::Range(Range { span, .. }) | Self::Delete(Delete { span, .. }) => span.single().is_none(),
@@ -212,7 +212,7 @@ impl Action {
         }
     }
 
-    /// The range, if the action reads it and does nothing else. Some clients wrap such a read in a transaction.
+    /// Returns the range if the action is just a single read. Some clients wrap such a read in a transaction.
     pub(crate) fn sole_range(&self) -> Option<&Range> {
         match self {
             Self::Range(range) => Some(range),
@@ -255,12 +255,12 @@ impl Op {
         if *sender == Sender::Anonymous { self } else { Self::From { sender: sender.clone(), op: Box::new(self) } }
     }
 
-    /// Splits an operation into its sender and what that asks for.
+    /// Splits an operation into its sender and the inner operation.
     pub fn split(&self) -> (&Sender, &Op) {
         if let Self::From { sender, op } = self { (sender, op) } else { (&Sender::Anonymous, self) }
     }
 
-    /// The log format that a node must read to apply this operation.
+    /// Returns the log format that a node must support to apply this operation.
     pub fn format(&self) -> u32 {
         match self {
             Self::Pieces { .. }
@@ -275,7 +275,7 @@ impl Op {
         }
     }
 
-    /// Whether it may need pieces.
+    /// Returns whether the operation may have to run in pieces.
     pub fn may_be_large(&self) -> bool {
         match self.split().1 {
             Self::Do(action) => action.has_range(),
@@ -283,7 +283,8 @@ impl Op {
         }
     }
 
-    /// Whether its entry is refused while another operation is in flight. Leases must stay alive meanwhile.
+    /// Returns whether the operation is refused while another is in flight. Granting and renewing leases is not, since
+    /// leases must stay alive.
     pub fn waits_for_others(&self) -> bool {
         !matches!(
             self.split().1,
@@ -296,7 +297,7 @@ impl Op {
         )
     }
 
-    /// The bytes that the client sent, roughly.
+    /// Returns the approximate size of the request.
     pub fn weight_bytes(&self) -> usize {
         match self.split().1 {
             Self::Do(action) | Self::Large(action) => action.weight_bytes(),
@@ -306,7 +307,7 @@ impl Op {
         }
     }
 
-    /// Whether it changes nothing, whatever the keys are.
+    /// Returns whether the operation is read-only, whichever branches it takes.
     pub fn only_reads(&self) -> bool {
         match self.split().1 {
             Self::Do(action) => action.only_reads(),
@@ -315,7 +316,7 @@ impl Op {
         }
     }
 
-    /// Whether it may make the store larger.
+    /// Returns whether the operation may make the store larger.
     pub fn adds(&self) -> bool {
         match self.split().1 {
             Self::Do(action) | Self::Large(action) => action.puts(),
@@ -325,7 +326,7 @@ impl Op {
     }
 }
 
-/// What the log viewer shows.
+/// Formats the operation for the log viewer.
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = |key: &Bytes| key.escape_ascii().to_string();

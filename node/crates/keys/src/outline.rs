@@ -1,7 +1,8 @@
-//! The reply to a change that returns more keys than a log entry or a session should hold.
+//! Builds the reply to a write that returns more keys than a log entry or a session should hold.
 //!
-//! [`Op::Large`](crate::Op::Large) makes the changes, and says only which branches ran and how many keys were deleted. All its changes
-//! have one revision, so the history has the keys that it would have returned: as of the revision before, or as it put them.
+//! [`Op::Large`](crate::Op::Large) makes the changes, but only reports which branches ran and how many keys were
+//! deleted. Since all its changes share one revision, we can rebuild the full reply from the history, by reading at
+//! that revision and the one before.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,17 +10,17 @@ use bytes::Bytes;
 
 use crate::{Action, Delete, Done, Found, KeyValue, Put, Range, Span, Txn};
 
-/// A large action that was done, and its reply without keys.
+/// A large action that has been applied, and its reply without the keys.
 #[derive(Debug)]
 pub struct Outline {
     pub action: Action,
     pub done: Done,
-    /// The revision of the store after it.
+    /// The store's revision after the action.
     pub revision: i64,
 }
 
 impl Action {
-    /// The action with the same changes and refusals, and without keys in its reply.
+    /// Returns an action that makes the same changes and has the same errors, but returns no keys.
     pub(crate) fn without_returns(&self) -> Action {
         let all = |actions: &[Action]| actions.iter().map(Self::without_returns).collect();
         match self {
@@ -38,7 +39,7 @@ impl Action {
 }
 
 impl Outline {
-    /// The reads that [`Outline::complete`] needs.
+    /// Returns the reads that the caller must run for [`Outline::complete`].
     pub fn reads(&self) -> Vec<Range> {
         let mut reads = Vec::new();
         self.walk(&mut |range| {
@@ -48,7 +49,7 @@ impl Outline {
         reads
     }
 
-    /// Returns the whole reply. `found` has the result of each of [`Outline::reads`].
+    /// Builds the full reply. `found` must have the result of each of [`Outline::reads`], in order.
     pub fn complete(&self, found: Vec<Found>) -> Done {
         let mut found = found.into_iter();
         self.walk(&mut |_| found.next().expect("a result for each read"))
@@ -60,12 +61,12 @@ impl Outline {
     }
 }
 
-/// Goes through the actions that ran, in their order.
+/// Replays the actions that ran, in order, to work out what each one saw.
 struct Walk<'a> {
     read: &'a mut dyn FnMut(Range) -> Found,
     before: i64,
     after: i64,
-    /// What the actions so far have changed. No key is changed after it was put.
+    /// The keys put and the ranges deleted so far. Validation ensures that a key does not change again after a put.
     put: BTreeSet<Bytes>,
     deleted: Vec<Span>,
 }
@@ -95,7 +96,7 @@ impl Walk<'_> {
         }
     }
 
-    /// The keys of a range after the actions so far.
+    /// Returns the keys in `span` as they were after the actions so far.
     fn keys(&mut self, span: &Span) -> Vec<KeyValue> {
         let mut keys = (self.read)(Range { revision: self.before, ..Range::of(span.clone()) }).keys;
         keys.retain(|kv| !self.deleted.iter().any(|deleted| deleted.contains(&kv.key)));

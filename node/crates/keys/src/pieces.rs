@@ -1,11 +1,11 @@
-//! Large operations, in pieces: no log entry does much more than one piece of work.
+//! Runs large operations in *pieces*, so that no log entry does much more than a fixed amount of work.
 //!
-//! This begins with [`Op::Pieces`]. Entries before it do all their work at once, as the releases did that wrote them.
+//! [`Op::Pieces`] turns this on. Earlier entries do all their work at once, like the releases that wrote them.
 //!
-//! An operation that does not end in its own entry is *in flight*, and its reply is [`Outcome::Begun`]. It is part of the
-//! replicated state, and each tick does its next piece, whichever node leads. Its changes have the next revision, which the store
-//! shows only after the last piece: until then, readers and watchers see none of them. Meanwhile leases are granted and renewed, and
-//! all other changes are refused as [`Refusal::Busy`].
+//! An operation that does not finish within its own entry is *in flight*, and replies with [`Outcome::Begun`]. It is
+//! part of the replicated state, so it survives leader changes, and each tick runs its next piece. Its changes use the
+//! next revision, which stays hidden from readers and watchers until the last piece is done. In the meantime, leases
+//! can be granted and renewed, but all other changes are refused with [`Refusal::Busy`].
 
 use raftdeck_state_machine::{At, Feature, Table, Tracked};
 use serde::{Deserialize, Serialize};
@@ -19,16 +19,16 @@ use crate::{
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Task {
     Action(Execution),
-    /// The lease stays until its last key is deleted.
+    /// Deletes a lease's keys. The lease itself remains until the last key is gone.
     EndLease(LeaseId),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct UnderWay {
-    /// The entry that began it.
+    /// The index of the entry that started the operation.
     index: u64,
     task: Task,
-    /// The store before it.
+    /// The store's revision, last place and key count before the operation.
     revision: i64,
     places: u64,
     key_count: usize,
@@ -49,10 +49,10 @@ impl Table for PieceTable {
     type Value = PiecesRecord;
 }
 
-/// The only row of the table. It exists from [`Op::Pieces`] on.
+/// The only row of the table, created by [`Op::Pieces`].
 const ROW: u64 = 1;
 
-/// The replies to the last operations that were in flight, by the entry that began each.
+/// The replies to the most recent multi-piece operations, by the index of the entry that started each.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplyTable;
 
@@ -66,9 +66,9 @@ impl Table for ReplyTable {
 pub(crate) struct Pieces {
     pub(crate) table: Tracked<PieceTable>,
     pub(crate) replies: Tracked<ReplyTable>,
-    /// The last entry, and the work that it has done. A store is saved only between entries, so this is not persisted.
+    /// The current entry's index and the work that it has done. Not persisted, since we only save between entries.
     entry: (u64, usize),
-    /// The work of this process: whole pieces, and the rest.
+    /// The work done by this process, as whole pieces and a remainder.
     done: (u64, usize),
 }
 
@@ -85,7 +85,7 @@ impl Pieces {
         self.table.get(&ROW)?.in_flight.as_ref()
     }
 
-    /// How many keys there were before the operation in flight.
+    /// Returns the number of keys before the operation in flight, if there is one.
     pub(crate) fn key_count(&self) -> Option<usize> {
         self.in_flight().map(|in_flight| in_flight.key_count)
     }
@@ -104,7 +104,7 @@ impl Pieces {
         }
     }
 
-    /// The work that this entry may still do.
+    /// Returns the work budget left for the current entry.
     pub(crate) fn left(&self) -> usize {
         self.table.get(&ROW).map_or(usize::MAX, |row| row.piece_work.saturating_sub(self.entry.1))
     }
@@ -116,7 +116,7 @@ impl Pieces {
         self.done = (pieces + (rest / piece) as u64, rest % piece);
     }
 
-    /// Refuses an operation that must wait for the one in flight, or for the next entry.
+    /// Refuses an operation if another is in flight or this entry's budget is used up, unless it need not wait.
     pub(crate) fn admit(&self, op: &Op) -> Result<(), Refusal> {
         let waits = match op {
             Op::Grant { lease, .. } => self.is_ending(*lease),
@@ -127,40 +127,42 @@ impl Pieces {
 }
 
 impl Keys {
-    /// The operation that a leader should propose now, if the store has become too large to work without pieces.
+    /// Returns the operation that turns pieces on, if the store has grown large enough that the leader should propose
+    /// it.
     pub fn wanted_pieces(&self) -> Option<Op> {
         let is_large = self.change_count() + self.lease_count() >= PIECE_WORK / 10;
         (is_large && !self.pieces.are_on()).then_some(Op::Pieces { work: PIECE_WORK })
     }
 
-    /// Whether [`Op::Pieces`] was applied.
+    /// Returns whether [`Op::Pieces`] has been applied.
     pub fn has_pieces(&self) -> bool {
         self.pieces.are_on()
     }
 
-    /// The entry that began the operation in flight, if there is one.
+    /// Returns the index of the entry that started the operation in flight, if any.
     pub fn in_flight(&self) -> Option<u64> {
         self.pieces.in_flight().map(|in_flight| in_flight.index)
     }
 
-    /// The reply to the operation that this entry began; `None` before its end, and when several others have ended since.
+    /// Returns the reply to the operation started by entry `index`. `None` if it is unfinished or the reply was
+    /// evicted.
     pub fn reply_to(&self, index: u64) -> Option<&Reply> {
         self.pieces.replies.get(&index)
     }
 
-    /// The work that this process has applied so far, in pieces.
+    /// Returns the work that this process has done so far, measured in pieces.
     pub fn pieces_done(&self) -> u64 {
         self.pieces.done.0
     }
 
-    /// Begins a task, and does as much of it as this entry may.
+    /// Starts a task, and runs as much of it as this entry's budget allows.
     pub(crate) fn begin(&mut self, task: Task, at: At) -> Result<Outcome, Refusal> {
         let (revision, places, key_count) = (self.revision(), self.places(), self.len());
         let in_flight = UnderWay { index: at.index, task, revision, places, key_count };
         self.work_on(in_flight, self.pieces.left()).unwrap_or(Ok(Outcome::Begun { index: at.index }))
     }
 
-    /// Does at most this much more of the operation in flight.
+    /// Continues the operation in flight with a budget of `work`.
     pub(crate) fn resume(&mut self, work: usize) {
         let Some(in_flight) = self.pieces.table.get_mut(&ROW).and_then(|row| row.in_flight.take()) else { return };
         let index = in_flight.index;
@@ -175,7 +177,7 @@ impl Keys {
         }
     }
 
-    /// Returns the outcome, or leaves the operation in flight.
+    /// Runs one piece. Returns the outcome if the operation finished, and otherwise stores it as in flight.
     fn work_on(&mut self, mut in_flight: UnderWay, work: usize) -> Option<Result<Outcome, Refusal>> {
         let mut left = work;
         let outcome = match &mut in_flight.task {
@@ -185,6 +187,7 @@ impl Keys {
             }
         };
         self.pieces.spend(work - left);
+        // Each change advances the revision, so set it back until the operation has finished.
         if self.places() > in_flight.places {
             self.show_revision(in_flight.revision + i64::from(outcome.is_some()));
         }
@@ -198,7 +201,7 @@ impl Keys {
         outcome
     }
 
-    /// Deletes the next keys of a lease, and after them the lease. Returns whether it is gone.
+    /// Deletes a lease's keys within the budget, and finally the lease. Returns whether the lease is gone.
     fn end_lease(&mut self, lease: LeaseId, revision: i64, left: &mut usize) -> bool {
         while let Some(key) = self.leases.keys(lease).first().cloned() {
             if *left == 0 {
@@ -212,14 +215,14 @@ impl Keys {
         true
     }
 
-    /// Ends leases whose time is over, as many as this entry may.
+    /// Removes expired leases, as far as this entry's budget allows.
     pub(crate) fn end_leases(&mut self, from_ms: u64, at: At) {
         for count in 0..TICK_LEASES_MAX {
             let maximum = self.pieces.left().div_ceil(CHANGE_WORK);
             let mut unused = maximum;
             let ended = self.leases.next_ended(from_ms, at.now_ms, &mut unused);
             self.pieces.spend((maximum - unused) * CHANGE_WORK);
-            // Writers wait for a lease that ends in pieces, so one that fits into a tick is left to the next.
+            // A lease that expires in pieces blocks writers. If this one does not fit, give it a fresh tick instead.
             let fits = |lease: &LeaseId| count == 0 || self.leases.keys(*lease).len() < unused;
             let Some(lease) = ended.filter(fits) else { return };
             if self.begin(Task::EndLease(lease), at) != Ok(Outcome::Revoked) {

@@ -1,4 +1,4 @@
-//! Reads: which keys, as of which revision, in which order.
+//! Range reads, with their revision, filters, sort order and limit.
 
 use raftdeck_state_machine::Feature;
 use serde::{Deserialize, Serialize};
@@ -9,17 +9,17 @@ use crate::{KeyValue, Span, history::History};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Range {
     pub span: Span,
-    /// As of this revision; 0 or less for now.
+    /// The revision to read at. 0 or less means the current revision.
     pub revision: i64,
-    /// At most this many keys, if it is above 0.
+    /// Maximum number of keys to return. 0 or less means no limit.
     pub limit: i64,
     pub sort_by: SortBy,
     pub descending: bool,
     pub keys_only: bool,
     pub count_only: bool,
-    /// The revisions at which the keys were modified ...
+    /// Return only keys last modified within these revisions.
     pub modified: Bounds,
-    /// ... and created.
+    /// Return only keys created within these revisions.
     pub created: Bounds,
 }
 
@@ -33,7 +33,7 @@ pub enum SortBy {
     Value,
 }
 
-/// The least and the greatest revision; 0 is no bound.
+/// An inclusive range of revisions. 0 means unbounded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bounds {
     pub min: i64,
@@ -50,9 +50,9 @@ impl Bounds {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Found {
     pub keys: Vec<KeyValue>,
-    /// The limit left some out.
+    /// Whether the limit cut off some keys.
     pub more: bool,
-    /// How many keys are in the range, with those that the limit or the bounds left out.
+    /// The number of keys in the range, including those excluded by the limit or the bounds.
     pub count: i64,
 }
 
@@ -61,23 +61,23 @@ impl Range {
         Self { span, ..Self::default() }
     }
 
-    /// Whether the reply has the order in which the keys are stored.
+    /// Returns whether the reply is in ascending key order, which needs no sorting.
     pub(crate) fn is_in_key_order(&self) -> bool {
         self.sort_by == SortBy::Key && !self.descending
     }
 
-    /// Whether its reply is the first keys of the range, so that the next page can begin after them.
+    /// Returns whether this reads the first keys of the range, so that a next page can start after the last one.
     pub fn is_page(&self) -> bool {
         let is_unfiltered = self.modified == Bounds::default() && self.created == Bounds::default();
         self.is_in_key_order() && is_unfiltered && self.limit > 0 && !self.count_only
     }
 
-    /// The revision as of which it reads, if `now` is the current one.
+    /// Returns the revision to read at, given the current revision `now`.
     pub fn revision_or(&self, now: i64) -> i64 {
         if self.revision <= 0 { now } else { self.revision }
     }
 
-    /// Most keys in the reply.
+    /// Returns the maximum number of keys in the reply.
     pub(crate) fn keys_max(&self) -> usize {
         usize::try_from(self.limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX)
     }
@@ -86,14 +86,14 @@ impl Range {
         self.select(history.read(&self.span, self.revision_or(i64::MAX)), history.format.has(Feature::EtcdReplies))
     }
 
-    /// Makes the reply out of all keys of the range, in their order.
+    /// Builds the reply from all keys in the range, which must be in key order.
     pub(crate) fn select<'a>(&self, all: impl Iterator<Item = &'a KeyValue>, ties_ascend: bool) -> Found {
         if self.count_only {
             return Found { count: length(all.count()), ..Found::default() };
         }
         let limit = self.keys_max();
         let is_sorted = self.is_in_key_order();
-        // Without an order of its own, a list is complete when the limit is reached; the other keys are only counted.
+        // Without sorting, we only need one key beyond the limit to set `more`. The rest are just counted.
         let kept_max = if is_sorted { limit.saturating_add(1) } else { usize::MAX };
         let (mut keys, mut count) = (Vec::new(), 0);
         for key in all {

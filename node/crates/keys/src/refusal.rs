@@ -1,17 +1,17 @@
-//! The errors of the store. New ones are added at the end, because sessions keep them by number.
+//! The store's errors. Add new variants at the end, because sessions store a variant by its position.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{AUTH_BYTES_MAX, TXN_REPLY_BYTES_MAX, VISITED_KEYS_MAX};
 
-/// Why an operation did nothing. Clients of etcd recognise these texts.
+/// Why an operation was refused. etcd clients match on these messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     #[error("etcdserver: mvcc: required revision has been compacted")]
     Compacted,
     #[error("etcdserver: mvcc: required revision is a future revision")]
     FutureRevision,
-    /// A put keeps the value or the lease of a key that does not exist.
+    /// A put asked to keep the value or lease of a key that does not exist.
     #[error("etcdserver: key not found")]
     NoKey,
     #[error("etcdserver: requested lease not found")]
@@ -20,7 +20,7 @@ pub enum Refusal {
     LeaseExists,
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// A put keeps the value, and has one.
+    /// A put asked to keep the value, but also provided one.
     #[error("etcdserver: value is provided")]
     HasValue,
     #[error("etcdserver: lease is provided")]
@@ -72,10 +72,10 @@ pub enum Refusal {
     AuthTooLarge,
     #[error("the request would visit more than {VISITED_KEYS_MAX} keys, or return and compare more than {} MB; split it", TXN_REPLY_BYTES_MAX >> 20)]
     TooCostly,
-    /// Never given: it keeps the numbers of the refusals below.
+    /// Unused. It only preserves the positions of the variants below.
     #[error("the reply is too large")]
     ReplyTooLarge,
-    /// The operation may be sent again when the one in flight has ended.
+    /// Another operation is in flight. Retry once it has finished.
     #[error("etcdserver: too many requests")]
     Busy,
 }

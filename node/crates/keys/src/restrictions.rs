@@ -1,4 +1,4 @@
-//! What operators have set up to restrict operations: users with roles, and alarms.
+//! The restrictions that operators can place on operations: users with roles, and alarms.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ impl Table for RestrictionTable {
     type Value = RestrictionsRecord;
 }
 
-/// The key of the only row. It exists from the first change on.
+/// The key of the only row, which is created by the first change.
 const ROW: u64 = 1;
 
 #[derive(Clone, Debug, Default)]
@@ -90,7 +90,7 @@ impl Restrictions {
     }
 }
 
-/// A lease has no owner: to use it, a user needs access to all its keys.
+/// Checks a sender's rights for an operation. Leases have no owner, so using one requires access to all of its keys.
 fn check_rights(rights: &Rights<'_>, op: &Op, leases: &Leases) -> Result<(), Refusal> {
     let check_lease = |lease, access| rights.check_keys(leases.keys(lease), access);
     match op {

@@ -1,13 +1,13 @@
 //! Reads in pieces, so that the replica can send heartbeats in between.
 //!
-//! All pieces are read as of the same revision, so the reply is that of a single read. If that revision is compacted
-//! meanwhile, a read of the current keys starts again, and a read of an older revision is refused.
+//! All pieces are read at the same revision, so the reply is the same as for a single read. If that revision is
+//! compacted in the meantime, a read of the current keys starts over, and a read of an older revision is refused.
 
 use std::ops::ControlFlow;
 
 use crate::{Keys, LeaseView, Op, Outcome, Refusal, Reply, Span, absent::Needs, execution::Execution};
 
-/// An operation that only reads, and what it has found so far.
+/// A read-only operation in progress, with its results so far.
 #[derive(Debug)]
 pub struct Scan {
     op: Op,
@@ -19,7 +19,7 @@ pub struct Scan {
 #[derive(Debug)]
 enum ScanState {
     Action(Execution),
-    /// Only the history knows the keys of a lease as of a revision, so all keys are searched.
+    /// Reads a lease's keys. We must scan all keys, because only the history has them as of a past revision.
     Lease {
         revision: i64,
         view: LeaseView,
@@ -77,17 +77,18 @@ impl Scan {
         Scan { op, counts_partly: false, progress: None }
     }
 
-    /// Starts the scan of a [page](crate::Range::is_page) whose count the caller knows. The count in the reply is too low.
+    /// Starts the scan of a [page](crate::Range::is_page) when the caller already knows the count. The scan stops at
+    /// the limit, so the count in its reply may be too low.
     pub fn of_page(op: Op) -> Scan {
         Scan { counts_partly: true, ..Scan::new(op) }
     }
 
-    /// The keys in the reply so far.
+    /// Returns the number of keys found so far.
     pub fn key_count(&self) -> usize {
         if let Some(ScanState::Action(execution)) = &self.progress { execution.key_count() } else { 0 }
     }
 
-    /// The places of the values that must be here before the next [`Scan::step`].
+    /// Returns the places of the values to load before the next [`Scan::step`].
     pub fn absent(&self, store: &Keys, piece_keys: usize) -> Vec<u64> {
         let so_far = self.progress.as_ref().filter(|progress| progress.revision() >= store.compacted());
         let mut needs = Needs::default();
@@ -99,7 +100,7 @@ impl Scan {
         needs.absent(&store.history, &[so_far.map_or(store.revision(), ScanState::revision)], Some(piece_keys))
     }
 
-    /// Reads the next piece; see [`Keys::split_span`] for its size. Returns the reply, or the scan if keys are left.
+    /// Reads the next piece (sized as in [`Keys::split_span`]). Returns the reply when done, or else the scan.
     pub fn step(mut self, store: &Keys, piece_keys: usize) -> ControlFlow<Reply, Scan> {
         let (sender, op) = self.op.split();
         let so_far = self.progress.take().filter(|progress| progress.revision() >= store.compacted());

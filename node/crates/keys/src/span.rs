@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::Bound};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The end of a range without end. It is no end of any other range, because no key is smaller.
+/// The end that marks an unbounded range. It is unambiguous, because no key sorts before it.
 const NO_END: &[u8] = b"\0";
 
 type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
@@ -14,25 +14,25 @@ type KeyBounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Span {
     pub key: Bytes,
-    /// The first key that is not in the range. Empty for a single key, a zero byte for all keys from `key` on.
+    /// The exclusive end of the range. Empty for a single key, or one zero byte for all keys from `key` on.
     pub end: Bytes,
 }
 
 impl Span {
-    /// A single key.
+    /// Creates a span of a single key.
     pub fn one(key: impl Into<Bytes>) -> Self {
         Self { key: key.into(), end: Bytes::new() }
     }
 
-    /// The keys that begin with `prefix`.
+    /// Creates a span of all keys that begin with `prefix`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let key = prefix.into();
         let end = raftdeck_types::keys::end_of_prefix(&key).into();
-        // The empty prefix has all keys.
+        // The empty prefix matches all keys.
         Self { key: if key.is_empty() { NO_END.into() } else { key }, end }
     }
 
-    /// The key, if the range can have only one.
+    /// Returns the key if this span is a single key.
     pub fn single(&self) -> Option<&Bytes> {
         self.end.is_empty().then_some(&self.key)
     }
@@ -45,7 +45,7 @@ impl Span {
         }
     }
 
-    /// Whether each key of this range is in one of `others`, which are ordered by their first key.
+    /// Returns whether `others`, which must be sorted by first key, together cover this whole range.
     pub(crate) fn is_covered_by<'a>(&self, others: impl Iterator<Item = &'a Span>) -> bool {
         let mut first_uncovered = self.key.clone();
         for other in others {
@@ -63,7 +63,7 @@ impl Span {
         false
     }
 
-    /// The first of these keys that is greater than all keys of this range.
+    /// Returns the first of `keys` that lies beyond the end of this range.
     pub(crate) fn first_after<'a>(&self, keys: &'a BTreeSet<Bytes>) -> Option<&'a Bytes> {
         let start = match &self.end[..] {
             [] => Bound::Excluded(&self.key[..]),
@@ -73,12 +73,12 @@ impl Span {
         keys.range::<[u8], _>((start, Bound::Unbounded)).next()
     }
 
-    /// All keys that are greater than `key`.
+    /// Creates a span of all keys greater than `key`.
     pub fn after(key: &[u8]) -> Self {
         Self { key: successor(key), end: NO_END.into() }
     }
 
-    /// The bounds of a range with keys; `None` if it ends before it begins.
+    /// Returns the range's bounds, or `None` if the range is empty.
     pub(crate) fn bounds(&self) -> Option<KeyBounds<'_>> {
         let key = &self.key[..];
         match &self.end[..] {

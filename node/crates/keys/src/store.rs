@@ -1,4 +1,4 @@
-//! The store: applies operations to the history of the keys, and to the leases.
+//! The store itself, which applies operations to the keys' history and to the leases.
 
 use raftdeck_state_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Skipped, Table, Tracked};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use crate::{
     restrictions::Restrictions,
 };
 
-/// The coordination store behind the log.
+/// The replicated key-value store.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
     pub(crate) history: History,
@@ -28,17 +28,17 @@ pub struct Keys {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Numbers {
-    /// The revision of the last change. The empty store has 1, as in etcd.
+    /// The revision of the last change. An empty store is at revision 1, as in etcd.
     revision: i64,
     /// The history before this revision is compacted; -1 before the first compaction.
     compacted: i64,
     /// The place of the last change.
     places: u64,
-    /// Up to this place, the history has been cleaned up.
+    /// The history has been garbage-collected up to this place.
     cleaned: u64,
-    /// All leases count from this steady time at least.
+    /// All leases count as renewed no earlier than this steady time.
     leases_from_ms: u64,
-    /// A new leader has begun, and the leases do not count from then yet.
+    /// Whether a new leader has started, and the leases have not been extended for it yet.
     has_new_leader: bool,
 }
 
@@ -60,7 +60,7 @@ impl Table for NumbersTable {
 /// The only row of the table. A store that was never used has none.
 const ROW: u64 = 1;
 
-/// The time that the holder of a lost lease has to renew it.
+/// The TTL given to a lease whose row was lost, so that its holder has time to renew it.
 const LOST_LEASE_TTL_S: i64 = 60;
 
 impl Keys {
@@ -77,6 +77,7 @@ impl Keys {
     /// Applies an operation.
     pub fn apply(&mut self, op: &Op, at: At) -> Reply {
         let (sender, op) = op.split();
+        // After a leader change, extend the leases by the outage if we know it. Otherwise restart their TTLs.
         if let (Sender::Node, Op::Outage { ms }) = (sender, op)
             && self.leases.pause(*ms)
         {
@@ -91,6 +92,7 @@ impl Keys {
             Op::Large(action) => {
                 self.begin(Task::Action(Execution::unlimited(action.without_returns(), self.revision())), at)
             }
+            // Other actions run at once. Check them fully first, so that a refused action changes nothing.
             Op::Do(action) => {
                 let (before, places) = (self.revision(), self.places());
                 cost::check(action, &self.history, before)?;
@@ -120,7 +122,7 @@ impl Keys {
                 self.pieces.spend(AUTH_WORK);
                 Ok(Outcome::Alarm { is_changed: self.restrictions.set_alarm(*alarm, *is_raised) })
             }
-            Op::From { .. } => Err(Refusal::Denied), // An operation has only one sender.
+            Op::From { .. } => Err(Refusal::Denied), // Nested senders are not allowed.
             Op::Pieces { work } => {
                 self.pieces.turn_on(*work);
                 Ok(Outcome::PiecesSet)
@@ -132,7 +134,7 @@ impl Keys {
         Reply { revision: self.revision(), outcome }
     }
 
-    /// Makes the reply to a log entry the same on all replicas.
+    /// Strips evictable values from the reply to a log entry, so that it is identical on all replicas.
     pub(crate) fn leave_values(&self, outcome: &mut Result<Outcome, Refusal>) {
         if let (Ok(Outcome::Done(done)), true) = (outcome, self.history.format.has(Feature::ValueRows)) {
             done.for_each_key(&mut KeyValue::leave_value);
@@ -154,7 +156,7 @@ impl Keys {
         self.restrictions.check(sender, op, &self.leases)
     }
 
-    /// Lets time take effect: the operation in flight continues, or else leases end and the history is cleaned up behind a compaction.
+    /// Runs time-driven work. Continues the operation in flight, or else expires leases and removes compacted history.
     pub fn tick(&mut self, at: At) {
         self.begin_leases(at);
         self.pieces.begin_entry(at);
@@ -177,14 +179,14 @@ impl Keys {
         }
     }
 
-    /// The earliest time at which [`Keys::tick`] would change something.
+    /// Returns the earliest time at which [`Keys::tick`] would change something.
     pub fn next_due_ms(&self) -> Option<u64> {
         let Numbers { compacted, cleaned, has_new_leader, .. } = self.numbers();
         let is_due = has_new_leader || self.in_flight().is_some() || self.history.has_unclean(cleaned, compacted);
         if is_due { Some(0) } else { self.leases.due_ms() }
     }
 
-    /// A new leader has begun. How long there was none is known with the next operation.
+    /// Records that a new leader has started. The next operation may tell us how long the outage was.
     pub fn leader_changed(&mut self) {
         if self.leases.due_ms().is_some() {
             self.change_numbers(|numbers| numbers.has_new_leader = true);
@@ -209,10 +211,10 @@ impl Keys {
         }
     }
 
-    /// Checks the size of a delete before it is proposed. Without pieces, every replica deletes all its keys in one step.
+    /// Checks a delete's size before it is proposed. Without pieces, every replica must delete all keys in one step.
     ///
     /// # Errors
-    /// The range has too many keys.
+    /// If the range has too many keys.
     pub fn check_delete(&self, span: &Span) -> Result<(), Refusal> {
         let is_large = !self.pieces.are_on()
             && self.len() > VISITED_KEYS_MAX
@@ -220,7 +222,7 @@ impl Keys {
         if is_large { Err(Refusal::TooCostly) } else { Ok(()) }
     }
 
-    /// Why the store takes no more keys with this limit, if it does not.
+    /// Returns an error message if the store has reached `bytes_max` and must refuse more keys.
     pub fn full(&self, bytes_max: u64) -> Option<String> {
         let [has, limit] = [self.bytes(), bytes_max].map(|bytes| bytes / 1_000_000);
         (self.bytes() >= bytes_max && !self.awaits_next_revision()).then(|| {
@@ -230,13 +232,13 @@ impl Keys {
         })
     }
 
-    /// Checks what may be wrong with an action but its cost, before any part of it runs. `now` is the revision.
+    /// Checks an action for errors other than its cost, before any of it runs. `now` is the current revision.
     fn check(&self, action: &Action, now: i64) -> Result<(), Refusal> {
         let mut unreadable = Ok(());
         self.check_part(action, now, matches!(action, Action::Txn(_)), &mut unreadable).and(unreadable)
     }
 
-    /// A put that cannot be done is named before a read that is `unreadable`.
+    /// Checks one part of an action. A read's error goes into `unreadable`, because a put's error takes precedence.
     fn check_part(
         &self,
         action: &Action,
@@ -280,7 +282,7 @@ impl Keys {
         }
     }
 
-    /// Runs a checked action. `before` is the revision before the operation that it is a part of.
+    /// Runs an action that has passed its checks. `before` is the revision before the enclosing operation.
     fn run(&mut self, action: &Action, before: i64) -> Done {
         match action {
             Action::Range(range) => Done::Range(range.read(&self.history)),
@@ -326,7 +328,7 @@ impl Keys {
         keys
     }
 
-    /// Adds a change of a key that had this lease.
+    /// Records a change, and moves the key from `old_lease` to its new lease.
     pub(crate) fn change(&mut self, change: KeyValue, old_lease: Option<LeaseId>) {
         if old_lease != Some(change.lease) {
             self.leases.detach(old_lease.unwrap_or_default(), &change.key);
@@ -336,7 +338,7 @@ impl Keys {
         self.history.add(self.numbers().places, change);
     }
 
-    /// The place of the last change.
+    /// Returns the place of the last change.
     pub(crate) fn places(&self) -> u64 {
         self.numbers().places
     }
@@ -346,7 +348,7 @@ impl Keys {
         self.change_numbers(|numbers| numbers.revision = revision);
     }
 
-    /// Completes a store that has got the changes of another one.
+    /// Finishes an import, after the other store's changes have been added.
     pub(crate) fn begin_at(&mut self, revision: i64, compacted: i64, auth: Auth) {
         self.change_numbers(|numbers| (numbers.revision, numbers.compacted) = (revision, compacted));
         self.restrictions.set_auth(auth);
@@ -360,14 +362,14 @@ impl Keys {
         if revision > newest {
             return Err(Refusal::FutureRevision);
         }
-        // The values that the newest revision replaced stay for its watchers. A full store could never make the next revision
-        // that frees them, so it skips one.
+        // Values replaced by the newest revision are kept for watchers until the next revision. A full store may never
+        // get another revision, so we skip one to free them.
         let revision = revision + i64::from(revision == newest && self.history.bytes >= ALMOST_FULL_BYTES);
         self.change_numbers(|numbers| (numbers.compacted, numbers.revision) = (revision, newest.max(revision)));
         Ok(Outcome::Compacted)
     }
 
-    /// The reply to an operation that only reads. `None` if it would change something.
+    /// Runs a read-only operation. Returns `None` if the operation would change something.
     pub fn read(&self, op: &Op) -> Option<Reply> {
         let (now, (sender, op)) = (self.revision(), op.split());
         if let Err(refusal) = self.permits(sender, op) {
@@ -401,32 +403,33 @@ impl Keys {
         }
     }
 
-    /// Splits a range into a piece of `count` keys and the rest, if there is any. Deleted keys count, too. A large key counts
-    /// once more for each KiB that it has as of `revision`.
+    /// Splits a range into a piece of `count` keys and the rest, if any. Deleted keys count too, and each key counts
+    /// once more per KiB of its size at `revision`.
     pub fn split_span(&self, span: &Span, revision: i64, mut count: usize) -> (Span, Option<Span>) {
         self.history.split(span, revision, &mut count)
     }
 
-    /// The keys of a range now.
+    /// Returns the current keys in a range.
     pub fn find(&self, span: Span) -> Found {
         Range { revision: self.revision(), ..Range::of(span) }.read(&self.history)
     }
 
-    /// All keys now, in their order. Each deleted one with a history is a `None`, so that a caller can limit its work.
+    /// Iterates over all current keys in order. Yields `None` for deleted keys, so that the caller can bound its work.
     pub fn all(&self) -> impl Iterator<Item = Option<&KeyValue>> {
         self.history.scan(&Span::prefix(""), self.revision())
     }
 
-    /// The same from a key on, each with its name.
+    /// Like [`Keys::all`], but starts at `first` and also yields each key's name.
     pub fn all_from(&self, first: bytes::Bytes) -> impl Iterator<Item = (&bytes::Bytes, Option<&KeyValue>)> {
         self.history.scan_named(&Span { key: first, ..Span::prefix("") }, self.revision())
     }
 
-    /// The changes of a range from a revision on, with all those of each revision. Looks at about `limit` changes, and at most at
-    /// twice as many. So it does not get past a revision with more than that: [`crate::Watches`] reads those in pieces.
+    /// Returns the events in `span` from revision `from` on, in whole revisions. Looks at about `limit` changes, and
+    /// never more than twice that. It cannot get past a larger revision, which [`crate::Watches`] reads in pieces
+    /// instead.
     ///
     /// # Errors
-    /// The last compaction, if it was later.
+    /// If `from` has been compacted, returns the revision of the compaction.
     pub fn events(&self, span: &Span, from: i64, limit: usize) -> Result<Events, i64> {
         let Numbers { revision, compacted, places, .. } = self.numbers();
         if from < compacted {
@@ -445,16 +448,16 @@ impl Keys {
         Ok(Events::collect(changes, span, limit, from.max(end)))
     }
 
-    /// The first `limit` keys of a range as of a revision. Unlike a range read, this does not count the others.
+    /// Returns the first `limit` keys in `span` at `revision`. Unlike a range read, this does not count the rest.
     ///
     /// # Errors
-    /// The revision cannot be read.
+    /// If the revision is compacted or in the future.
     pub fn page(&self, span: &Span, revision: i64, limit: usize) -> Result<Vec<KeyValue>, Refusal> {
         self.is_readable(revision)?;
         Ok(self.history.read(span, revision).take(limit).cloned().collect())
     }
 
-    /// The deletions that a revision made in a range.
+    /// Returns the deletions that `revision` made in `span`.
     pub fn deleted_by(&self, span: &Span, revision: i64) -> Vec<KeyValue> {
         self.history.deleted_by(span, revision).cloned().collect()
     }
@@ -463,27 +466,27 @@ impl Keys {
         &self.restrictions.get().auth
     }
 
-    /// The alarms that operators have raised.
+    /// Iterates over the alarms that operators have raised.
     pub fn alarms(&self) -> impl Iterator<Item = Alarm> {
         self.restrictions.get().alarms.iter().copied()
     }
 
-    /// All leases, each with its TTL in seconds.
+    /// Returns all leases, each with its TTL in seconds.
     pub fn lease_ttls(&self) -> Vec<(LeaseId, i64)> {
         self.leases.table.iter().map(|(id, lease)| (*id, lease.ttl_s)).collect()
     }
 
-    /// The revision of the last change.
+    /// Returns the current revision.
     pub fn revision(&self) -> i64 {
         self.numbers().revision
     }
 
-    /// The revision of the last compaction; below 1 if there was none.
+    /// Returns the revision of the last compaction, or a number below 1 if there was none.
     pub fn compacted(&self) -> i64 {
         self.numbers().compacted
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     pub fn len(&self) -> usize {
         self.pieces.key_count().unwrap_or(self.history.key_count)
     }
@@ -492,62 +495,62 @@ impl Keys {
         self.len() == 0
     }
 
-    /// How many changes the history has, with the newest of each key.
+    /// Returns the number of changes in the history, including each key's current version.
     pub fn change_count(&self) -> usize {
         self.history.changes.len()
     }
 
-    /// The revision of the change that has so many others after it, if there are as many.
+    /// Returns the oldest revision among the last `changes` changes, or `None` if there have been fewer.
     pub fn revision_before(&self, changes: u64) -> Option<i64> {
         let place = self.numbers().places.checked_sub(changes)?;
         self.history.changes.after(place).next().map(|(_, change)| change.modified)
     }
 
-    /// Whether the history is compacted as far as it can be, and has deleted values that only the next revision frees.
+    /// Returns whether the history is fully compacted, but still has deleted values that the next revision will free.
     pub fn awaits_next_revision(&self) -> bool {
         let Numbers { revision, compacted, places, .. } = self.numbers();
         compacted == revision && self.history.changes.get(places).is_some_and(KeyValue::is_deleted)
     }
 
-    /// The memory that keys, their history and leases take, roughly.
+    /// Returns the approximate memory used by keys, their history and leases.
     pub fn memory_bytes(&self) -> u64 {
         self.bytes() - self.absent_bytes() + self.leases.heap_bytes()
     }
 
-    /// The same when all values are on disk that may be.
+    /// Returns what [`Keys::memory_bytes`] would be after evicting every evictable value.
     pub fn least_memory_bytes(&self) -> u64 {
         self.memory_bytes() - self.history.changes.warm_bytes()
     }
 
-    /// The least memory of the first `keys_max` keys in these spans, without their history.
+    /// Returns the memory that the first `keys_max` keys in `spans` need after eviction, excluding their history.
     pub fn memory_of(&self, spans: &[Span], keys_max: usize) -> u64 {
         let keys = spans.iter().flat_map(|span| self.history.read(span, self.revision())).take(keys_max);
         keys.map(|key| key.bytes() - key.value_bytes().saturating_sub(crate::limits::KEPT_VALUE_BYTES_MAX) as u64).sum()
     }
 
-    /// The memory of the tables that hold no keys and no leases.
+    /// Returns the memory used by the tables other than keys and leases.
     pub fn overhead_bytes(&self) -> u64 {
         let Self { history: _, leases: _, pieces, fences: _, numbers, restrictions } = self;
         let of_pieces = pieces.table.heap_bytes() + pieces.replies.heap_bytes();
         of_pieces + numbers.heap_bytes() + restrictions.table.heap_bytes()
     }
 
-    /// The part of [`Keys::bytes`] that is only on disk.
+    /// Returns the part of [`Keys::bytes`] that is only on disk.
     pub fn absent_bytes(&self) -> u64 {
         self.history.changes.absent_bytes()
     }
 
-    /// The size of the keys and their history: the same on all replicas.
+    /// Returns the size of the keys and their history, which is the same on all replicas.
     pub fn bytes(&self) -> u64 {
         self.history.bytes
     }
 
-    /// A lease with its keys. An operation in flight may have changed some of them.
+    /// Returns a lease with its keys. These may reflect the partial changes of an operation in flight.
     pub(crate) fn lease(&self, lease: LeaseId) -> Option<LeaseView> {
         Some(LeaseView { keys: self.leases.keys(lease).iter().cloned().collect(), ..self.lease_time(lease)? })
     }
 
-    /// A lease without its keys.
+    /// Returns a lease without its keys.
     pub fn lease_time(&self, lease: LeaseId) -> Option<LeaseView> {
         self.leases.view(lease, self.numbers().leases_from_ms)
     }
@@ -568,7 +571,7 @@ impl Keys {
         Outcome::Leases(self.leases().collect())
     }
 
-    /// Every table: schema, writing, snapshots and restoring follow from this list.
+    /// Returns all tables. The schema, writes, snapshots and restores are all driven by this list.
     pub fn tables(&mut self) -> [&mut dyn Persisted; 8] {
         let Self { history, leases, pieces, numbers, restrictions, .. } = self;
         [
@@ -583,14 +586,14 @@ impl Keys {
         ]
     }
 
-    /// Completes a store whose tables have been loaded.
+    /// Rebuilds the indexes after the tables have been loaded.
     pub fn restore(&mut self) {
         self.history.restore();
         let keys = self.history.read(&Span::prefix(""), i64::MAX);
         self.leases.restore(keys.filter(|key| key.lease != LeaseId::NONE).map(|key| (key.lease, key.key.clone())));
     }
 
-    /// As [`Keys::restore`], for tables that have lost rows. `lost_values` are the places of the changes without a value, in order.
+    /// Like [`Keys::restore`], for tables that have lost rows. `lost_values` are the sorted places of the lost values.
     pub fn restore_without(&mut self, lost_values: &[u64], now_ms: u64) {
         let last = self.history.after(self.places()).last().map(|(place, change)| (place, change.modified));
         if let Some((place, revision)) = last {
@@ -602,12 +605,12 @@ impl Keys {
         self.restore();
         let leases = self.history.read(&Span::prefix(""), i64::MAX).map(|key| key.lease);
         for lease in Vec::from_iter(leases.filter(|lease| *lease != LeaseId::NONE && !self.pieces.is_ending(*lease))) {
-            // A lease that exists is refused, and stays as it is.
+            // Recreate lost leases. The grant fails harmlessly if the lease still exists.
             let _ = self.leases.grant(lease, LOST_LEASE_TTL_S, now_ms);
         }
     }
 
-    /// The share of the store in the state hash: 0 if it was never used.
+    /// Returns the store's contribution to the state hash, which is 0 if the store was never used.
     pub fn digest(&self) -> u64 {
         let tables = [
             self.history.changes.digest(&self.history.values),
@@ -621,10 +624,11 @@ impl Keys {
         tables.into_iter().fold(0, u64::wrapping_add)
     }
 
-    /// Leaves out revisions, for a new cluster that continues from an old state: the old cluster may have used them. Clients that
-    /// watch learn that their revision is gone, and read the keys again. `may_have_lost`: also if this state has never had a key.
+    /// Skips `count` revisions when a new cluster continues from an old state, since the old cluster may have used
+    /// them. Watchers then find their revision compacted, and read the keys again. A store that was never used is left
+    /// alone unless `may_have_lost` is set.
     pub fn skip_revisions(&mut self, count: u64, may_have_lost: bool) {
-        self.resume(usize::MAX); // Its changes have a revision of the old cluster.
+        self.resume(usize::MAX); // Finish the operation in flight, whose revision belongs to the old cluster.
         if may_have_lost || self.numbers.get(&ROW).is_some() {
             self.change_numbers(|numbers| {
                 numbers.revision = numbers.revision.saturating_add_unsigned(count);

@@ -25,7 +25,7 @@ pub struct Compare {
     pub target: Target,
 }
 
-/// How the key is to compare with the target.
+/// The required relation of the key's field to the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Relation {
     Equal,
@@ -34,7 +34,7 @@ pub enum Relation {
     Less,
 }
 
-/// What is compared.
+/// The field to compare, and the value to compare it with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
     Version(i64),
@@ -45,7 +45,7 @@ pub enum Target {
 }
 
 impl Txn {
-    /// Those of its reads, at any depth.
+    /// Returns the negative revisions of the transaction's reads, including those in nested transactions.
     pub fn revisions_below_0(&mut self) -> Vec<&mut i64> {
         let actions = self.success.iter_mut().chain(&mut self.failure);
         Vec::from_iter(actions.flat_map(|action| match action {
@@ -55,7 +55,7 @@ impl Txn {
         }))
     }
 
-    /// Whether all comparisons hold as of a revision. Those of a transaction inside another one look at the keys before both.
+    /// Returns whether all comparisons hold at `revision`. Even nested transactions see the keys before any change.
     pub(crate) fn succeeds(&self, history: &History, revision: i64) -> bool {
         self.compares.iter().all(|compare| compare.holds(history, revision))
     }
@@ -75,7 +75,7 @@ impl Compare {
         if keys.peek().is_none() { self.accepts_missing() } else { keys.all(|key| self.accepts(key)) }
     }
 
-    /// A missing key has zeros for numbers. It has no value, which is not the same as an empty one.
+    /// Evaluates the comparison for a missing key. Its numbers count as 0, and any comparison of its value fails.
     pub(crate) fn accepts_missing(&self) -> bool {
         !matches!(self.target, Target::Value(_)) && self.accepts(&KeyValue::default())
     }

@@ -1,4 +1,4 @@
-//! Checks of requests that need no look at the keys.
+//! Request validation that does not depend on the store's contents.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Op {
-    /// Checks the request against the limits. `actions_max` is for the comparisons, or a branch, of a transaction with those inside it.
+    /// Validates a request. `actions_max` limits a transaction's comparisons and each branch, including nested ones.
     pub fn validate(&self, actions_max: usize) -> Result<(), Refusal> {
         match self {
             Self::Do(action) | Self::Large(action) => {
@@ -22,7 +22,7 @@ impl Op {
 }
 
 impl Action {
-    /// Whether it is too much for one step, although it names only single keys.
+    /// Returns whether the action has too many parts to run in one step, even if each names only a single key.
     pub fn has_many_parts(&self) -> bool {
         self.parts() > TXN_PARTS_MAX
     }
@@ -32,7 +32,7 @@ impl Action {
         1 + txn.compares.len() + txn.actions().map(Self::parts).sum::<usize>()
     }
 
-    /// `actions_max` is what the transactions around it have left.
+    /// `actions_max` is what remains of the limit after the enclosing transactions.
     fn validate(&self, actions_max: usize) -> Result<(), Refusal> {
         match self {
             Self::Range(range) => has_key(&range.span.key),
@@ -66,17 +66,17 @@ impl Txn {
         self.actions().try_for_each(|action| action.validate(left))
     }
 
-    /// Checks that no key is put twice, or put and deleted. A key may be put after a delete of all keys from some key on.
+    /// Checks that no key is put twice, or both put and deleted. A put after an open-ended range delete is allowed.
     fn touches_once(&self) -> Result<(), Refusal> {
         Touched::by(&self.success)?;
         Touched::by(&self.failure).map(drop)
     }
 }
 
-/// What a list of actions may change.
+/// The keys that a list of actions may change.
 #[derive(Default)]
 struct Touched<'a> {
-    /// Each with whether the key must exist.
+    /// The keys that are put, each with whether it must already exist.
     put: BTreeMap<&'a [u8], bool>,
     deleted: Vec<&'a Span>,
 }

@@ -1,8 +1,8 @@
 //! The watches of one node. They are not replicated.
 //!
-//! New changes are read from the store once for all watches, into a bounded buffer. A watch is only a position: it takes its events
-//! when its client can receive them, from the buffer or, if it is far behind, from the history. So a slow client costs no memory
-//! and loses no event.
+//! We read new changes from the store once, into a bounded buffer that all watches share. A watch is just a position.
+//! When its client is ready, the watch takes events from the buffer, or from the history if it has fallen far behind. A
+//! slow client therefore uses no extra memory and misses no events.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,7 +16,7 @@ pub struct Interest {
     pub span: Span,
     pub skips_puts: bool,
     pub skips_deletes: bool,
-    /// Each event has the previous value of its key.
+    /// Whether to include the key's previous version in each event.
     pub with_previous: bool,
 }
 
@@ -26,15 +26,15 @@ pub struct WatchId(u64);
 /// The result of [`Watches::take`].
 #[derive(Debug)]
 pub enum Taken {
-    /// The watch is up to date. It is woken when that changes.
+    /// The watch is up to date, and will be woken when there are new events.
     Nothing,
-    /// The watch has advanced, perhaps without an event.
+    /// The watch has advanced. The batch may be empty.
     Some(Events),
     /// The buffer no longer has the next events: call [`Watches::take_from_history`].
     TooOld,
 }
 
-/// The watches of a node. A `W` wakes the client of a watch.
+/// The watches of a node. `W` is a handle that wakes a watch's client.
 #[derive(Debug)]
 pub struct Watches<W> {
     /// All events of the revisions `start..next`.
@@ -53,28 +53,28 @@ pub struct Watches<W> {
 #[derive(Debug)]
 struct Watch<W> {
     interest: Interest,
-    /// The client needs no event before this revision.
+    /// The first revision that the client still needs.
     next: i64,
-    /// There may be events for it.
+    /// Whether the watch may have events to take.
     is_behind: bool,
-    /// If revision `next` is large: the place up to which it is read, and the events so far.
+    /// While we read a large revision `next` in pieces: the place reached, and the events so far.
     gathered: (u64, Vec<Event>),
     waker: W,
 }
 
 impl<W> Watches<W> {
-    /// Creates an empty set whose buffer holds `bytes_max`.
+    /// Creates an empty set of watches, with a buffer of at most `bytes_max`.
     pub fn new(bytes_max: u64) -> Self {
         let (buffer, watches, of_key, of_range) = Default::default();
         Self { buffer, start: 0, next: 0, bytes: 0, bytes_max, last_id: 0, watches, of_key, of_range }
     }
 
-    /// The range of each watch.
+    /// Iterates over the watched ranges.
     pub fn spans(&self) -> impl ExactSizeIterator<Item = &Span> {
         self.watches.values().map(|watch| &watch.interest.span)
     }
 
-    /// Adds a watch that starts at a revision. Its client must take events until there are none.
+    /// Adds a watch from revision `start`. The caller must then take events until there are none left.
     pub fn add(&mut self, interest: Interest, start: i64, waker: W) -> WatchId {
         self.last_id += 1;
         let id = WatchId(self.last_id);
@@ -102,11 +102,11 @@ impl<W> Watches<W> {
         }
     }
 
-    /// Reads about `limit` new changes, and wakes the watches of their keys. Returns the first revision that is not read yet.
+    /// Buffers about `limit` new changes, and wakes the affected watches. Returns the first unread revision.
     pub fn advance(&mut self, keys: &Keys, limit: usize, mut wake: impl FnMut(&W)) -> i64 {
         let is_needed = self.next > 0 && !self.watches.is_empty();
         match is_needed.then(|| keys.events(&Span::prefix(""), self.next, limit)) {
-            // A large revision does not enter the buffer: each watch looks for its own part in the history.
+            // The next revision is too large to buffer, so each watch reads its own part from the history.
             Some(Ok(Events { next, .. })) if next == self.next && next <= keys.revision() => {
                 for watch in self.watches.values_mut().filter(|watch| !watch.is_behind) {
                     watch.next = watch.next.max(next);
@@ -123,7 +123,7 @@ impl<W> Watches<W> {
         self.next
     }
 
-    /// Empties the buffer. Watches that need the skipped changes go to the history, and learn there of a compaction.
+    /// Empties the buffer. Watches that need the skipped changes fall back to the history, which reports compactions.
     fn restart_at(&mut self, revision: i64, mut wake: impl FnMut(&W)) {
         self.buffer.clear();
         (self.start, self.next, self.bytes) = (revision, revision, 0);
@@ -133,7 +133,7 @@ impl<W> Watches<W> {
         }
     }
 
-    /// Wakes the watches that new events concern. Each watch costs one search, however many events there are.
+    /// Wakes the watches affected by new events. This costs one lookup per watch, however many events there are.
     fn wake_concerned(&mut self, events: &[Event], end: i64, wake: &mut impl FnMut(&W)) {
         let keys: BTreeSet<&[u8]> = events.iter().map(|event| &event.change.key[..]).collect();
         let of_range = self.of_range.iter().take_while(|_| !keys.is_empty());
@@ -159,7 +159,7 @@ impl<W> Watches<W> {
         }
     }
 
-    /// Takes the next events of a watch from about `limit` changes in the buffer.
+    /// Takes a watch's next events from the buffer, looking at about `limit` changes.
     pub fn take(&mut self, id: WatchId, limit: usize) -> Taken {
         let Some(watch) = self.watches.get_mut(&id).filter(|watch| watch.is_behind) else { return Taken::Nothing };
         if watch.next < self.start {
@@ -171,10 +171,11 @@ impl<W> Watches<W> {
         Taken::Some(watch.deliver(events, self.next))
     }
 
-    /// Like [`Watches::take`], from the history. A large revision takes several calls, and the last one returns all its events.
+    /// Like [`Watches::take`], but reads the history. A large revision takes several calls, and only the last has
+    /// events.
     ///
     /// # Errors
-    /// The revision of the compaction that has removed the next events.
+    /// If the next events have been compacted, returns the revision of the compaction.
     pub fn take_from_history(&mut self, id: WatchId, keys: &Keys, limit: usize) -> Result<Events, i64> {
         let Some(watch) = self.watches.get_mut(&id) else { return Ok(Events::default()) };
         let events = keys.events(&watch.interest.span, watch.next, limit)?;
@@ -184,7 +185,7 @@ impl<W> Watches<W> {
         Ok(watch.deliver(events, self.next))
     }
 
-    /// Returns the revision up to which a watch has taken all its events; `None` while it is behind or ahead of the buffer.
+    /// Returns the revision up to which a watch has taken all events. `None` if it is behind or ahead of the buffer.
     pub fn progress(&self, id: WatchId) -> Option<i64> {
         let watch = self.watches.get(&id)?;
         (!watch.is_behind && watch.next <= self.next).then_some(self.next - 1)
@@ -192,7 +193,7 @@ impl<W> Watches<W> {
 }
 
 impl<W> Watch<W> {
-    /// Moves the watch past these events, and returns what its client wants of them.
+    /// Advances the watch past these events, and returns those that its client asked for.
     fn deliver(&mut self, mut batch: Events, buffer_end: i64) -> Events {
         self.move_to(batch.next, buffer_end);
         self.select(&mut batch.events);

@@ -19,7 +19,7 @@ fn upgraded() -> Store {
     store
 }
 
-/// The state hash of a check, which keeps no row.
+/// Returns the state hash as computed by a database check, which keeps no rows.
 fn checked(store: &Store) -> u64 {
     let mut read = Keys::default();
     for table in read.tables() {

@@ -1,4 +1,4 @@
-//! What holds from format 4 of the log on: outages, large actions, and the order of ties and of faults.
+//! Behaviour since log format 4: outages, large actions, tie-breaking in sorts, and the precedence of errors.
 
 use raftdeck_state_machine::LogFormat;
 
@@ -26,7 +26,7 @@ fn done(reply: Reply) -> Done {
     done
 }
 
-/// There is no leader for some time. Then so many begin, of which the last says how long it has seen none.
+/// Simulates an outage of `ms`, after which `leaders` leaders start. The last one reports the outage that it saw.
 fn outage(store: &mut Store, ms: u64, leaders: usize) {
     store.now_ms += ms;
     (0..leaders).for_each(|_| store.keys.leader_changed());

@@ -17,7 +17,7 @@ use raftdeck_state_machine::{At, Key, TableChanges, decode_record};
 
 use crate::{Action, CHANGE_TABLE, KeyValue, Keys, Op, Outcome, Range, Reply, Scan, Span, VALUE_TABLE};
 
-/// A store, and the rows that storage has of it.
+/// A store, together with the rows that it has written to storage.
 #[derive(Default)]
 struct Store {
     keys: Keys,
@@ -62,7 +62,7 @@ impl Store {
         reply
     }
 
-    /// Writes the changes, and leaves to storage all values that may go.
+    /// Writes the changes, and evicts all evictable values.
     fn cool(&mut self) {
         self.write();
         self.keys.load_values(&[], 0);
@@ -77,7 +77,8 @@ impl Store {
         self.keys.persisted();
     }
 
-    /// Applies an operation to its end. Between its pieces the store restarts, and readers must see no part of it.
+    /// Runs an operation to completion. Restarts the store between pieces, and checks that readers see no partial
+    /// result.
     fn complete(&mut self, op: &Op) -> Reply {
         let seen = |store: &mut Store| {
             let (all, read) = (Span::prefix(""), Op::Do(Action::Range(Range::of(Span::prefix("")))));
@@ -104,7 +105,7 @@ impl Store {
         self.finish(Scan::new(op.clone()), piece_keys)
     }
 
-    /// Each piece has only the values that it asks for.
+    /// Finishes a scan, loading only the values that each piece asks for.
     fn finish(&self, mut scan: Scan, piece_keys: usize) -> Reply {
         loop {
             let values =

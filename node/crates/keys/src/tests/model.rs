@@ -1,6 +1,6 @@
-//! A reference: the whole content of the store for each revision.
+//! A reference model that keeps a full copy of the store for each revision.
 //!
-//! It has no history, no places and no clean-up, and knows ranges only as filters. So it shares no idea with the store.
+//! It has no places or garbage collection, and treats ranges as plain filters, so it shares no logic with the store.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub(super) struct Model {
     /// The content as of revision 1, 2, ..
     pub(super) contents: Vec<Content>,
     compacted: i64,
-    /// The length of each lease, and when it ends.
+    /// Each lease's TTL and expiry time.
     leases: BTreeMap<LeaseId, (i64, u64)>,
 }
 

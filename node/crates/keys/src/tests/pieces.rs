@@ -16,7 +16,7 @@ fn delete(returns_previous: bool) -> Action {
     Action::Delete(Delete { span: Span::prefix("k"), returns_previous })
 }
 
-/// A store whose lease has so many keys, with the pieces that a leader would turn on.
+/// Returns a store with one lease that has this many keys, and with pieces turned on as a leader would.
 fn large_store(keys: usize) -> Store {
     let mut store = Store::default();
     store.apply(&Op::Grant { lease: LEASE, ttl_s: 10 });

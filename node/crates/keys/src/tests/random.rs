@@ -25,7 +25,7 @@ fn key() -> impl Strategy<Value = Bytes> {
     select(vec!["a", "a/1", "a/2", "a\u{7f}", "b", "\0"]).prop_map(Bytes::from)
 }
 
-/// Some stay in memory, some may leave it, and some have a row of their own.
+/// Generates values that are never evicted, values that may be, and values that get a separate row.
 fn value() -> impl Strategy<Value = Bytes> {
     select(vec![("", 0), ("x", 1), ("y", 1), ("x", 100), ("y", 100), ("w", 600), ("x", 1100)])
         .prop_map(|(text, times)| text.repeat(times).into())
@@ -105,7 +105,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
     prop_oneof![12 => op.prop_map(Step::Apply), 2 => (0..3_000_u64).prop_map(Step::Wait), 1 => Just(Step::Restart), 3 => Just(Step::Cool), 1 => Just(Step::NewLeader), 1 => (1..12_usize).prop_map(Step::Pieces)]
 }
 
-/// What the reference says has changed between two revisions: the keys that exist, and those that do not any more.
+/// Returns the keys that the reference model says were put or deleted by a revision.
 fn changes(model: &Model, revision: i64) -> BTreeMap<Vec<u8>, Option<KeyValue>> {
     let at = usize::try_from(revision).unwrap() - 1;
     let (before, after) = (&model.contents[at - 1], &model.contents[at]);
@@ -114,7 +114,7 @@ fn changes(model: &Model, revision: i64) -> BTreeMap<Vec<u8>, Option<KeyValue>> 
     changed.map(|key| (key.clone(), after.get(key).cloned())).collect()
 }
 
-/// `PROPTEST_RNG_SEED` tries other cases.
+/// Uses a fixed seed. Set `PROPTEST_RNG_SEED` to try other cases.
 pub(super) fn seeded(cases: u32) -> ProptestConfig {
     let config = ProptestConfig::default();
     let rng_seed = if config.rng_seed == RngSeed::Random { RngSeed::Fixed(1) } else { config.rng_seed };
@@ -153,7 +153,7 @@ proptest! {
             prop_assert_eq!(store.keys.revision(), model.revision());
             prop_assert_eq!(store.keys.len(), model.contents.last().unwrap().len());
         }
-        // Watches from every revision that is left, in parts of any size.
+        // Watch from every revision that has not been compacted, in batches of any size.
         let compacted = store.keys.compacted();
         prop_assert_eq!(store.keys.events(&watched, compacted - 1, 1), Err(compacted));
         let mut next = compacted.max(2);

@@ -1,4 +1,4 @@
-//! Rules that the reference does not have, or that deserve an example.
+//! Rules that the reference model does not cover, or that deserve an example.
 
 use super::Store;
 use crate::{
