@@ -1,7 +1,8 @@
-//! The replicated audit log. An entry is added in the same step as the change that it describes, so neither exists without the other.
+//! The replicated audit log. An entry is added atomically with the change that it describes.
 //!
-//! Entries live in the state database, and are in memory only until it has them. The key of an entry is its position: the bytes of
-//! all entries before it in its trail. So the oldest are dropped by size without being read.
+//! Entries live in the state database, and stay in memory only until they have been written. An entry's key is its
+//! *position*: the total size of all earlier entries in its trail. This lets us drop the oldest entries by size without
+//! reading them.
 
 use std::collections::BTreeMap;
 
@@ -10,24 +11,24 @@ use raftdeck_state_machine::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The bytes that are kept of each trail.
+/// Maximum size of each trail.
 pub const TRAIL_BYTES_MAX: u64 = 16 << 20;
 
-/// What an entry counts beside its request. Its outcome is not measured, because another release may word it differently.
+/// An entry's fixed size, in addition to its request. We do not measure the outcome, whose wording varies by release.
 const ENTRY_BYTES: u64 = 64;
 
-/// A part of the audit log with its own space, so that frequent entries cannot push out rare ones.
+/// A section of the audit log with its own size limit, so that frequent entries cannot push out rare ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trail {
-    /// Changes of queues and the cluster.
+    /// Changes to queues and the cluster.
     Administration,
-    /// What both operators and programs do, such as the cancel of one job.
+    /// Actions that both operators and programs take, such as cancelling one job.
     Routine,
-    /// The traffic of applications, such as events.
+    /// Application traffic, such as events.
     Applications,
-    /// What users with limited queues or keys do.
+    /// Actions of users who are limited to certain queues or keys.
     Teams,
-    /// Changes of users and their shares.
+    /// Changes to users and their shares.
     Access,
 }
 
@@ -46,7 +47,7 @@ impl Trail {
     }
 }
 
-/// What an operation brings for the audit log.
+/// The data that an operation carries for the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     pub trail: Trail,
@@ -57,10 +58,10 @@ pub struct Note {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// With what it did, if the request does not say that.
+    /// The operation succeeded. The text says what it did, if the request does not already show that.
     Done(String),
     Refused(String),
-    /// It continues with later entries of the log.
+    /// The operation continues in later log entries.
     Begun,
     Unknown,
 }
@@ -77,11 +78,11 @@ pub struct Entry {
 struct End {
     /// The position of the next entry.
     position: u64,
-    /// The log index of the last one.
+    /// The log index of the last entry.
     index: u64,
 }
 
-/// Has a row for each trail that was used.
+/// Records the end of each trail that has been used.
 #[derive(Clone, Debug)]
 struct EndTable;
 
@@ -97,14 +98,14 @@ pub struct AuditLog {
     trails: [Unwritten; Trail::ALL.len()],
 }
 
-/// The entries of a trail that the state database may lack.
+/// The entries of a trail that may not be in the state database yet.
 #[derive(Clone, Debug)]
 struct Unwritten {
     trail: Trail,
     entries: BTreeMap<u64, Entry>,
     /// Storage has taken the entries before this position.
     taken: u64,
-    /// The entries before this position are dropped.
+    /// The entries before this position have been dropped.
     first: u64,
 }
 
@@ -129,22 +130,22 @@ impl AuditLog {
         trail.forget_before(trail.first);
     }
 
-    /// The entries before a position that are still in memory, the newest first. The state database has all older ones.
+    /// Iterates over the in-memory entries before a position, newest first. Older entries are in the state database.
     pub fn unwritten(&self, trail: Trail, before: u64) -> impl Iterator<Item = (u64, Entry)> {
         self.trails[trail as usize].entries.range(..before).rev().map(|(position, entry)| (*position, entry.clone()))
     }
 
-    /// The log index of the newest entry; 0 if there is none.
+    /// Returns the log index of the newest entry, or 0 if there is none.
     pub fn last_index(&self) -> u64 {
         self.ends.iter().map(|(_, end)| end.index).max().unwrap_or(0)
     }
 
-    /// The changes that storage has taken last are durable.
+    /// Drops the entries that storage has taken from memory, now that they are durable.
     pub fn persisted(&mut self) {
         self.trails.iter_mut().for_each(|trail| trail.forget_before(trail.taken));
     }
 
-    /// The share of the audit log in the state hash; 0 if it is empty.
+    /// Returns the audit log's contribution to the state hash, which is 0 if it is empty.
     pub fn digest(&self) -> u64 {
         self.ends.digest()
     }

@@ -1,8 +1,8 @@
-//! The record of client certificates that were issued or presented, by the name of their holder.
+//! An inventory of the client certificates that have been issued or presented, by holder name.
 //!
 //! Invariants:
-//! - a record neither gives nor takes a right, so a certificate works before it is recorded, and without a quorum;
-//! - recording a certificate never hides a valid one with another name or role, and never shortens a recorded lifetime.
+//! - The inventory does not affect access, so a certificate works before it is recorded, and without a quorum.
+//! - Recording a certificate never hides a valid one with another name or role, and never shortens a recorded lifetime.
 
 use compact_str::CompactString;
 use raftdeck_state_machine::{Table, Tracked};
@@ -12,16 +12,16 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of names with recorded certificates.
 pub const CERTIFICATE_NAMES_MAX: usize = 10_000;
 
-/// Certificates for the etcd port may come from the CA of another team, so they can fill only this much of the table.
+/// A lower limit for etcd-port certificates, which may come from another team's CA and must not fill the table.
 const ETCD_NAMES_MAX: usize = 5_000;
 
 /// Maximum number of CAs that are remembered for one name and role. A rotation needs two.
 const ISSUERS_MAX: usize = 4;
 
-/// What a certificate says about its holder. New kinds are added at the end: the log stores a kind by its position.
+/// The kind of a certificate. Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum CertificateKind {
-    /// `issuer` is the id of the CA, which the cluster may cease to trust.
+    /// `issuer` identifies the CA, which the cluster may later stop trusting.
     Client { role: Role, issuer: u32 },
     /// The certificate has no role, and works only at the etcd port.
     Etcd,
@@ -36,11 +36,11 @@ impl CertificateKind {
     }
 }
 
-/// Stands for all certificates of one name and kind.
+/// One record for all certificates with the same name and kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
     pub kind: CertificateKind,
-    /// When the last of them expires, as Unix time in milliseconds.
+    /// The latest expiry among those certificates, in Unix milliseconds.
     pub expires_ms: u64,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct CertificateTable;
 impl Table for CertificateTable {
     const NAME: &'static str = "user_certificates";
     type Key = CompactString;
-    /// In the order in which they were recorded.
+    /// The name's records, oldest first.
     type Value = Vec<Certificate>;
 
     fn heap_bytes(certificates: &Vec<Certificate>) -> u64 {
@@ -71,7 +71,7 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Returns whether the list would show more if this certificate were recorded.
+    /// Returns whether recording this certificate would add anything to the inventory.
     pub fn lacks(&self, name: &str, new: Certificate, now_ms: u64) -> bool {
         let mut recorded = self.table.get(name).into_iter().flatten();
         new.expires_ms > now_ms && !recorded.any(|old| old.kind == new.kind && old.expires_ms >= new.expires_ms)
@@ -95,7 +95,7 @@ impl Certificates {
         }
     }
 
-    /// Returns whether a further name would be refused, among the kinds that are in use.
+    /// Returns whether a new name would be refused for any kind of certificate that is in use.
     pub fn is_full(&self, now_ms: u64) -> bool {
         let has_etcd = self.unexpired(now_ms).any(|(_, certificate)| certificate.kind == CertificateKind::Etcd);
         let limit = if has_etcd { ETCD_NAMES_MAX } else { CERTIFICATE_NAMES_MAX };
@@ -118,7 +118,7 @@ impl Certificates {
         let mut own = self.table.get(name).cloned().unwrap_or_default();
         own.retain(|old| old.expires_ms > now_ms && old.kind != new.kind);
 
-        // Only a record with the same role gives way, so that the role stays listed.
+        // Only evict a record with the same role, so that every role stays listed.
         let has_same_role = |old: &Certificate| old.kind.role() == new.kind.role();
         if own.iter().copied().filter(has_same_role).count() >= ISSUERS_MAX
             && let Some(oldest) = own.iter().position(has_same_role)

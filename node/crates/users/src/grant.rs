@@ -1,4 +1,4 @@
-//! What a user may do, and where.
+//! A user's permissions: roles, and the queues and keys that they apply to.
 
 use std::collections::BTreeSet;
 
@@ -8,26 +8,26 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The user may do what any of them allows.
+    /// The user may do anything that one of these roles allows.
     pub roles: BTreeSet<Role>,
-    /// The queues that it may use; empty for all.
+    /// The queues that the user may use. Empty means all queues.
     pub queues: BTreeSet<CompactString>,
-    /// The keys that it may use begin with one of these. If there is none, it may use all keys, unless it has `queues`.
+    /// The key prefixes that the user may use. Empty means all keys, unless the user is limited to `queues`.
     pub key_prefixes: BTreeSet<String>,
 }
 
 impl Grant {
-    /// One role, for all queues and keys.
+    /// Creates a grant of one role for all queues and keys.
     pub fn of(role: Role) -> Grant {
         Grant { roles: [role].into(), queues: BTreeSet::new(), key_prefixes: BTreeSet::new() }
     }
 
-    /// The role that is shown to programs which know only one.
+    /// Returns the role to report to programs that support only one role per user.
     pub fn main_role(&self) -> Role {
         self.roles.last().copied().unwrap_or(Role::Viewer)
     }
 
-    /// The prefixes of the keys that a limited user may use. If it names none, each of its queues has a folder for Celery.
+    /// Returns the key prefixes that a limited user may use. These default to the Celery directories of its queues.
     pub fn usable_prefixes(&self) -> BTreeSet<String> {
         let of_queues = self.queues.iter().map(|queue| celery_prefix(queue));
         if self.key_prefixes.is_empty() { of_queues.collect() } else { self.key_prefixes.clone() }
@@ -38,7 +38,7 @@ impl Grant {
     }
 }
 
-/// The prefix of the keys that Celery keeps for a queue.
+/// Returns the prefix of Celery's keys for a queue.
 pub fn celery_prefix(queue: &str) -> String {
     format!("celery/queues/{queue}/")
 }

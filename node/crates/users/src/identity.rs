@@ -1,13 +1,13 @@
-//! Turns who a caller is into what it may do. The node that has its connection does that, and so does the leader that gets its request.
+//! Maps a caller's identity to its permissions. Both the node that accepts a request and the leader do this.
 
 use raftdeck_types::Role;
 
 use crate::{Grant, Users};
 
-/// How a caller has shown its name.
+/// How a caller has proved its identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// The role in a certificate applies while there is no user with its name.
+    /// A certificate with this role. The role only applies if there is no user with the certificate's name.
     Certificate(Role),
     /// The hash of a token.
     Token([u8; 32]),
@@ -16,21 +16,22 @@ pub enum Proof {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
     Disabled,
-    /// It is unknown, revoked or expired.
+    /// The token is unknown, revoked or expired.
     InvalidToken,
-    /// The node that has passed the request on knows newer users. The request may be repeated.
+    /// The forwarding node has a newer table of users than we do. The request may be retried.
     Behind,
 }
 
-/// The caller of a request that another node has passed on.
+/// The caller of a request that another node has forwarded.
 #[derive(Clone, Debug)]
 pub struct Forwarded {
     pub user: String,
-    /// A node of release 0.4.0 or earlier sends none.
+    /// `None` if the forwarding node runs release 0.4.0 or earlier.
     pub proof: Option<Proof>,
-    /// What that node has found. It gives no right, and only shows whether both nodes know the same.
+    /// The grant that the forwarding node found. We compare it with ours to detect an outdated table of users. It is
+    /// only used as is if there is no proof and no such user.
     pub grant: Grant,
-    /// The entry of group 1 as of which it has found that.
+    /// The index in group 1 at which the forwarding node looked up the grant.
     pub users_index: u64,
 }
 
@@ -44,7 +45,7 @@ impl Users {
         }
     }
 
-    /// Whether [`Users::authenticate`] would still return this grant.
+    /// Returns whether [`Users::authenticate`] would still return this grant.
     pub fn confirms(&self, name: &str, proof: Proof, grant: &Grant, now_ms: u64) -> bool {
         let is_same = match (self.get(name), proof) {
             (None, Proof::Certificate(role)) => !grant.is_limited() && grant.roles.iter().eq([&role]),
@@ -53,7 +54,7 @@ impl Users {
         is_same && self.verify(name, proof, now_ms).is_ok()
     }
 
-    /// Authenticates a forwarded caller at a leader, whose users are as of `own_index`.
+    /// Authenticates a forwarded caller on the leader. `own_index` is the index that our table of users reflects.
     pub fn review(&self, caller: &Forwarded, own_index: u64, now_ms: u64) -> Result<Grant, Denial> {
         let found = match caller.proof {
             Some(proof) => self.authenticate(&caller.user, proof, now_ms),

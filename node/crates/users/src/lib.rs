@@ -1,8 +1,8 @@
-//! The users of a cluster: their roles, the queues and keys that they may use, their tokens and certificates. Also the audit log.
+//! A cluster's users, with their roles, queues, keys, tokens and certificates, and the audit log.
 //!
-//! This is the replicated state alone. `node/src/access` checks each call against it.
+//! This crate holds only the replicated state. `node/src/access` checks each call against it.
 //!
-//! Invariant: neither the log nor the state contains a token, only its hash. So a backup reveals no tokens.
+//! Invariant: the log and the state contain only the hashes of tokens, so a backup reveals no tokens.
 
 pub mod audit;
 mod certificates;

@@ -11,7 +11,7 @@ use crate::{Certificate, Certificates, Grant, TooManyNames};
 
 const USERS_MAX: usize = 1_000;
 
-/// Most tokens of one user that have not expired.
+/// Maximum number of unexpired tokens per user.
 const TOKENS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,20 +32,20 @@ pub struct Token {
 }
 
 impl Token {
-    /// The name by which the token is listed and revoked. It is not a secret.
+    /// Returns the id used to list and revoke the token. The id is not secret.
     pub fn id(&self) -> String {
         self.hash[..6].iter().map(|byte| format!("{byte:02x}")).collect()
     }
 }
 
-/// A change of one user.
+/// An operation that changes one user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Op {
     pub user: CompactString,
     pub change: Change,
 }
 
-/// New changes are added at the end: the position of a change is its number in the log.
+/// Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// Adds the user, or replaces its role and queues and enables it. Its tokens stay valid.
@@ -60,14 +60,14 @@ pub enum Change {
     RevokeToken {
         id: String,
     },
-    /// As `Set`, with several roles or with prefixes of keys.
+    /// Like `Set`, but allows several roles and key prefixes.
     Grant(Grant),
-    /// Notes that a certificate with this name exists. It adds no user, and changes no right.
+    /// Records that a certificate with this name exists. Does not add a user or change any permission.
     RecordCertificate(Certificate),
 }
 
 impl Change {
-    /// Sets a grant with the oldest operation that can express it.
+    /// Returns the change that sets a grant, using the oldest variant that can express it.
     pub fn set(grant: Grant) -> Change {
         if grant.roles.len() == 1 && grant.key_prefixes.is_empty() {
             Change::Set { role: grant.main_role(), queues: grant.queues }
@@ -76,7 +76,7 @@ impl Change {
         }
     }
 
-    /// The log format that a node must read to apply this change.
+    /// Returns the log format that a node must support to apply this change.
     pub fn format(&self) -> LogFormat {
         match self {
             Change::RecordCertificate(_) => Feature::CertificateRecords.since(),
@@ -111,7 +111,7 @@ pub enum Refusal {
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.change {
-            // The name may come from another CA, and contain anything.
+            // Escape the name, since it may come from another CA and contain anything.
             Change::RecordCertificate(_) => write!(f, "record a certificate of {}", self.user.escape_debug()),
             _ => write!(f, "change user {}", self.user),
         }
@@ -132,7 +132,7 @@ impl Table for UserTable {
     }
 }
 
-/// The grants that do not fit into a [`User`], whose encoding is released.
+/// The grants that do not fit into a [`User`], whose encoding has been released and cannot change.
 #[derive(Clone, Debug)]
 struct GrantTable;
 
@@ -226,7 +226,7 @@ impl Users {
         )
     }
 
-    /// Compares with [`Users::grant`], without a copy.
+    /// Returns whether [`Users::grant`] would return `grant`, without cloning it.
     pub fn has_grant(&self, name: &str, grant: &Grant) -> bool {
         if let Some(own) = self.grants.get(name) {
             return own == grant;
@@ -243,7 +243,7 @@ impl Users {
         &self.certificates
     }
 
-    /// The share of the users in the state hash; 0 if there are none.
+    /// Returns the users' contribution to the state hash, which is 0 if there are none.
     pub fn digest(&self) -> u64 {
         self.users.digest().wrapping_add(self.grants.digest()).wrapping_add(self.certificates.table.digest())
     }
