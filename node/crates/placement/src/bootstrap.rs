@@ -1,4 +1,4 @@
-//! The placement table of a new cluster.
+//! Builds the initial placement table of a new cluster.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The same nodes and groups under a hash ring, rendezvous hashing and the placement table.
+//! Compares the placement table with a hash ring and rendezvous hashing, for the same nodes and groups.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{
 
 const MAX_NODES: usize = 50;
 
-/// The number of replicas on each node, in the order of their ids.
+/// The number of replicas on each active node, in order of node id.
 #[derive(Debug)]
 pub struct Load(pub Vec<usize>);
 
@@ -21,32 +21,32 @@ impl Load {
         Load(active.map(|(id, _)| placement.values().filter(|nodes| nodes.contains(id)).count()).collect())
     }
 
-    /// The replicas of the fullest node, divided by the mean.
+    /// Returns the number of replicas on the fullest node, divided by the mean.
     pub fn imbalance(&self) -> f64 {
         (self.0.iter().max().unwrap_or(&0) * self.0.len()) as f64 / self.0.iter().sum::<usize>() as f64
     }
 }
 
-/// The effect of a node that joins or leaves.
+/// The effect of one node joining or leaving.
 #[derive(Debug)]
 pub struct Change {
     pub moves: usize,
-    /// The sum of what nodes gain. No fewer moves can lead to `load`.
+    /// A lower bound on the moves needed to reach `load`: the sum of the nodes' gains.
     pub minimum: usize,
     pub load: Load,
 }
 
-/// The figures of one scheme. Both changes begin at `load`.
+/// The results for one placement scheme. `join` and `leave` both start from `load`.
 #[derive(Debug)]
 pub struct Comparison {
     pub scheme: &'static str,
     pub load: Load,
     pub join: Change,
-    /// The last node leaves; `None` if there is no spare node.
+    /// The effect of the last node leaving. `None` if there is no spare node.
     pub leave: Option<Change>,
 }
 
-/// Measures each scheme. The nodes are assigned to the zones in turn.
+/// Measures each scheme for a hypothetical cluster, whose nodes are assigned to zones round-robin.
 pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Result<[Comparison; 3], Refusal> {
     check_range("nodes", nodes, MAX_NODES)?;
     if zones > nodes {
@@ -58,7 +58,7 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
     measure(&table, zone(last + 1), replicas)
 }
 
-/// Measures each scheme for the nodes of a running cluster. The table begins at the placement `now`, unless that uses other nodes.
+/// Measures each scheme for a running cluster. The table starts from the placement `now`, if that fits `nodes`.
 pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Layout) -> Result<[Comparison; 3], Refusal> {
     check_range("nodes", nodes.len(), MAX_NODES)?;
     let replicas = now.values().map(|group| group.len()).max().unwrap_or(0);
@@ -73,7 +73,7 @@ pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, now: &Layout) -> Result<[
     measure(&table, *smallest.unwrap_or(&Zone(0)), replicas)
 }
 
-/// `zone` is that of the node that joins.
+/// Measures each scheme before and after a join and a leave. The joining node is in `zone`.
 fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3], Refusal> {
     let (nodes, last) = (table.nodes.len(), table.nodes.keys().last().map_or(0, |node| node.0));
     let (mut joined, mut left) = (table.clone(), table.clone());
@@ -97,8 +97,8 @@ fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3]
     Ok([measure("ring", hashing::ring), measure("rendezvous", hashing::rendezvous), measure("table", settled)])
 }
 
-/// Runs the controller until it is done, with groups that complete each move at once. It moves no replica twice, so the
-/// result shows all moves.
+/// Runs the controller to completion, with every move finishing instantly. The controller never moves a replica twice,
+/// so comparing the result with the input shows all moves.
 fn settle(table: &Table) -> Table {
     let (mut table, mut observed) = (table.clone(), Observed::default());
     while let Some(order) = plan(&table, &observed, Term(1), u64::MAX) {

@@ -1,4 +1,4 @@
-//! What administrators have set for the whole cluster: its settings, and the addresses of members. Only group 1 has them.
+//! Cluster-wide configuration: the settings and the members' addresses. Only group 1 stores it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,14 +8,15 @@ use std::{
 use raftdeck_raft::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// The leader checks the values before it proposes them. They are opaque here, so that they replay under any later limits.
+/// The configuration that administrators have applied. The leader validates it before proposing. We treat it as opaque,
+/// so that old entries still replay if the limits change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredConfig {
-    /// How often settings were applied.
+    /// The number of times settings have been applied.
     pub version: u64,
     /// The settings as TOML; empty in version 0.
     pub settings: String,
-    /// Each is encoded like an address in a membership.
+    /// The members' addresses, encoded as in a Raft membership.
     pub addresses: BTreeMap<NodeId, Vec<u8>>,
 }
 
@@ -25,10 +26,10 @@ impl raftdeck_state_machine::Table for StoredConfig {
     type Value = StoredConfig;
 }
 
-/// The settings on which the files of a majority of the voters have agreed last. They apply until [`StoredConfig`] has some.
+/// The settings that a majority of the voters' files last agreed on. They apply until [`StoredConfig`] has settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgreedSettings {
-    /// How often they have changed.
+    /// The number of times these settings have changed.
     pub version: u64,
     pub settings: String,
 }
@@ -39,14 +40,14 @@ impl raftdeck_state_machine::Table for AgreedSettings {
     type Value = AgreedSettings;
 }
 
-/// The cluster files as of the last change of members. Their values are no edits, so they start no change of a setting.
+/// The cluster files as of the last membership change. Their values do not count as edits, so they change no setting.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedFiles {
     pub voters: BTreeSet<NodeId>,
     pub members: BTreeSet<NodeId>,
     /// The members that have not reported their files since the change.
     pub unseen: BTreeSet<NodeId>,
-    /// The files that differ from the log, as TOML. A setting that was edited since has the value of the log here.
+    /// The files that differ from the log, as TOML. For a setting that has since been edited, this has the log's value.
     pub unedited: BTreeMap<NodeId, String>,
 }
 
@@ -56,14 +57,14 @@ impl raftdeck_state_machine::Table for RecordedFiles {
     type Value = RecordedFiles;
 }
 
-/// The position of a variant is its number in the log.
+/// Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigChange {
     Settings(String),
     Addresses(NodeId, Vec<u8>),
-    /// A cluster that is recovered from one node keeps the settings, but has other machines.
+    /// Used when a cluster is recovered from one node. It keeps its settings, but runs on other machines.
     ForgetAddresses,
-    /// A cluster that is restored from a backup follows its own files.
+    /// Used when a cluster is restored from a backup. It then follows its own cluster files.
     ForgetAll,
 }
 

@@ -1,4 +1,4 @@
-//! The controller: the next few moves towards the best placement.
+//! The placement controller, which plans the next few moves towards the best placement.
 
 use raftdeck_raft::{NodeId, Term};
 
@@ -6,7 +6,7 @@ use crate::{Group, Move, Observed, Order, State, Table, goal};
 
 const MOVES_PER_NODE: usize = 2;
 
-/// Why a replica moves, the most urgent first.
+/// Why a replica is moved, most urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     Repair,
@@ -14,12 +14,14 @@ enum Reason {
     Balance,
 }
 
-/// Returns the next order, if there is anything to do: repair, drain, balance replicas, then balance leaders.
+/// Returns the next order, if there is anything to do. The priorities are to repair, drain, balance replicas, and
+/// finally balance leaders.
 ///
-/// `term` is the term in which the controller's node leads. The first order of a term deposes earlier controllers, so
-/// it is given even if it is empty.
+/// `term` is the term in which the controller's node leads. The first order of a term fences off earlier controllers,
+/// so we return it even if it is empty.
 pub fn plan(table: &Table, observed: &Observed, term: Term, dead_after_ms: u64) -> Option<Order> {
     let mut next = table.clone();
+    // Mark long-silent nodes as dead, and revive those that answer again.
     for (id, node) in &mut next.nodes {
         node.state = match (node.state, observed.silent_ms.get(id)) {
             (State::Active, Some(silent_ms)) if *silent_ms >= dead_after_ms => State::Dead,
@@ -29,7 +31,7 @@ pub fn plan(table: &Table, observed: &Observed, term: Term, dead_after_ms: u64) 
     }
     end_moves(&mut next, observed);
     begin_moves(&mut next, observed);
-    // Moves change which nodes can lead, so leaders that were balanced earlier would have to move again.
+    // Balance leaders last. Moves change which nodes can lead, so we would otherwise have to move leaders twice.
     if next.groups.values().all(|group| group.active_move().is_none()) {
         balance_leaders(&mut next, observed);
     }
@@ -55,6 +57,7 @@ fn end_moves(table: &mut Table, observed: &Observed) {
     }
 }
 
+/// Starts moves towards the best placement, most urgent first, within the limit per node.
 fn begin_moves(table: &mut Table, observed: &Observed) {
     let goal = goal::replicas(table, observed);
     let reason = |from: NodeId| match table.nodes[&from].state {
@@ -65,7 +68,7 @@ fn begin_moves(table: &mut Table, observed: &Observed) {
     let mut wanted = Vec::new();
     for (id, group) in table.groups.iter().filter(|(_, group)| group.moving.is_none()) {
         let Some(&from) = group.replicas.difference(&goal[id]).min_by_key(|from| reason(**from)) else { continue };
-        // A group that needs several moves stays spread over the zones between them.
+        // Pick the target in the least used zone, so that a group stays spread out between successive moves.
         let to = goal[id].difference(&group.replicas).min_by_key(|to| {
             let staying = group.replicas.iter().filter(|node| **node != from);
             staying.filter(|node| table.nodes[node].zone == table.nodes[to].zone).count()
@@ -82,7 +85,7 @@ fn begin_moves(table: &mut Table, observed: &Observed) {
     }
 }
 
-/// Changes wanted leaders. A transfer ends within an election timeout, so the limit per node holds for each order.
+/// Changes the groups' preferred leaders. Transfers finish within an election timeout, so the limit applies per order.
 fn balance_leaders(table: &mut Table, observed: &Observed) {
     let goal = goal::leaders(table, observed);
     let mut busy = Vec::new();
@@ -93,7 +96,7 @@ fn balance_leaders(table: &mut Table, observed: &Observed) {
     }
 }
 
-/// Adds the nodes of a move to `busy`, unless one of them is at its limit.
+/// Adds both nodes of a move to `busy`. Returns false, and adds neither, if one is at its limit.
 fn reserve(busy: &mut Vec<NodeId>, nodes: [NodeId; 2]) -> bool {
     let has_room = nodes.iter().all(|node| busy.iter().filter(|other| *other == node).count() < MOVES_PER_NODE);
     if has_room {

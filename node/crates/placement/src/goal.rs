@@ -1,7 +1,9 @@
-//! The best placement: spread over zones first, then even over nodes, then reached with the fewest moves.
+//! Computes the best placement. In order of priority, it spreads each group over zones, balances the nodes' load, and
+//! needs the fewest moves.
 //!
-//! Replicas flow from their group through a zone to a node, at the lowest total cost. Moving from the fullest node to
-//! the emptiest is simpler, but it moves some replicas twice, and stops early where only a chain of moves helps.
+//! We solve this as a minimum-cost flow, in which replicas flow from their group through a zone to a node. Greedily
+//! moving replicas from the fullest node to the emptiest would be simpler. But it moves some replicas twice, and gets
+//! stuck where only a chain of moves would help.
 
 use std::collections::BTreeMap;
 
@@ -21,11 +23,11 @@ const NODE_LOAD: Cost = 1 << 60;
 const PINNED: Cost = 1 << 50;
 const COPY: Cost = 1 << 40;
 const TRANSFER: Cost = 1 << 20;
-/// A hash below this breaks ties. Otherwise the same nodes would share all their groups, and none of them could take
-/// replicas from another that dies.
+/// Ties are broken by a hash below this value. Otherwise the same nodes would share all their groups, and could not
+/// take over replicas when one of them dies.
 const TIES: u64 = 256;
 
-/// Returns the replicas of a new cluster.
+/// Returns the placement of a new cluster's replicas.
 pub(crate) fn initial(table: &Table, groups: usize, replicas: usize) -> Layout {
     assign(table, (1..=groups as u64).map(|id| (GroupId(id), replicas)), |_, _| Some(0))
 }
@@ -44,7 +46,7 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
             (State::Active, true) if group.is_pinned => -PINNED,
             (State::Active, true) if node == group.leader => -TRANSFER,
             (State::Active, true) => 0,
-            // The node may only be restarting.
+            // The node may just be restarting, so leave its replica in place.
             (State::Active, false) => -UNWANTED,
             (State::Dead | State::Draining | State::Leaving, true) => UNWANTED,
             (State::Dead | State::Draining | State::Leaving, false) => 2 * UNWANTED,
@@ -69,7 +71,7 @@ pub(crate) fn leaders(table: &Table, observed: &Observed) -> BTreeMap<GroupId, N
     leaders.into_iter().filter_map(|(id, nodes)| Some((id, *nodes.first()?))).collect()
 }
 
-/// Gives each group its number of nodes. `cost` returns `None` for a node that the group cannot use.
+/// Assigns each group its number of nodes at the lowest total cost. `cost` returns `None` for an unusable node.
 fn assign(
     table: &Table,
     groups: impl Iterator<Item = (GroupId, usize)>,

@@ -1,4 +1,4 @@
-//! Placement by hashing, for comparison with the table: each group ranks the nodes and takes the first ones.
+//! Placement by hashing, for comparison with the table. Each group ranks the nodes and takes the best ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ pub(crate) fn score(group: GroupId, node: NodeId) -> u64 {
     hash([group.0, node.0])
 }
 
-/// Ranks a node by a hash of the group and the node.
+/// Rendezvous hashing: ranks each node by a hash of the group and the node.
 pub(crate) fn rendezvous(table: &Table) -> Layout {
     place(table, score)
 }
 
-/// Ranks a node by the distance on a ring from the group to the next of its virtual nodes.
+/// Consistent hashing: ranks each node by the distance on a ring from the group to its next virtual node.
 pub(crate) fn ring(table: &Table) -> Layout {
     place(table, |group, node| {
         let start = hash([group.0]);
@@ -30,7 +30,7 @@ pub(crate) fn ring(table: &Table) -> Layout {
     })
 }
 
-/// Places the groups of a table on its active nodes. A group takes the first node of each zone before any second one.
+/// Places a table's groups on its active nodes. A group uses every zone once before it uses any zone twice.
 fn place(table: &Table, rank: impl Fn(GroupId, NodeId) -> u64) -> Layout {
     let choose = |group, count| -> BTreeSet<NodeId> {
         let mut nodes: Vec<_> = table.nodes.iter().filter(|(_, node)| node.state == State::Active).collect();

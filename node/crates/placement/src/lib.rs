@@ -1,14 +1,16 @@
-//! Which nodes hold the replicas of each Raft group, and the controller that moves them.
+//! Decides which nodes hold the replicas of each Raft group, and moves replicas between nodes.
 //!
-//! The controller, [`plan`], turns the [`Table`] and what it has [`Observed`] into an [`Order`], which changes the
-//! table. The [`Reconciler`] on the leader of each group executes the [`Move`] that it finds there, and makes a [`Report`].
+//! The controller ([`plan`]) looks at the placement [`Table`] and at what it has [`Observed`], and issues an [`Order`]
+//! that changes the table. On each group's leader, a [`Reconciler`] carries out the [`Move`] in the group's row, and
+//! the leader sends back a [`Report`].
 //!
 //! Invariants:
-//! - the controller has no state, so a new one continues from the table;
-//! - the table refuses an order from a deposed controller, or one that was planned for another epoch;
-//! - a group has one move at a time, and a node takes part in at most two that are not abandoned;
-//! - only a report of its group ends a move, so a group without a move has the voters that the table lists;
-//! - while the nodes stay as they are, each move brings the table closer to a best placement, so the moves end.
+//! - The controller is stateless, so a new controller can continue from the table.
+//! - The table refuses orders from a deposed controller, and orders planned for another epoch.
+//! - A group has one move at a time. A node takes part in at most two moves, not counting abandoned ones.
+//! - A move ends only when its group reports back, so a group without a move has exactly the voters in the table.
+//! - While the nodes do not change, every move brings the table closer to a best placement, so the controller
+//!   converges.
 
 mod bootstrap;
 mod compare;

@@ -1,4 +1,4 @@
-//! What group 1 records so that each group is founded once, and only an operator can begin it again.
+//! The records in group 1 that ensure that each group is bootstrapped only once, unless an operator recovers it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Epoch, Refusal, State, Table};
 
-/// Log indexes and job ids of one generation. Those of the next begin after them.
+/// The number of log indexes and job ids reserved for each generation of a group.
 pub const PER_GENERATION: u64 = 1_000_000_000_000;
 
-/// The job ids of a group have room for no more.
+/// Maximum number of recoveries. A group's range of job ids has no room for more generations.
 pub const GENERATIONS_MAX: u32 = 99;
 
-/// The epochs of one generation of group 1. The groups may follow rows that a recovered table has lost.
+/// The number of epochs reserved for each generation of group 1. A recovered table skips ahead, because groups may be
+/// following rows that it has lost.
 const EPOCHS_PER_GENERATION: u64 = 1_000_000_000;
 
 impl Epoch {
-    /// Whether a table with this epoch knows all that happened up to an earlier one.
+    /// Returns whether both epochs are in the same generation, so that this table has lost nothing since `earlier`.
     pub fn continues(self, earlier: Epoch) -> bool {
         self.0 / EPOCHS_PER_GENERATION == earlier.0 / EPOCHS_PER_GENERATION
     }
@@ -25,9 +26,10 @@ impl Epoch {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
-    /// The data directories that the cluster began with. Only they found groups: any other may replace one that had a log.
+    /// The cluster's original data directories. Only these may bootstrap a group, since a newer directory may have
+    /// replaced one that already had the group's log.
     pub(crate) charter: BTreeMap<NodeId, StorageId>,
-    /// The groups that were recovered, and how often.
+    /// The number of recoveries of each group that has been recovered.
     pub(crate) generations: BTreeMap<GroupId, u32>,
 }
 
@@ -36,7 +38,7 @@ impl Lineage {
         self.charter.get(&node) == Some(&storage)
     }
 
-    /// Whether a directory is known to be newer than the cluster.
+    /// Returns whether a data directory is known to have been created after the cluster.
     pub fn is_newer(&self, node: NodeId, storage: StorageId) -> bool {
         !self.charter.is_empty() && !self.may_found(node, storage)
     }
@@ -46,18 +48,18 @@ impl Lineage {
     }
 }
 
-/// The decision to continue a group from one node.
+/// The decision to recover a group from the replica on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovery {
     pub group: GroupId,
     pub node: NodeId,
     pub generation: u32,
-    /// The nodes that do not answer. Their replicas go to others, as far as there are any.
+    /// The unreachable nodes. Their replicas are reassigned to other nodes where possible.
     pub silent: BTreeSet<NodeId>,
 }
 
 impl Recovery {
-    /// Checks that the generation can follow this one.
+    /// Checks that this recovery's generation may follow the generation `before`.
     pub fn check_after(&self, before: u32) -> Result<(), Refusal> {
         match self.generation {
             generation if generation <= before => Err(Refusal::Recovered { group: self.group, generation: before }),
@@ -72,7 +74,8 @@ impl Recovery {
 }
 
 impl Table {
-    /// Lets the node of a recovery lead the group, and replaces the silent replicas. The reconciler then adds the others.
+    /// Makes the recovery's node the group's leader, and replaces unreachable replicas. The reconciler then adds the
+    /// rest.
     pub(crate) fn recover(&mut self, recovery: &Recovery) -> Result<(), Refusal> {
         let Recovery { group, node, silent, .. } = recovery;
         let row = self.groups.get(group).ok_or(Refusal::NoGroup(*group))?;
@@ -81,6 +84,7 @@ impl Table {
             return Err(Refusal::Leaving(*node));
         }
         let mut replicas = BTreeSet::from([*node]);
+        // Prefer reachable nodes, then existing replicas, then the least used zone, then the least loaded node.
         while replicas.len() < row.replicas.len() {
             let rank = |id: &NodeId| {
                 let in_zone = replicas.iter().filter(|other| self.nodes[other].zone == self.nodes[id].zone).count();

@@ -9,15 +9,15 @@ pub(crate) const SINK: usize = 0;
 
 struct Edge {
     to: usize,
-    /// The units that it can still take.
+    /// The remaining capacity.
     room: usize,
     /// The cost of the next unit.
     cost: Cost,
-    /// How much more each unit costs than the one before it.
+    /// The increase in cost for each further unit.
     rise: Cost,
 }
 
-/// A graph without cycles. Edge `e ^ 1` is the reverse of edge `e`: it takes a unit back and refunds its cost.
+/// An acyclic flow network. Edge `e ^ 1` is the reverse of edge `e`, which takes back a unit and refunds its cost.
 pub(crate) struct Network {
     edges: Vec<Edge>,
     outgoing: Vec<Vec<usize>>,
@@ -33,7 +33,7 @@ impl Network {
         self.outgoing.len() - 1
     }
 
-    /// Adds an edge for one unit, and returns its number.
+    /// Adds an edge with a capacity of one unit, and returns its index.
     pub(crate) fn add_single(&mut self, from: usize, to: usize, cost: Cost) -> usize {
         self.add(from, Edge { to, room: 1, cost, rise: 0 })
     }
@@ -56,8 +56,9 @@ impl Network {
         self.edges[edge].room == 0
     }
 
-    /// Sends a unit to the sink, and reroutes earlier units so that the total cost is the lowest.
+    /// Sends one unit from `source` to the sink, rerouting earlier units to minimise the total cost.
     pub(crate) fn send(&mut self, source: usize) {
+        // Find the cheapest path. Costs can be negative, so we use Bellman-Ford with a queue.
         let mut distance = vec![Cost::MAX; self.outgoing.len()];
         let mut reached_by = vec![None; self.outgoing.len()];
         let mut queue = VecDeque::from([(source, 0)]);
@@ -75,6 +76,7 @@ impl Network {
                 }
             }
         }
+        // Push the unit along that path, walking back from the sink.
         let mut vertex = SINK;
         while let Some(number) = reached_by[vertex] {
             let edge = &mut self.edges[number];

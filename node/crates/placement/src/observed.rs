@@ -6,23 +6,24 @@ use raftdeck_raft::{GroupId, NodeId};
 
 use crate::{Epoch, Group};
 
-/// What the leader of a group reports while its membership is committed and not in joint consensus.
+/// A group leader's report. The leader only reports while its membership is committed and not joint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The [`Group::epoch`] that the group follows. The group must never act on an older epoch, even under a new leader.
     pub epoch: Epoch,
-    /// The group has completed the move of that epoch.
+    /// Whether the group has completed that epoch's move.
     pub has_moved: bool,
 }
 
-/// What the controller has seen. A new controller asks every node once before it plans.
+/// The controller's observations. A new controller asks every node once before it plans.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// The nodes that do not answer, and for how long. A new controller starts these times at 0.
+    /// How long each unresponsive node has been silent. A new controller starts these times at 0.
     pub silent_ms: BTreeMap<NodeId, u64>,
-    /// Reports may be old or missing.
+    /// The latest report of each group. A report may be stale or missing.
     pub reports: BTreeMap<GroupId, Report>,
-    /// Groups whose leader has answered. After a recovery, a group has a quorum with fewer voters than its row lists.
+    /// The groups whose leader has answered. These have a quorum even if, after a recovery, their row suggests
+    /// otherwise.
     pub led: BTreeSet<GroupId>,
 }
 

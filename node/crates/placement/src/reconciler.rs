@@ -1,9 +1,10 @@
-//! Brings one group to its row of the placement table, one step at a time.
+//! Changes a group's membership and leader, step by step, until they match its row in the placement table.
 //!
-//! A move is: add the new node as a learner, wait until it has caught up, and swap it for the old one in a joint change. Each step
-//! follows from the row and the membership alone, so a new leader continues where the old one stopped.
+//! To move a replica, we add the new node as a learner, wait for it to catch up, and swap it for the old node through
+//! joint consensus. Each step is derived from the row and the membership alone, so a new leader can pick up where the
+//! old one stopped.
 //!
-//! Every node is a member of group 1, so that it has the table. A node that loses its vote there stays as a learner.
+//! Every node is a member of group 1, so that it has a copy of the table. A voter removed from it stays as a learner.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +12,13 @@ use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind,
 
 use crate::{Epoch, Group, Move, Placement, Report};
 
-/// A new leader keeps its leadership for so long: the wanted leader may just have handed over because it stops.
+/// How long a new leader waits before a transfer. The preferred leader may have just handed over in order to stop.
 const LEADS_AT_LEAST_MS: u64 = 2_000;
 
-/// Pause after a transfer. The group takes no writes during one, and its target may be unable to lead.
+/// The minimum time between transfers. A transfer blocks writes, and may keep failing if its target cannot lead.
 const TRANSFER_EVERY_MS: u64 = 5_000;
 
-/// What the leader of a group is to do now.
+/// The next action for a group's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Propose [`crate::Op::Follow`].
@@ -26,19 +27,19 @@ pub enum Step {
     Transfer(NodeId),
 }
 
-/// Runs beside each replica, and acts while that leads.
+/// Runs alongside each replica, and acts while that replica leads.
 #[derive(Clone, Debug)]
 pub struct Reconciler {
     group: GroupId,
-    /// A follower that was silent for longer is not ready for a vote or the leadership.
+    /// A follower that has been silent for longer than this is not made a voter or leader.
     silent_ticks: u64,
     term: Term,
     transfer_after_ms: u64,
-    /// The row that the group followed when this term began.
+    /// The epoch of the row that the group was following when this term began.
     inherited: Option<Epoch>,
-    /// The followers that have needed a snapshot, until they are ready or silent.
+    /// The followers that are resyncing from a snapshot. They stay here until they are ready or go silent.
     resynced: BTreeSet<NodeId>,
-    /// The commit index at the last step. A follower that has reached it keeps up.
+    /// The commit index at the previous step. A follower that has reached it counts as caught up.
     commit: Index,
 }
 
@@ -55,10 +56,11 @@ impl Reconciler {
         }
     }
 
-    /// Returns the next step, which must be taken before the replica handles anything else. Call it a few times a second.
+    /// Returns the next step, which the replica must take before it handles anything else. Call this a few times a
+    /// second.
     ///
-    /// `own` is the state of this group, and `row` is from this node's copy of the table, which may be old. `removed` are
-    /// the nodes that have left the cluster, but may still be in a row because nothing has replaced them.
+    /// `own` is this group's placement state. `row` comes from this node's copy of the table, and may be stale.
+    /// `removed` lists the nodes that have left the cluster, which a row may still name if they have no replacement.
     pub fn step(
         &mut self,
         raft: &Raft,
@@ -75,9 +77,11 @@ impl Reconciler {
             self.transfer_after_ms = self.transfer_after_ms.max(now_ms + LEADS_AT_LEAST_MS);
             self.inherited = own.followed().map(|followed| followed.epoch);
         }
+        // Act only on a row that is in the group's own log, so that no later leader can go back to an older one.
         let Some(row) = own.followed().filter(|followed| followed.epoch >= row.epoch) else {
             return Some(Step::Follow(row.clone()));
         };
+        // A follower is ready if it is responsive, undamaged and caught up.
         let silent_ticks = self.silent_ticks;
         let heard = || {
             raft.followers().filter(|(_, view)| view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks))
@@ -89,11 +93,12 @@ impl Reconciler {
         let current = raft.membership();
         let wanted = wanted_voters(row, current);
         let next = self.next_membership(current, &wanted, &ready, removed);
-        // A leader that is about to lose its vote hands over first if it can, so that its clients get their answers.
+        // If we are about to lose our vote, try to hand over first, so that our clients still get their answers.
         let others = wanted.iter().filter(|_| !next.voters.contains(&raft.id()));
         let is_able = |node: &&NodeId| wanted.contains(node) && ready.contains(node) && raft.may_lead(**node);
         let successor = [&row.leader].into_iter().chain(others).find(is_able).filter(|node| **node != raft.id());
-        // Only a new row interrupts a resync. The wanted leader may have handed over because it cannot make a snapshot.
+        // Do not interrupt a resync unless the row has changed: the preferred leader may have handed over because it
+        // cannot take a snapshot.
         let resynced = heard()
             .filter(|(node, view)| view.needs_snapshot || (self.resynced.contains(node) && !ready.contains(node)));
         self.resynced = resynced.map(|(node, _)| node).collect();
@@ -115,16 +120,17 @@ impl Reconciler {
         removed: &BTreeSet<NodeId>,
     ) -> Membership {
         let voters_min = current.voters.len().min(wanted.len());
-        // A removed node that returns gets no data and no vote: the operator may stop it at any time.
+        // If a removed node comes back, give it no data and no vote, since the operator may stop it at any time.
         let wanted: BTreeSet<NodeId> =
             wanted.iter().copied().filter(|node| current.voters.contains(node) || !removed.contains(node)).collect();
         let (mut next, keeps_all) = (current.clone(), self.group == GroupId::FIRST);
         next.learners.retain(|node, _| keeps_all || wanted.contains(node));
-        // The core promotes a voter again after the loss of its disk, unless it is no longer wanted.
+        // The core re-promotes a voter that has lost its disk. Prevent that if we no longer want the voter.
         next.learners.iter_mut().for_each(|(node, learner)| learner.promote &= wanted.contains(node));
         let missing = wanted.iter().filter(|node| !current.contains(**node) && !keeps_all);
         next.learners.extend(missing.map(|node| (*node, Learner::default())));
 
+        // Change the voters only if a majority of the new set is ready, and the set does not become too small.
         let may_vote = |node: &NodeId| {
             current.voters.contains(node)
                 || (ready.contains(node) && current.learners.get(node).is_some_and(|l| l.storage.is_some()))
@@ -144,7 +150,7 @@ impl Reconciler {
     }
 }
 
-/// A move that was abandoned too late completes anyway.
+/// Returns the voters that the group should have. A move that was abandoned too late still completes.
 fn wanted_voters(row: &Group, current: &Membership) -> BTreeSet<NodeId> {
     let mut row = row.clone();
     if row.moving.is_some_and(|moving| !moving.abandoned) || has_moved(&row, current) {
@@ -153,7 +159,7 @@ fn wanted_voters(row: &Group, current: &Membership) -> BTreeSet<NodeId> {
     row.replicas
 }
 
-/// Whether the group has swapped the nodes of its move. That stays true if the new voter loses its disk and is a learner again.
+/// Returns whether the move's nodes have been swapped, even if the new voter has since lost its disk and been demoted.
 fn has_moved(row: &Group, current: &Membership) -> bool {
     row.moving.is_some_and(|Move { from, to, .. }| {
         let was_voter = current.learners.get(&to).is_some_and(|learner| learner.promote);
@@ -161,14 +167,14 @@ fn has_moved(row: &Group, current: &Membership) -> bool {
     })
 }
 
-/// Whether this replica leads, knows all that earlier leaders have committed, and has no membership change in flight.
+/// Returns whether this replica leads, has an up-to-date commit index, and has no membership change in flight.
 fn is_settled(raft: &Raft) -> bool {
     let (log, commit) = (raft.log(), raft.commit());
     let is_committed = log.term_at(commit) == Some(raft.term()) && log.membership_index() <= commit;
     raft.role() == RoleKind::Leader && is_committed && !raft.membership().is_joint()
 }
 
-/// Returns what a replica can tell the controller. `own` is the state of its group.
+/// Returns this replica's report for the controller, if it has one. `own` is its group's placement state.
 pub fn report(raft: &Raft, own: &Placement) -> Option<Report> {
     let followed = own.followed().filter(|_| is_settled(raft))?;
     Some(Report { epoch: followed.epoch, has_moved: has_moved(followed, raft.membership()) })

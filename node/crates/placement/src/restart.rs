@@ -1,29 +1,30 @@
-//! The order of a rolling restart.
+//! Decides the order of a rolling restart.
 //!
 //! Invariants:
-//! - nodes that are down start before any node stops;
-//! - a node stops only if each group in which it votes has a leader, and a majority that is ready without it: now, and after
-//!   the move that is in flight. A group of fewer than three voters never has that: it pauses, once all its voters are ready;
-//! - a node that was restarted is ready in all its groups before the next one stops, and before the restart is done.
+//! - Nodes that are down are started before any node is stopped.
+//! - A node is stopped only if every group that it votes in has a leader, and a ready majority without the node. That
+//!   must hold both now and after any move in flight. A group with fewer than three voters can never meet this, so we
+//!   interrupt it once all its voters are ready.
+//! - A restarted node must be ready in all its groups before we stop the next node or finish.
 
 use std::collections::BTreeSet;
 
 use raftdeck_raft::{GroupId, NodeId};
 
-/// What a rolling restart must know of a group.
+/// The state of a group, as far as it matters for a rolling restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
     pub group: GroupId,
     pub has_leader: bool,
-    /// The voters in the newest log; during a change, the new ones.
+    /// The voters in the newest log. During a membership change, these are the new voters.
     pub voters: BTreeSet<NodeId>,
-    /// The old voters during a change, else empty.
+    /// The old voters during a membership change, otherwise empty.
     pub outgoing: BTreeSet<NodeId>,
-    /// The voters that the group is to have: its row of the table, after the move that is in flight.
+    /// The voters that the placement table wants, once any move in flight has completed.
     pub wanted: BTreeSet<NodeId>,
     /// The node to which a replica is moving.
     pub moving_to: Option<NodeId>,
-    /// The nodes that run, are in touch with the leader, are not damaged, and have caught up with their present data directory.
+    /// The nodes that are running, in touch with the leader, undamaged, and caught up on their current data directory.
     pub ready: BTreeSet<NodeId>,
 }
 
@@ -33,7 +34,7 @@ pub enum RestartStep {
     /// Start this node, or stop and start it.
     Restart(NodeId),
     Wait(Obstacle),
-    /// Stop and start the node of the obstacle, although its group has too few voters to serve meanwhile.
+    /// Restart the obstacle's node, although its group has too few voters to stay available meanwhile.
     Interrupt(Obstacle),
     Done,
 }
@@ -58,14 +59,14 @@ pub enum ObstacleKind {
         ready: usize,
         voters: usize,
     },
-    /// The group has so few voters that each is needed.
+    /// The group is too small to spare any voter.
     TooFew {
         voters: usize,
     },
 }
 
 impl Readiness {
-    /// Returns why the group cannot do without a node now.
+    /// Returns why the group cannot spare `node` now, or `None` if it can.
     pub fn needs(&self, node: NodeId) -> Option<Obstacle> {
         let sets = [&self.voters, &self.outgoing, &self.wanted];
         let lacks_majority = |set: &&BTreeSet<NodeId>| set.contains(&node) && self.others(set, node) <= set.len() / 2;
@@ -79,7 +80,7 @@ impl Readiness {
         Some(self.obstacle(node, kind))
     }
 
-    /// Whether waiting would give the group no further voter that is ready.
+    /// Returns whether all wanted voters are in place and ready, so that waiting would not help.
     fn is_at_full_strength(&self) -> bool {
         self.voters == self.wanted && self.outgoing.is_empty() && self.voters.is_subset(&self.ready)
     }
@@ -93,8 +94,8 @@ impl Readiness {
     }
 }
 
-/// Returns the next step of a rolling restart. `left` are the nodes that are still to be restarted, `restarted` the others, and
-/// `down` those whose process does not run.
+/// Returns the next step of a rolling restart. `left` has the nodes still to restart, `restarted` those that are done,
+/// and `down` those that are not running.
 pub fn next_restart(
     left: &BTreeSet<NodeId>,
     restarted: &BTreeSet<NodeId>,
@@ -110,6 +111,7 @@ pub fn next_restart(
             return RestartStep::Wait(group.obstacle(*node, kind));
         }
     }
+    // Pick the first node with no temporary obstacle. If every node has one, wait and report the first.
     let mut first = None;
     for node in left {
         let obstacles = groups.iter().filter_map(|group| group.needs(*node));

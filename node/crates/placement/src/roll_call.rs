@@ -1,6 +1,6 @@
-//! Whether the nodes that respond can carry out a change of members that an operator asks for.
+//! Checks that enough nodes are responding to carry out a membership change that an operator has requested.
 //!
-//! Only a response after the request counts. A node that was heard a moment before it may have died since.
+//! Only responses that arrive after the request count, since a node may have died just before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ impl Blocker {
     }
 }
 
-/// The responses of the nodes of a cluster with several groups.
+/// Which nodes have responded, in a cluster with several groups.
 #[derive(Clone, Debug)]
 pub struct RollCall {
     /// The members of the cluster that have responded.
@@ -70,16 +70,16 @@ pub struct RollCall {
 
 #[derive(Clone, Debug)]
 pub struct GroupMembers {
-    /// As the placement table lists them.
+    /// The replicas according to the placement table.
     pub replicas: BTreeSet<NodeId>,
-    /// After a recovery, they are fewer than the replicas.
+    /// The actual voters. After a recovery, there are fewer voters than replicas.
     pub voters: BTreeSet<NodeId>,
-    /// The nodes that have responded, and whose replica is not damaged.
+    /// The nodes that have responded and have an undamaged replica.
     pub healthy: BTreeSet<NodeId>,
 }
 
 impl RollCall {
-    /// Checks that each group could commit the change of members that an operation asks of it.
+    /// Checks that every affected group could commit the membership change that `op` requires.
     pub fn check(&self, op: &Op) -> Result<(), Blocker> {
         match *op {
             Op::Drain(node) => self.groups.keys().try_for_each(|group| self.check_quorum(*group, node)),

@@ -11,11 +11,11 @@ use crate::{
     Zone,
 };
 
-/// An operation in the log. New ones are added at the end: the position of a variant is its number there.
+/// A placement operation. Add new variants at the end, because the log stores a variant by its position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
-    /// Copies a group's row of the table into its own log, so that no later leader of the group acts on an older row.
-    /// The operations on the table are for group 1.
+    /// Copies a group's row of the table into the group's own log, so that no later leader acts on an older row. The
+    /// operations below that change the table are for group 1 only.
     Follow(Group),
     /// Creates the table, unless it exists.
     Create(Table),
@@ -24,7 +24,7 @@ pub enum Op {
     RemoveNode(NodeId),
     Drain(NodeId),
     Undrain(NodeId),
-    /// Must be committed before a node is removed from group 1.
+    /// Marks a node as leaving. This must be committed before the node is removed from group 1.
     Leave(NodeId),
     MoveReplica {
         group: GroupId,
@@ -35,26 +35,27 @@ pub enum Op {
         group: GroupId,
         to: NodeId,
     },
-    /// Forgets the table and the row, in any group: a cluster that is restored from a backup has other nodes.
+    /// Clears the table and the followed row, in any group. Used after a restore, since the new cluster has other
+    /// nodes.
     Clear,
-    /// Records the origin of a group in its own log, unless it has one of that generation.
+    /// Records a group's origin in its own log, unless it already has one for that generation or a later one.
     Found(Origin),
-    /// As `Create`, and lets these data directories found the other groups.
+    /// Like `Create`, but also records the data directories that may bootstrap the other groups.
     CreateFor(Table, BTreeMap<NodeId, StorageId>),
     Recover(Recovery),
-    /// Records the generations that the groups have in a backup.
+    /// Records the groups' generations from a backup.
     Resume(BTreeMap<GroupId, u32>),
-    /// Changes settings or addresses. It needs no table.
+    /// Changes settings or addresses. This works without a table.
     Configure(ConfigChange),
     /// Records [`AgreedSettings`], as TOML.
     Agree(String),
     RecordFiles(RecordedFiles),
-    /// Begins or ends the [hold](Placement::is_held) of any group.
+    /// Starts or ends a [hold](Placement::is_held), in any group.
     Hold(bool),
 }
 
 impl Op {
-    /// The format that a node must read to apply this operation.
+    /// Returns the log format that a node must support to apply this operation.
     pub fn format(&self) -> u32 {
         match self {
             Op::Configure(_) => Feature::StoredConfig.since().0,
@@ -67,7 +68,8 @@ impl Op {
     }
 }
 
-/// The placement table, the lineage and the configuration in group 1, and in each group its origin and the row that it follows.
+/// A group's placement state. Every group stores its origin and the row that it follows. Group 1 also stores the
+/// placement table, the lineage and the configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
     stored: Tracked<Stored>,
@@ -128,7 +130,8 @@ impl Placement {
         self.origins.get(&KEY).map(|origins| origins.own).unwrap_or_default()
     }
 
-    /// Whether the group was restored to be looked at: no job is claimed, scheduled or deleted by retention, and no lease ends.
+    /// Returns whether the group is held for inspection after a restore. While it is, no job is claimed, scheduled or
+    /// deleted by retention, and no lease expires.
     pub fn is_held(&self) -> bool {
         !self.hold.is_empty()
     }
@@ -147,7 +150,8 @@ impl Placement {
         self.files.get(&KEY)
     }
 
-    /// False if settings were agreed, but the log cannot record files yet: a change of members could then change them.
+    /// Returns whether the settings are safe from a membership change. They are not if they were agreed from the
+    /// cluster files and the log cannot record those files yet.
     pub fn keeps_settings(&self) -> bool {
         self.recorded_files().is_some() || self.config().version > 0 || self.agreed().version == 0
     }
@@ -161,9 +165,10 @@ impl Placement {
     pub fn creation(&self, mut table: Table, members: &Membership) -> Option<Op> {
         let (group, generation) = (GroupId::FIRST, self.origin().generation);
         let silent = table.groups[&group].replicas.clone();
-        // Group 1 was recovered before it had a table, on a node that the first one does not give a vote.
+        // If group 1 was recovered before it had a table, the new table may give its only voter no vote. Fix that.
         if let Some(&node) = members.voters.first().filter(|_| generation > 0 && members.voters.is_disjoint(&silent)) {
-            let _ = table.recover(&Recovery { group, node, generation, silent }); // A node that the file lacks is added later.
+            // If the cluster file lacks the node, it is added later.
+            let _ = table.recover(&Recovery { group, node, generation, silent });
         }
         if self.was_placed() {
             return Some(Op::Create(table));
@@ -174,7 +179,7 @@ impl Placement {
         Some(Op::CreateFor(table, charter))
     }
 
-    /// True in a restored or recovered cluster, too: its groups have logs.
+    /// Returns whether the groups have been placed before. This includes a restored or recovered cluster.
     fn was_placed(&self) -> bool {
         !self.stored.is_empty() || self.origin().generation > 0
     }
@@ -261,7 +266,7 @@ impl Placement {
         [&mut self.stored, &mut self.origins, &mut self.config, &mut self.agreed, &mut self.files, &mut self.hold]
     }
 
-    /// The share in the state hash; 0 while this is empty. Origins are compared with every message instead.
+    /// Returns this state's contribution to the state hash, or 0 if empty. Origins are compared per message instead.
     pub fn digest(&self) -> u64 {
         self.stored
             .digest()
@@ -272,7 +277,7 @@ impl Placement {
     }
 }
 
-/// The text in the log viewer.
+/// Formats the operation for the log viewer.
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

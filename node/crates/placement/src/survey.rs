@@ -1,4 +1,4 @@
-//! Collects the input of the controller from the leader of group 1, which hears every node.
+//! Collects the controller's input on the leader of group 1, which is in contact with every node.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use raftdeck_raft::{GroupId, NodeId, Raft, RoleKind, Term};
 
 use crate::{Group, Observed, Op, Report, Table, Zone, plan};
 
-/// What the leader of group 1 knows at one moment. Equal surveys lead to the same operation.
+/// What the leader of group 1 knows at one moment. Equal surveys always lead to the same decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survey {
     term: Term,
@@ -17,19 +17,19 @@ pub struct Survey {
     zones: BTreeMap<NodeId, Zone>,
 }
 
-/// The times by which the controller judges nodes.
+/// The timeouts by which the controller judges nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
     pub tick_ms: u64,
-    /// A node that was silent for so long gets no replicas and no leadership ...
+    /// A node that has been silent this long is given no new replicas or leaderships.
     pub silent_after_ms: u64,
-    /// ... and after so long it is replaced.
+    /// A node that has been silent this long is considered dead, and its replicas are moved.
     pub dead_after_ms: u64,
 }
 
 impl Survey {
-    /// Begins a survey on the replica of group 1, which has led for `led_ms`. Returns `None` unless it has led for long enough
-    /// to know which nodes are silent.
+    /// Starts a survey on group 1's replica, which has been the leader for `led_ms`. Returns `None` unless it has led
+    /// for long enough to know which nodes are silent.
     pub fn of(raft: &Raft, table: &Table, led_ms: u64, timeouts: Timeouts) -> Option<Survey> {
         let Timeouts { tick_ms, silent_after_ms, dead_after_ms } = timeouts;
         if raft.role() != RoleKind::Leader || !raft.in_touch() || led_ms <= silent_after_ms {
@@ -41,7 +41,7 @@ impl Survey {
         let others = members.iter().chain(table.nodes.keys()).filter(|node| **node != raft.id());
         let silent = others.filter_map(|node| {
             let ms = last_contact.get(node).copied().flatten().map_or(led_ms, |ticks| ticks * tick_ms);
-            // The time is rounded, so that the survey stays the same while nothing happens.
+            // Round the time, so that successive surveys are equal while nothing changes.
             (ms >= silent_after_ms).then_some((*node, if ms >= dead_after_ms { dead_after_ms } else { 0 }))
         });
         let observed = Observed { silent_ms: silent.collect(), ..Observed::default() };
@@ -56,7 +56,8 @@ impl Survey {
         })
     }
 
-    /// The nodes whose answers are needed: new ones, and those that may lead a group that moves or seems to have no quorum.
+    /// Returns the nodes to query: new nodes, and the possible leaders of groups that are moving or seem to lack a
+    /// quorum.
     pub fn to_ask(&self) -> Vec<NodeId> {
         let is_open = |group: &Group| group.moving.is_some() || !self.observed.hears_majority(group);
         let moves = |node| self.table.groups.values().any(|group| is_open(group) && group.uses(node));
@@ -65,7 +66,7 @@ impl Survey {
         self.members.iter().copied().filter(is_needed).collect()
     }
 
-    /// Adds the answer of a node.
+    /// Adds a node's response.
     pub fn add(&mut self, node: NodeId, zone: Zone, reports: impl IntoIterator<Item = (GroupId, Report)>) {
         self.zones.insert(node, zone);
         let reports: Vec<(GroupId, Report)> = reports.into_iter().collect();
@@ -75,7 +76,7 @@ impl Survey {
         self.observed.reports.extend(reports.into_iter().filter(is_current));
     }
 
-    /// Returns the next operation for group 1. The nodes of the table follow the members of that group.
+    /// Returns the next operation for group 1. Syncs the table's nodes with that group's members before planning moves.
     pub fn decide(&self) -> Option<Op> {
         let Survey { table, members, .. } = self;
         if let Some((node, zone)) = self.zones.iter().find(|(node, _)| !table.nodes.contains_key(node)) {

@@ -1,29 +1,30 @@
-//! The placement table, and the changes to it. Each is deterministic, so that a log can replicate the table.
+//! The placement table and its operations. All operations are deterministic, so that a log can replicate the table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_raft::{GroupId, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-/// The nodes that have the replicas of each group.
+/// The nodes that hold each group's replicas.
 pub(crate) type Layout = BTreeMap<GroupId, BTreeSet<NodeId>>;
 
-/// Counts the changes of the table.
+/// The table's version, which increases with every change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Epoch(pub u64);
 
-/// Nodes that may fail together, such as a rack. In a cluster without zones, all nodes have the same.
+/// A set of nodes that may fail together, such as a rack. A cluster without zones has all nodes in the same zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Zone(pub u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
     Active,
-    /// Silent for too long. Its replicas move to spare nodes; it becomes active when it answers again.
+    /// The node has been silent for too long, and its replicas move to spare nodes. It becomes active when it answers.
     Dead,
-    /// An operator wants it empty, whether it answers or not.
+    /// An operator wants the node emptied, whether or not it answers.
     Draining,
-    /// Draining for good, because it is about to leave group 1. After that it gets no table, so it must not get a replica.
+    /// Draining permanently, because the node is about to leave group 1. It then stops receiving the table, so it must
+    /// never get another replica.
     Leaving,
 }
 
@@ -33,30 +34,30 @@ pub struct Node {
     pub state: State,
 }
 
-/// The move of a replica: the group adds `to` as a learner, lets it catch up, and swaps it for `from` in a joint change.
+/// A replica move: the group adds `to` as a learner, lets it catch up, and swaps it for `from` through joint consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub from: NodeId,
     pub to: NodeId,
-    /// The group must remove the learner. If the joint change has begun, the move completes anyway.
+    /// If set, the group must remove the learner. If the swap has already begun, the move completes anyway.
     pub abandoned: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// The voters; during a move, those before it.
+    /// The voters. During a move, these are the voters from before the move.
     pub replicas: BTreeSet<NodeId>,
-    /// The wanted leader. Any other leader transfers leadership to it when it can.
+    /// The preferred leader. Any other leader transfers leadership to this node when it can.
     pub leader: NodeId,
     pub moving: Option<Move>,
-    /// An operator has moved a replica or the leader of this group, so the controller prefers to balance with other groups.
+    /// Whether an operator has moved this group's replica or leader. The controller then prefers to move other groups.
     pub is_pinned: bool,
     /// The epoch in which this group last changed.
     pub epoch: Epoch,
 }
 
 impl Group {
-    /// Whether a node has a replica of this group, or is getting one.
+    /// Returns whether `node` has a replica of this group, or is receiving one.
     pub fn uses(&self, node: NodeId) -> bool {
         self.replicas.contains(&node) || self.moving.is_some_and(|moving| moving.to == node)
     }
@@ -75,11 +76,11 @@ impl Group {
     }
 }
 
-/// A decision of the controller: the rows of the table that change.
+/// A decision by the controller, given as the changed rows of the table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     pub(crate) term: Term,
-    /// The epoch of the table from which it was planned.
+    /// The epoch of the table that the order was planned from.
     pub(crate) epoch: Epoch,
     pub(crate) nodes: Vec<(NodeId, Node)>,
     pub(crate) groups: Vec<(GroupId, Group)>,
@@ -140,7 +141,7 @@ impl Table {
         &self.groups
     }
 
-    /// The voters with which the log of a group begins.
+    /// Returns a group's initial voters.
     pub fn founders(&self, group: GroupId) -> &BTreeSet<NodeId> {
         &self.founders[&group]
     }
@@ -155,7 +156,7 @@ impl Table {
         Ok(())
     }
 
-    /// Asks the controller to empty a node. Replicas for which there is no spare node stay.
+    /// Asks the controller to empty a node. A replica stays if there is no spare node for it.
     pub fn drain(&mut self, id: NodeId) -> Result<(), Refusal> {
         self.set_state(id, State::Draining)
     }
@@ -189,7 +190,7 @@ impl Table {
         Ok(())
     }
 
-    /// Moves the replica on `from` to a node; without `from`, moves the leadership.
+    /// Moves the group's replica from `from` to `to`. If `from` is `None`, moves the leadership instead.
     pub(crate) fn move_by_hand(&mut self, id: GroupId, from: Option<NodeId>, to: NodeId) -> Result<(), Refusal> {
         let group = self.groups.get_mut(&id).ok_or(Refusal::NoGroup(id))?;
         let (state, holder) = (self.nodes.get(&to).ok_or(Refusal::NoNode(to))?.state, from.unwrap_or(to));
@@ -206,7 +207,7 @@ impl Table {
         Ok(())
     }
 
-    /// Applies an order. The epoch alone would not stop a deposed controller that can still read the table.
+    /// Applies an order. We also check the term, since a deposed controller may still be able to read the latest epoch.
     pub fn apply(&mut self, order: Order) -> Result<(), Refusal> {
         if order.term < self.term {
             return Err(Refusal::Deposed { order: order.term, table: self.term });

@@ -1,4 +1,5 @@
-//! A model cluster: groups learn of the table late, moves take steps, and reports get lost. Each step checks the invariants.
+//! A model cluster in which groups see the table late, moves take several steps, and reports get lost. Every step
+//! checks the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(crate) const DEAD_AFTER: u64 = 5;
 
 struct RunningGroup {
-    /// Its row of the table, as it last read it.
+    /// The group's row of the table, as the group last read it.
     row: Group,
     voters: BTreeSet<NodeId>,
     learner: Option<NodeId>,
@@ -21,7 +22,7 @@ pub(crate) struct Cluster {
     pub(crate) observed: Observed,
     /// The number of moves that were begun.
     pub(crate) moves: usize,
-    /// The number of changes of a wanted leader.
+    /// The number of times a preferred leader has changed.
     pub(crate) transfers: usize,
     pub(crate) seed: u64,
     groups: BTreeMap<GroupId, RunningGroup>,

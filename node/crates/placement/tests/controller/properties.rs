@@ -31,7 +31,7 @@ fn assert_repaired(cluster: &Cluster) {
     }
 }
 
-/// Checks that replicas are within 1 in each zone. If zones allow that for all nodes, leaders are within 1, too.
+/// Checks that replica counts differ by at most 1 within a zone. If that holds across zones, it must for leaders too.
 fn assert_balanced(cluster: &Cluster) {
     let is_even = |counts: Vec<usize>, zone: Option<_>| {
         let is_in_zone = |id: &NodeId| zone.is_none_or(|zone| cluster.table.nodes()[id].zone == zone);
