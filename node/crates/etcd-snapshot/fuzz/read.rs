@@ -1,4 +1,4 @@
-//! Reads any database under a right checksum, and uses what it holds.
+//! Reads an arbitrary database with a valid checksum, and queries the resulting store.
 #![no_main]
 
 use raftdeck_etcd_snapshot::{read, seal};

@@ -1,9 +1,9 @@
-//! Snapshots of etcd, as `etcdctl snapshot save` writes them: a database of bbolt, followed by its SHA-256.
+//! Reads and writes etcd snapshots, as made by `etcdctl snapshot save`: a bbolt database followed by its SHA-256.
 //!
 //! | bucket | key | value |
 //! |---|---|---|
-//! | `key` | the position of a change: its revision, `_`, its number within that, and `t` for a deletion | the key as it was then |
-//! | `lease` | its id | its id and TTL |
+//! | `key` | a change's position: revision, `_`, index in the revision, `t` if a deletion | that version of the key |
+//! | `lease` | the lease id | the lease's id and TTL |
 //! | `meta` | `scheduledCompactRev`, `finishedCompactRev` | a position |
 //! | `auth`, `authUsers`, `authRoles` | see `users` | |
 
@@ -24,10 +24,10 @@ use self::{
 
 pub use self::bolt::write::EMPTY_BYTES;
 
-/// A snapshot is as long as its pages, whose size is a multiple of this, and its checksum.
+/// Page sizes are a multiple of this, so we can tell from a file's length whether it ends in a checksum.
 const SECTOR_BYTES: usize = 512;
 
-/// No store reaches this revision or version, and there is room above it.
+/// An upper bound on revisions and versions. No real store reaches it, and it leaves headroom against overflow.
 const NUMBER_MAX: i64 = 1 << 62;
 
 const COMPACTIONS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
@@ -67,7 +67,7 @@ struct StoredLease {
     ttl_s: i64,
 }
 
-/// Whether a file that begins with these bytes is a database of bbolt. The first 20 are enough.
+/// Returns whether a file that starts with these bytes is a bbolt database. The first 20 bytes are enough.
 #[must_use]
 pub fn is_snapshot(start: &[u8]) -> bool {
     bolt::read::has_magic(start)
@@ -78,7 +78,7 @@ pub fn seal(database: &mut Vec<u8>) {
     database.extend(digest(&SHA256, database).as_ref());
 }
 
-/// Reads a snapshot. The contents share their memory with it.
+/// Reads a snapshot. The returned keys and values share its buffer.
 ///
 /// # Errors
 /// See [`SnapshotError`].
@@ -104,7 +104,7 @@ pub fn read(mut snapshot: Bytes) -> Result<Contents, SnapshotError> {
     Ok(Contents { revision, compacted, changes, leases, auth: users::read(&mut file)? })
 }
 
-/// Writes a snapshot. Its changes need not be in order, unless one key has two in a revision.
+/// Writes a snapshot. The changes may be in any order, except for two changes to one key in the same revision.
 #[must_use]
 pub fn write(Contents { compacted, changes, leases, auth, revision: _ }: Contents) -> Vec<u8> {
     let position = |revision: i64, within: i64| [&revision.to_be_bytes()[..], b"_", &within.to_be_bytes()].concat();

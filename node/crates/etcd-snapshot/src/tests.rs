@@ -1,5 +1,6 @@
-//! `etcd-3.5.db.gz` is a snapshot that etcd 3.5.30 made of keys from these tests: versions, deletions, a compaction at revision 7, a
-//! transaction, a large value, 300 small ones, a lease, and the users root (`rootpw`), alice (`alicepw`) and nopass.
+//! `etcd-3.5.db.gz` is a snapshot made by etcd 3.5.30 for these tests. It has key versions, deletions, a compaction at
+//! revision 7, a transaction, a large value, 300 small values, a lease, and the users root (`rootpw`), alice
+//! (`alicepw`) and nopass.
 
 use std::process::Command;
 

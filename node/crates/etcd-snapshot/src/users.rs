@@ -1,4 +1,5 @@
-//! Users and roles in a snapshot. The bucket `auth` has `authEnabled` and `authRevision`; the others have a record for each name.
+//! Users and roles in a snapshot. The `auth` bucket has `authEnabled` and `authRevision`. The `authUsers` and
+//! `authRoles` buckets have one record per name.
 
 use base64::{
     Engine as _,
@@ -20,10 +21,10 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(&BCRYPT, NO_PAD);
 /// The length of a salt in base64.
 const SALT_CHARS: usize = 22;
 
-/// Begins a hash that only Raftdeck can verify. For etcd, no password is right then.
+/// The prefix of a hash that only Raftdeck can verify. etcd rejects every password for such a user.
 const PBKDF2: &str = "$pbkdf2-raftdeck$";
 
-/// By their numbers.
+/// The kinds of access, indexed by their number in etcd.
 const ACCESSES: [Access; 3] = [Access::Read, Access::Write, Access::ReadWrite];
 
 #[derive(Message)]
@@ -62,7 +63,7 @@ struct StoredPermission {
     end: Bytes,
 }
 
-/// Reads `$2a$10$`, a salt and a digest.
+/// Parses a password hash: a prefix such as `$2a$10$`, followed by the salt and the digest.
 fn password(text: &str) -> Option<Password> {
     let parts = |both: &str| {
         let (salt, digest) = both.split_at_checked(SALT_CHARS)?;
@@ -110,7 +111,7 @@ pub(crate) fn read(file: &mut File) -> Result<Auth, SnapshotError> {
                 .ok()
                 .and_then(|access| ACCESSES.get(access))
                 .ok_or(Corrupt("a permission is unknown"))?;
-            // etcd may have a range twice, and then grants both.
+            // etcd may list a range twice, in which case it grants both permissions.
             let known = role.entry(Span { key, end }).or_insert(access);
             *known = if *known == access { access } else { Access::ReadWrite };
         }
@@ -140,7 +141,7 @@ pub(crate) fn buckets(Auth { is_enabled, revision, users, roles }: Auth) -> [(&'
             StoredRole { name, permissions: permissions.into_iter().map(permission).collect() }.encode_to_vec(),
         )
     });
-    // etcd takes the revision 0 for that of a request without a user.
+    // etcd reserves revision 0 for requests without a user.
     let auth = vec![
         ("authEnabled".into(), vec![is_enabled.into()]),
         ("authRevision".into(), revision.max(1).to_be_bytes().into()),

@@ -1,12 +1,12 @@
-//! The format of bbolt, the database of etcd.
+//! The file format of bbolt, etcd's database.
 //!
-//! The file is a sequence of pages: two copies of the metadata, a list of free pages, and B+ trees. Each bucket is a tree, and a
-//! last tree maps the names of buckets to their roots. All numbers are little-endian.
+//! The file is a sequence of pages: two copies of the metadata, a list of free pages, and B+ trees. Each bucket is a
+//! tree, and one more tree maps bucket names to their roots. All numbers are little-endian.
 
 pub(crate) mod read;
 pub(crate) mod write;
 
-/// The size of the header of a page, and of the header of each element.
+/// The size of a page header, which is also the size of an element header.
 const HEADER_BYTES: usize = 16;
 
 const MAGIC: u32 = 0xED0C_DAED;

@@ -1,6 +1,7 @@
-//! Reads a file, which may be anything.
+//! Reads a bbolt file, which we treat as untrusted input.
 //!
-//! Invariant: time and memory are bounded by the size of the file. No page is read twice, and the rows together are no larger than the file.
+//! Invariant: time and memory are proportional to the file's size. We never read a page twice, and we limit the total
+//! size of the rows.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use super::{BRANCH, HEADER_BYTES, LEAF, MAGIC, VERSION, fnv1a};
 use crate::SnapshotError::{self, Corrupt};
 
-/// The fields of the metadata, without their checksum.
+/// The size of the metadata, excluding its checksum.
 const META_BYTES: usize = 56;
 
 /// The flag of a row whose value is a bucket.
@@ -24,12 +25,12 @@ pub(crate) struct File {
     bytes: Bytes,
     page_bytes: usize,
     visited: BTreeSet<usize>,
-    /// The bytes of the file that no row has taken so far.
+    /// How many more bytes of rows we may read. Running out means that rows overlap.
     left: usize,
     buckets: Vec<Pair>,
 }
 
-/// Reads a number of up to eight bytes.
+/// Reads a little-endian number of up to eight bytes.
 fn number(bytes: &[u8], at: usize, length: usize) -> Option<u64> {
     let digits = bytes.get(at..at.checked_add(length)?)?;
     Some(digits.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte)))
@@ -43,12 +44,12 @@ fn part(bytes: &Bytes, at: usize, length: usize) -> Option<Bytes> {
     Some(bytes.slice(at..at.checked_add(length).filter(|end| *end <= bytes.len())?))
 }
 
-/// Whether a file begins as one of bbolt does.
+/// Returns whether a file starts with bbolt's magic number.
 pub(crate) fn has_magic(start: &[u8]) -> bool {
     number(start, HEADER_BYTES, 4) == Some(MAGIC.into())
 }
 
-/// Returns the transaction, the size of a page and the page of the root, if the metadata at this place is sound.
+/// Returns the transaction id, page size and root page from the metadata at offset `at`, if it is valid.
 fn meta(file: &[u8], at: usize) -> Option<(u64, usize, usize)> {
     let meta = file.get(at..)?.get(HEADER_BYTES..)?;
     let is_healthy =
@@ -64,16 +65,17 @@ impl File {
     pub(crate) fn open(bytes: Bytes) -> Result<File, SnapshotError> {
         let first = meta(&bytes, 0).ok_or(Corrupt("its first page is not that of bbolt, version 2"))?;
         let (_, page_bytes, root) = meta(&bytes, first.1).map_or(first, |second| second.max(first));
-        // A small bucket is inside the row that names it, and so is taken twice.
+        // Allow twice the file's size, because a small bucket is stored inline in its parent row and is read twice.
         let mut file = File { left: 2 * bytes.len(), bytes, page_bytes, visited: BTreeSet::new(), buckets: Vec::new() };
         let root = file.page(root)?;
         file.buckets = file.rows(root, IS_BUCKET)?;
         Ok(file)
     }
 
-    /// Returns the rows of a bucket, in their order; `None` if there is no such bucket.
+    /// Returns a bucket's rows in key order, or `None` if the bucket does not exist.
     pub(crate) fn bucket(&mut self, name: &str) -> Result<Option<Vec<Pair>>, SnapshotError> {
         let Some((_, bucket)) = self.buckets.iter().find(|(own, _)| own == name).cloned() else { return Ok(None) };
+        // A root page of 0 means that the bucket is stored inline.
         let root = match size(&bucket, 0, 8)? {
             0 => part(&bucket, HEADER_BYTES, bucket.len().saturating_sub(HEADER_BYTES)).ok_or(OUTSIDE)?,
             root => self.page(root)?,

@@ -1,4 +1,4 @@
-//! Writes a file.
+//! Writes a bbolt file.
 
 use super::{BRANCH, FREELIST, HEADER_BYTES, LEAF, MAGIC, META, VERSION, fnv1a};
 
@@ -7,7 +7,7 @@ const PAGE_BYTES: usize = 4096;
 /// The size of a file without buckets.
 pub const EMPTY_BYTES: usize = 4 * PAGE_BYTES;
 
-/// Most elements in a node of a tree. A node takes as many pages as it needs.
+/// Maximum number of elements in a tree node. A node spans as many pages as it needs.
 const ELEMENTS_MAX: usize = 32;
 
 const FREELIST_PAGE: u64 = 2;
@@ -19,7 +19,7 @@ pub(crate) type OwnedPair = (Vec<u8>, Vec<u8>);
 pub(crate) fn file(buckets: Vec<(&str, Vec<OwnedPair>)>) -> Vec<u8> {
     let mut file = vec![0; 2 * PAGE_BYTES];
     add_page(&mut file, FREELIST, 0, &[]);
-    // A bucket is the page of its root, and a counter that etcd does not use.
+    // A bucket's value is its root page, followed by a counter that etcd does not use.
     let roots = buckets
         .into_iter()
         .map(|(name, rows)| (name.into(), [add_tree(&mut file, rows, false), 0].map(u64::to_le_bytes).concat()));
@@ -36,12 +36,12 @@ pub(crate) fn file(buckets: Vec<(&str, Vec<OwnedPair>)>) -> Vec<u8> {
     file
 }
 
-/// Appends a tree, level by level from its leaves, and returns the page of its root.
+/// Appends a tree, level by level from the leaves up, and returns its root page.
 fn add_tree(file: &mut Vec<u8>, mut rows: Vec<OwnedPair>, has_buckets: bool) -> u64 {
     rows.sort();
     let mut kind = LEAF;
     while rows.len() > ELEMENTS_MAX {
-        // The nodes have about the same size, because a branch must not have a single child.
+        // Split the rows evenly, because a branch must not be left with a single child.
         let count = rows.len().div_ceil(ELEMENTS_MAX);
         let nodes = (0..count).map(|at| &rows[at * rows.len() / count..(at + 1) * rows.len() / count]);
         rows = nodes
@@ -52,7 +52,7 @@ fn add_tree(file: &mut Vec<u8>, mut rows: Vec<OwnedPair>, has_buckets: bool) -> 
     add_node(file, kind, &rows, has_buckets)
 }
 
-/// Appends the headers of the elements, and then their data. In a branch, the value of a row is the page of a child.
+/// Appends a node: first the element headers, then their data. In a branch, each row's value is a child's page number.
 fn add_node(file: &mut Vec<u8>, kind: u16, rows: &[OwnedPair], has_buckets: bool) -> u64 {
     let (mut headers, mut data) = (Vec::new(), Vec::new());
     for (at, (key, value)) in rows.iter().enumerate() {
