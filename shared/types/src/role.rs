@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// A set of permitted calls; see `docs/reference/roles.md`. Add new roles at the end: the log stores a role by its position.
+/// A set of permitted calls (see `docs/reference/roles.md`). Add new roles at the end: the log stores their position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
     /// Sees everything, and changes nothing.

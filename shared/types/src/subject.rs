@@ -11,8 +11,7 @@ macro_rules! subjects {
         pub enum Subject { $($subject,)+ }
 
         impl Subject {
-            /// Returns the name that starts the error message. It is also the stable value of the `raftdeck-invalid`
-            /// header.
+            /// Returns the name that starts the error message, which is also the stable value of `raftdeck-invalid`.
             pub const fn name(self) -> &'static str {
                 match self { $(Subject::$subject => $name,)+ }
             }

@@ -17,8 +17,7 @@ type SortKey = (i64, Bytes, Bytes, Reverse<Bytes>);
 pub(crate) struct Gathered {
     /// The result so far. A read in key order needs no sorting, and collects its keys here.
     found: Found,
-    /// The keys of any other read. Reversed, because keys mostly arrive ascending and `BTreeMap` is fastest at its
-    /// front.
+    /// The keys of a sorted read. Reversed, since keys mostly arrive ascending and `BTreeMap` is fastest at its front.
     sorted: BTreeMap<Reverse<SortKey>, KeyValue>,
 }
 

@@ -10,8 +10,7 @@
 //! - A change stays readable until it is compacted, so a watch can start at any later revision and miss nothing.
 //! - Replicated state never depends on which values are in memory (`absent`).
 //! - A lease expires in a log entry, based on log time. All of its keys are deleted in one revision.
-//! - Time without a leader does not count against leases: they are extended by the outage, or restart their TTL
-//!   (`leases`).
+//! - Time without a leader does not count against leases. They are extended by the outage, or restart their TTL.
 //! - [`Keys::apply`] accepts anything in the log. Requests are checked before they are proposed ([`Op::validate`]).
 
 mod absent;

@@ -127,8 +127,7 @@ impl Pieces {
 }
 
 impl Keys {
-    /// Returns the operation that turns pieces on, if the store has grown large enough that the leader should propose
-    /// it.
+    /// Returns the operation that the leader should propose to turn pieces on, once the store has grown large.
     pub fn wanted_pieces(&self) -> Option<Op> {
         let is_large = self.change_count() + self.lease_count() >= PIECE_WORK / 10;
         (is_large && !self.pieces.are_on()).then_some(Op::Pieces { work: PIECE_WORK })
@@ -144,8 +143,7 @@ impl Keys {
         self.pieces.in_flight().map(|in_flight| in_flight.index)
     }
 
-    /// Returns the reply to the operation started by entry `index`. `None` if it is unfinished or the reply was
-    /// evicted.
+    /// Returns the reply to the operation started by entry `index`, or `None` if it is unfinished or too old.
     pub fn reply_to(&self, index: u64) -> Option<&Reply> {
         self.pieces.replies.get(&index)
     }

@@ -171,8 +171,7 @@ impl<W> Watches<W> {
         Taken::Some(watch.deliver(events, self.next))
     }
 
-    /// Like [`Watches::take`], but reads the history. A large revision takes several calls, and only the last has
-    /// events.
+    /// Like [`Watches::take`], but reads the history. For a large revision, only the last of several calls has events.
     ///
     /// # Errors
     /// If the next events have been compacted, returns the revision of the compaction.

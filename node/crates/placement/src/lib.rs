@@ -9,8 +9,7 @@
 //! - The table refuses orders from a deposed controller, and orders planned for another epoch.
 //! - A group has one move at a time. A node takes part in at most two moves, not counting abandoned ones.
 //! - A move ends only when its group reports back, so a group without a move has exactly the voters in the table.
-//! - While the nodes do not change, every move brings the table closer to a best placement, so the controller
-//!   converges.
+//! - While the nodes do not change, every move gets closer to a best placement, so the controller converges.
 
 mod bootstrap;
 mod compare;

@@ -74,8 +74,7 @@ impl Recovery {
 }
 
 impl Table {
-    /// Makes the recovery's node the group's leader, and replaces unreachable replicas. The reconciler then adds the
-    /// rest.
+    /// Makes the recovery's node the group's leader, and replaces unreachable replicas. The reconciler adds the rest.
     pub(crate) fn recover(&mut self, recovery: &Recovery) -> Result<(), Refusal> {
         let Recovery { group, node, silent, .. } = recovery;
         let row = self.groups.get(group).ok_or(Refusal::NoGroup(*group))?;

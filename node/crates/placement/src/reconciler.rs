@@ -56,8 +56,7 @@ impl Reconciler {
         }
     }
 
-    /// Returns the next step, which the replica must take before it handles anything else. Call this a few times a
-    /// second.
+    /// Returns the next step, which the replica must take before it handles anything else. Call a few times a second.
     ///
     /// `own` is this group's placement state. `row` comes from this node's copy of the table, and may be stale.
     /// `removed` lists the nodes that have left the cluster, which a row may still name if they have no replacement.

@@ -35,8 +35,7 @@ pub enum Op {
         group: GroupId,
         to: NodeId,
     },
-    /// Clears the table and the followed row, in any group. Used after a restore, since the new cluster has other
-    /// nodes.
+    /// Clears the table and the followed row, in any group, because a restored cluster has other nodes.
     Clear,
     /// Records a group's origin in its own log, unless it already has one for that generation or a later one.
     Found(Origin),

@@ -56,8 +56,7 @@ impl Survey {
         })
     }
 
-    /// Returns the nodes to query: new nodes, and the possible leaders of groups that are moving or seem to lack a
-    /// quorum.
+    /// Returns the nodes to query: new ones, and possible leaders of groups that are moving or seem to lack a quorum.
     pub fn to_ask(&self) -> Vec<NodeId> {
         let is_open = |group: &Group| group.moving.is_some() || !self.observed.hears_majority(group);
         let moves = |node| self.table.groups.values().any(|group| is_open(group) && group.uses(node));

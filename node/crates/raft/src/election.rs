@@ -139,8 +139,7 @@ impl Raft {
         }
     }
 
-    /// Enters the next term and asks for votes. Called after we win the pre-vote, or when the leader asks us to take
-    /// over.
+    /// Enters the next term and asks for votes, after we win the pre-vote or the leader asks us to take over.
     pub(crate) fn start_campaign(&mut self, cause: Cause, transfer: bool) {
         self.node.enter_term(self.term().next(), Some(self.id()), cause);
         self.role = Role::Candidate { votes: BTreeMap::new(), own_vote: None };

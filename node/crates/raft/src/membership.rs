@@ -224,8 +224,7 @@ mod tests {
             prop_assert_eq!(membership.reached(by), Index(expected));
         }
 
-        /// Any sequence of changes: majorities of neighbouring memberships share a node, and each change ends at its
-        /// target.
+        /// In any sequence of changes, the majorities of consecutive memberships overlap, and each target is reached.
         #[test]
         fn memberships_that_follow_each_other_share_a_node(first in any_target(), then in prop::collection::vec(any_target(), 1..6)) {
             let mut now = first;

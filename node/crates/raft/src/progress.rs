@@ -88,8 +88,7 @@ pub(crate) struct Progress {
     next: Index,
     /// The last entry that was sent from the archive.
     pub(crate) last_archived: Index,
-    /// When we last heard from the follower, initially the time of our election. Reset to `None` if our process was
-    /// suspended.
+    /// When we last heard from the follower, initially when we started tracking it. `None` after we were suspended.
     last_contact_at: Option<u64>,
     /// The follower's data directory. `None` until its first message.
     storage: Option<StorageId>,

@@ -59,8 +59,7 @@ mod tests {
             prop_assert_eq!(reached_by_majority(reached.into_iter()), by_count);
         }
 
-        /// Compares with the definition: won if a majority has granted, lost if even the missing votes would not
-        /// suffice.
+        /// Compares with the definition: won if a majority has granted, lost if even the missing votes cannot help.
         #[test]
         fn an_election_is_decided_only_when_no_missing_vote_can_change_it(
             voters in 1u64..8,

@@ -300,8 +300,7 @@ impl Raft {
         }
     }
 
-    /// Follows `leader`, after a message that only this term's leader can send. Returns the node, to handle the
-    /// message.
+    /// Follows `leader` after a message that only this term's leader can send. Returns the node to handle the message.
     fn hear_leader(&mut self, leader: NodeId, message: u64) -> &mut Node {
         if self.leader() != Some(leader) {
             assert_eq!(self.leader(), None, "two leaders in {}: {leader} is the second", self.term());

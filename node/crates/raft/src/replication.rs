@@ -196,8 +196,7 @@ impl Node {
         }
     }
 
-    /// Returns whether an entry from the current term is committed. Until then, a new leader's commit index may be
-    /// stale.
+    /// Returns whether an entry of the current term is committed. Until then, a new leader's commit index may be stale.
     pub(crate) fn own_term_committed(&self) -> bool {
         self.log.term_at(self.commit) == Some(self.term())
     }

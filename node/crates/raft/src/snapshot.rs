@@ -149,8 +149,7 @@ impl Node {
 
 /// The follower's side: callbacks from the driver.
 impl Raft {
-    /// Tells the node that the first `bytes` of a snapshot are stored. It asks for the next chunk, or installs the
-    /// file.
+    /// Tells the node that the first `bytes` of a snapshot are stored, so it can request more or install the file.
     pub fn chunk_stored(&mut self, id: SnapshotId, bytes: u64) {
         let is_useful = self.node.can_use_snapshot(id.index);
         let receiving = self.node.receiving.as_mut().filter(|r| r.meta.id() == id && !r.installing);

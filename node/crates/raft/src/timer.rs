@@ -22,8 +22,7 @@ impl ElectionTimer {
         self.timeout = self.random.between(min, max);
     }
 
-    /// Like `restart`, but only if that makes the timer expire sooner. Repeated calls must not postpone an election
-    /// indefinitely.
+    /// Like `restart`, but only if the timer then expires sooner, so that repeated calls cannot postpone an election.
     pub(crate) fn shorten(&mut self, now: u64, (min, max): (u32, u32)) {
         let timeout = self.random.between(min, max);
         if now + u64::from(timeout) < self.started_at + u64::from(self.timeout) {

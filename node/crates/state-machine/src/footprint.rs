@@ -1,5 +1,4 @@
-//! Memory accounting for the replicated state. Each table and index reports its own usage, and structs sum their
-//! fields.
+//! Memory accounting for the replicated state. Tables and indexes report their own usage, and structs sum their fields.
 //!
 //! We compute sizes from lengths rather than capacities, because a clone must report the same size as its original.
 

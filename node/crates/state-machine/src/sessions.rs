@@ -50,8 +50,7 @@ impl SessionOwner {
     /// For nodes, and for clients of a cluster without TLS.
     pub const NONE: Self = Self(0);
 
-    /// Hashes a user name. Two names collide with a chance of one in eight million, and only administrators choose
-    /// names.
+    /// Hashes a user name. The chance that two collide is one in eight million, and only administrators choose names.
     pub fn named(name: &str) -> Self {
         Self((digest(&name) >> (INDEX_BITS + 1)).max(1))
     }

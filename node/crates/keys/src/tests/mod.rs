@@ -77,8 +77,7 @@ impl Store {
         self.keys.persisted();
     }
 
-    /// Runs an operation to completion. Restarts the store between pieces, and checks that readers see no partial
-    /// result.
+    /// Runs an operation to completion. Between pieces, restarts the store and checks that no change is visible.
     fn complete(&mut self, op: &Op) -> Reply {
         let seen = |store: &mut Store| {
             let (all, read) = (Span::prefix(""), Op::Do(Action::Range(Range::of(Span::prefix("")))));

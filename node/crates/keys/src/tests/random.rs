@@ -146,7 +146,7 @@ proptest! {
                 Step::Restart => store.restart(),
                 Step::Cool => store.cool(),
                 Step::Pieces(work) => drop(store.apply(&Op::Pieces { work })),
-                // Without a pause before it, a new leader changes no lease: the clock shows the time of the last renewal at most.
+                // The model does not extend leases for a new leader, so only change the leader when there are none.
                 Step::NewLeader if store.keys.leases().next().is_none() => store.keys.leader_changed(),
                 Step::NewLeader => {}
             }
