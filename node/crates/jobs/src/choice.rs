@@ -1,6 +1,6 @@
-//! Choices of a request: enums whose values have names, on the wire and on the command line.
+//! A macro for request enums whose values have names on the wire and on the command line.
 
-/// Declares a choice. New values are added at the end: the place of a value is its number in the log.
+/// Declares an enum with `as_str` and `FromStr`. Add new values at the end, because the log encodes them by position.
 macro_rules! choice {
     ($(#[$doc:meta])* $name:ident, $what:ident { $($(#[$value_doc:meta])* $value:ident = $word:literal,)+ }) => {
         $(#[$doc])*

@@ -1,7 +1,8 @@
-//! The forms of operations in the log. No other file knows them.
+//! The encoding of operations in the log. No other file depends on it.
 //!
-//! The encoding is positional, so a released form never changes; `codec/released.txt` pins their bytes. An operation is written in
-//! the oldest form that holds it, so that older members can read it. A new field is left out of its form, and follows it as a [`Field`].
+//! The encoding is positional, so a released variant must never change. `codec/released.txt` pins the bytes. We write
+//! each operation in the oldest form that can represent it, so that older members can read it. When an operation gains
+//! a field, its variant stays unchanged and the value is appended as a [`Field`].
 
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,7 @@ use crate::{
 
 type NewJobs<'a> = Cow<'a, [(NewJob, Vec<JobOption>)]>;
 
-/// The place of a form is its number in the log.
+/// An operation as it is stored in the log. Variants are encoded by position, so add new ones at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Logged<'a> {
     Submit(PlainJobs<'a>),
@@ -74,13 +75,13 @@ pub enum Logged<'a> {
     RunSchedule(Cow<'a, RunSchedule>),
 }
 
-/// A field that an operation has gained after its release. The place of one is its tag in the log.
+/// A field that was added to an operation after its release. Variants are encoded by position.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Field<'a> {
     TrimExpiries(Cow<'a, [Expiry]>),
     MaxWait(u64),
     MaxDiscarded(u32),
-    /// The payload of the job at this place of a submit, which has an empty one there.
+    /// The payload of the job at this position in a submit. The job itself is logged with an empty payload.
     CompressedPayload(usize, Arc<CompressedPayload>),
 }
 
@@ -89,7 +90,7 @@ pub enum Field<'a> {
 pub(crate) struct MisplacedField;
 
 impl<'a> Field<'a> {
-    /// The new fields of an operation that do not have their default values.
+    /// Returns the added fields of an operation, omitting those that have their default value.
     fn all_of(op: &'a Op) -> Vec<Field<'a>> {
         match op {
             Op::Trim(trim) if !trim.expiries.is_empty() => vec![Field::TrimExpiries(Borrowed(&trim.expiries))],
@@ -146,7 +147,8 @@ impl<'a> Logged<'a> {
         }
     }
 
-    /// The form by which a session recognizes a call. It is the same whatever the leader has read for it, or has compressed.
+    /// Returns the form that a session uses to recognise a repeated call. It excludes whatever the leader has looked up
+    /// for the call, and does not depend on compression.
     pub(crate) fn as_requested(op: &'a Op) -> Logged<'a> {
         let logged = match Logged::without_new_fields(op) {
             Logged::Requeue(record) | Logged::Resume(record, _) => Logged::Retry(record.job.id),
@@ -157,7 +159,8 @@ impl<'a> Logged<'a> {
         logged.without_retry_links().with_new_fields(op)
     }
 
-    /// A leader leaves these out while a member is older, and the same call may come again after its upgrade.
+    /// Removes `RetryOf` options. The leader drops them while a member runs an older release, and a call that is
+    /// repeated after the upgrade must still be recognised.
     fn without_retry_links(self) -> Logged<'a> {
         let is_link = |option: &JobOption| matches!(option, JobOption::RetryOf(_));
         match self {
@@ -299,7 +302,7 @@ impl<'a> Logged<'a> {
         Ok(Call::of(op))
     }
 
-    /// The first format of the log that has this form, and all that it contains.
+    /// Returns the oldest log format that supports this variant and everything in it.
     pub fn format(&self) -> LogFormat {
         use Logged::*;
         let with_options = |own: u32, options: &[JobOption]| options.iter().map(JobOption::format).fold(own, u32::max);
@@ -327,7 +330,8 @@ impl<'a> Logged<'a> {
 }
 
 impl Op {
-    /// Leaves out what an older member cannot read, where the operation then works as it did in that member's release.
+    /// Removes the parts that an older member cannot read. We only do this where the operation then behaves as it did
+    /// in that member's release.
     pub fn downgrade(&mut self, is_usable: impl Fn(Feature) -> bool) {
         if let Op::Submit(submit) = self {
             for (job, options) in &mut submit.jobs {
@@ -356,7 +360,7 @@ impl Op {
     }
 }
 
-/// Jobs of which none has an option.
+/// Jobs that have no options.
 #[derive(Debug)]
 pub struct PlainJobs<'a>(NewJobs<'a>);
 

@@ -2,10 +2,10 @@
 
 use lz4_flex::block::{self, DecompressError};
 
-/// Fewer bytes save too little for the time that it takes.
+/// Smaller inputs are not compressed, because the savings would not be worth the time.
 const COMPRESSED_FROM_BYTES: usize = 1024;
 
-/// Returns a block, if there are many bytes and it saves an eighth of them.
+/// Compresses the bytes into a block. Returns `None` if the input is small, or if we would save less than an eighth.
 pub fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
     if bytes.len() < COMPRESSED_FROM_BYTES {
         return None;
@@ -15,7 +15,7 @@ pub fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub fn decompress(block: &[u8]) -> Result<Vec<u8>, DecompressError> {
-    // No checksum may have covered the size yet. A byte stands for at most 255 others.
+    // The size may not have been verified by a checksum yet, so cap the allocation. lz4 expands a byte to at most 255.
     let (size, rest) = block::uncompressed_size(block)?;
     block::decompress(rest, size.min(255 * rest.len()))
 }

@@ -1,53 +1,59 @@
 //! The job service of Raftdeck: a pure function from log entries to jobs.
 //!
-//! A [`Machine`] applies committed log entries in order and gives a [`Reply`] for each call in them. It has no clock,
-//! no disk, no randomness and no unordered collections: time is the stamp that the leader put on the entry, jitter is a
-//! hash, tokens and ids are derived from the log. Replicas that applied the same entries therefore hold the same jobs,
-//! gave the same replies and have the same state hash.
+//! A [`Machine`] applies committed log entries in order and returns a [`Reply`] for each call in them. The machine is
+//! deterministic: it uses no clock, disk, randomness or unordered collections. The current time is the timestamp that
+//! the leader put on the entry ("log time"), jitter is a hash, and tokens and ids are derived from the log. Replicas
+//! that have applied the same entries therefore have the same jobs, replies and state hash.
+//!
+//! Leases and timeouts are measured in "steady time", which is log time minus any skipped clock jumps.
 //!
 //! # The states of a job
 //!
 //! ```text
-//! submit             -> scheduled (its run-at time is in the future) | available | blocked (it waits for others)
-//! finish, event  blocked -> scheduled | available | cancelled (a job before it did not complete)
-//! time     scheduled | retryable -> available
-//! claim    available -> running      attempt + 1, token = log index of the claim, deadline
-//! heartbeat  running -> running      deadline extended; the reply says whether a cancel was requested
+//! submit     -> available | scheduled (runs later) | blocked (waits for jobs or events) | suspended
+//! unblock    blocked -> scheduled | available | cancelled (a parent did not complete)
+//! come due   scheduled | retryable -> available
+//! claim      available -> running          counts an attempt; the token is the claim's log index
+//! heartbeat  running -> running            extends the lease; the reply says whether a cancel was requested
 //! ack        running -> completed
-//! fail       running -> retryable | discarded (exhausted, non_retryable)
-//! expiry     running -> retryable | discarded     the same rule: an expired lease counts as an attempt
-//! timeout    running -> retryable | discarded     the same rule
-//! cancel     not running -> cancelled;  running -> a flag, then ack -> completed, fail | expiry | timeout -> cancelled
-//! retry    scheduled | retryable | blocked -> available     on request, before its time; the attempts count on
-//! retry    cancelled | discarded -> available     with one more attempt if none is left
-//! release    running -> available | scheduled (snooze)     the attempt does not count
-//! suspend  scheduled | available | retryable -> suspended -> scheduled | available;  a job can also be submitted as suspended
-//! terminate  any live state -> cancelled     at once; the token is refused from then on
-//! expire   scheduled | available | blocked | suspended -> discarded     it did not start in time
+//! fail       running -> retryable | discarded (no attempts left, or not retryable)
+//! lease ends running -> retryable | discarded    an expired lease or a timeout counts as a failed attempt
+//! cancel     not running -> cancelled
+//! cancel     running -> running            sets a flag; an ack still completes the job, any other end cancels it
+//! retry      scheduled | retryable | blocked | suspended -> available    runs the job now; attempts are not reset
+//! retry      cancelled | discarded -> available | blocked    grants one more attempt if none are left
+//! release    running -> available | scheduled (snooze)       the attempt does not count
+//! suspend    scheduled | available | retryable -> suspended
+//! unsuspend  suspended -> scheduled | available
+//! terminate  any live state -> cancelled   immediately; the token is refused from then on
+//! expire     scheduled | available | blocked | suspended -> discarded    the job did not start in time
 //! ```
 //!
 //! # Invariants
 //!
-//! - A job has at most one live lease, and its tokens only grow.
-//! - Only the holder of the live token changes a running job, apart from time; every other worker is refused
-//!   (`lease.rs`).
-//! - An exact repeat of an accepted ack or fail gets the same answer again and changes nothing.
-//! - A finished job does not change, except that a cancelled or discarded one can be retried.
-//! - Workers get no jobs of a paused queue; everything else that happens to its jobs continues (`paused.rs`).
-//! - Only a tick acts on the passing of time: a late ack that reached the log before the tick that would have expired
-//!   its lease is accepted. The exception is a claim: it discards an expired job instead of starting it.
-//! - A bulk is atomic.
-//! - Each time of a schedule is handled once, in the entry that moves the schedule on (`schedule`).
-//! - `apply` accepts whatever the log holds: limits on requests are checked before an operation is proposed
-//!   ([`Op::validate`]), for a limit that moved between two releases must not make two replicas disagree.
+//! A job is *live* until it is completed, cancelled or discarded. After that, it is *finished*.
+//!
+//! - A job has at most one lease at a time, and each lease has a greater token than the previous one.
+//! - A worker can only change a running job with the current token. Other tokens are refused (`state/lease.rs`).
+//! - An exact repeat of an accepted ack or fail gets the same reply and changes nothing.
+//! - A finished job does not change, except that a cancelled or discarded job can be retried.
+//! - Pausing a queue only stops workers from claiming its jobs. Everything else continues (`index/paused.rs`).
+//! - Only a tick acts on the passing of time. A late ack is accepted if it reaches the log before the tick that would
+//!   have expired its lease. The one exception is that a claim discards an expired job instead of starting it.
+//! - A bulk submit is atomic.
+//! - Each scheduled time is handled once, in the log entry that advances the schedule (`schedule`).
+//! - `apply` accepts whatever is in the log. Request limits are checked before an operation is proposed
+//!   ([`Op::validate`]), so that replicas cannot diverge when a limit differs between two releases.
 //!
 //! # Where to start
 //!
-//! `ops` has one file for each operation. `state` is what they change, with its rules; `job` is the record of one job, and
-//! `index` finds jobs. `leader` decides what is proposed, and `service.rs` is the contract with the log.
+//! - `ops` has one file for each operation.
+//! - `state` holds the state that operations change, and enforces its rules.
+//! - `job` is the record of a single job, and `index` has the indexes over all jobs.
+//! - `leader` decides what to propose, and `service.rs` connects the service to the replicated log.
 //!
-//! Live jobs are in memory, finished ones only until the state database has them. No reply depends on whether a
-//! finished job has left memory (`recent.rs`).
+//! Live jobs are kept in memory. A finished job is evicted once it has been written to the state database. No reply
+//! depends on whether that has happened yet (`index/recent.rs`).
 
 mod choice;
 mod codec;
@@ -65,7 +71,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-/// The job service behind the log.
+/// The replicated state machine of the job service.
 pub type Machine = raftdeck_state_machine::Machine<Jobs>;
 /// One log entry.
 pub type Command = raftdeck_state_machine::Command<Op>;

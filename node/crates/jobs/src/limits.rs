@@ -1,79 +1,76 @@
-//! The bounds of the state, and with them the limits of requests.
+//! Limits on the size of the state and of requests.
 //!
-//! Bounds decide what is dropped and how much one entry may do. They are part of the function that replicas compute, so another
-//! value is another log format.
+//! These bounds decide what is evicted and how much work one log entry may do. All replicas must use the same values,
+//! so changing one requires a new log format.
 
 pub use raftdeck_state_machine::{SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX};
 pub use raftdeck_types::limits::*;
 
-/// A live job with at least this payload has a row for it in the state database, so that neither a start nor a change of the
-/// job reads it. Smaller payloads are not looked for there, so a larger limit would need a migration.
+/// A live job's payload gets its own row in the state database from this size on, so that neither startup nor a change
+/// to the job has to read it. We never look for a row for smaller payloads, so raising this needs a migration.
 pub const PAYLOAD_ROW_BYTES_MIN: usize = 512;
 
-/// Most live jobs; beyond them, submits are refused. Memory or disk ends long before.
+/// Maximum number of live jobs. Further submits are refused. In practice, memory or disk runs out long before.
 pub const LIVE_JOBS_MAX: usize = 1_000_000_000;
-/// From so many live jobs on, a schedule fires only into a queue with less than [`SHORT_QUEUE_JOBS`]. Before the log has format 4, it does
-/// not fire at all, and submits are refused.
+/// With this many live jobs, a schedule only fires if its queue has fewer than [`SHORT_QUEUE_JOBS`] jobs. Before log
+/// format 4, schedules do not fire at all at this point, and submits are refused.
 pub const MANY_JOBS: usize = 2_000_000;
 pub const SHORT_QUEUE_JOBS: u64 = 1_000;
-/// A generous figure for a warm job without its payload, where the real one is not at hand.
+/// A generous estimate of the memory of a warm job without its payload, used where the real size is not available.
 pub const JOB_BYTES: u64 = 1000;
-/// A tick ends when it has changed jobs with so many bytes of payloads.
+/// A tick stops once the payloads of the jobs that it has changed add up to this size.
 pub const TICK_BYTES_MAX: u64 = 16 << 20;
-/// Most idempotency keys, all of which are in memory; beyond them, submits with new keys are refused.
+/// Maximum number of idempotency keys, which are all kept in memory. Further submits with new keys are refused.
 pub const KEYS_MAX: usize = 2_000_000;
 /// How long an idempotency key is kept.
 pub const KEY_TTL_MS: u64 = DAY_MS;
-/// Most queues that may be paused: they are looked up for every claim, and part of every status.
+/// Maximum number of paused queues. They are looked up for every claim and included in every status.
 pub const PAUSED_QUEUES_MAX: usize = 1000;
-/// Most registered workers.
 pub const WORKERS_MAX: usize = 10_000;
-/// How long the registration of a worker lasts unless it is repeated.
+/// How long a worker's registration lasts unless the worker renews it.
 pub const WORKER_TTL_MS: u64 = 120_000;
-/// Most handlers that workers may register.
+/// Maximum number of handlers that workers may register.
 pub const HANDLERS_MAX: usize = 10_000;
-/// How long a handler is known at least, after its last worker has gone.
+/// How long we remember a handler, at least, after its last worker has gone.
 pub const HANDLER_TTL_MS: u64 = 30 * DAY_MS;
-/// Most batches without live jobs that are known; beyond them, the one that finished first is forgotten.
+/// Maximum number of finished batches to remember. The batch that finished first is evicted first.
 pub const FINISHED_BATCHES_MAX: usize = 100_000;
-/// Most schedules.
 pub const SCHEDULES_MAX: usize = 10_000;
-/// A share of jobs is given in parts per million.
+/// 100 % in parts per million, the unit for fractions of jobs.
 pub const WHOLE_PPM: u32 = 1_000_000;
-/// Most queues with limits.
+/// Maximum number of queues with limits.
 pub const LIMITED_QUEUES_MAX: usize = 10_000;
-/// How late a schedule may fire before the time counts as missed. Electing a leader takes less.
+/// How late a schedule may fire before the run counts as missed. This is longer than a leader election.
 pub const LATE_MS_MAX: u64 = 10_000;
-/// Times that the history of a schedule has.
+/// Maximum number of entries in a schedule's history.
 pub const FIRES_KEPT: u32 = 1000;
-/// Times that all histories have together; beyond them, each time replaces earlier ones of its schedule.
+/// Maximum number of entries in all schedule histories. Beyond this, a new entry evicts older ones of its schedule.
 pub const FIRES_MAX: usize = 500_000;
-/// Most times that one backfill may run.
+/// Maximum number of runs in one backfill.
 pub const BACKFILL_MAX: usize = 1000;
-/// Most queues without live jobs that are known; beyond them, the one that is idle for longest is forgotten.
+/// Maximum number of idle queues (without live jobs) to remember. The longest idle queue is evicted first.
 pub const IDLE_QUEUES_MAX: usize = 10_000;
-/// How long a queue without live jobs is known.
+/// How long we remember an idle queue.
 pub const IDLE_QUEUE_TTL_MS: u64 = 7 * DAY_MS;
-/// Finished jobs whose last answer is kept for a repeated ack or fail.
+/// Number of finished jobs whose last reply we keep, in order to answer a repeated ack or fail.
 pub const RECENT_MAX: usize = 10_000;
-/// Events kept in the history of a job; beyond them the oldest is dropped and counted.
+/// Maximum number of events in a job's history. Older events are dropped, and only counted.
 pub const HISTORY_MAX: usize = 64;
-/// Longest note of one event of a history; a longer one is cut.
+/// Maximum length of a history event's note. Longer notes are truncated.
 pub const NOTE_BYTES_MAX: usize = 256;
-/// A claim stops once the payloads it hands out reach this size; it always hands out one job if there is one.
+/// Maximum total payload size for one claim. A claim always returns at least one job if any is available.
 pub const CLAIM_BYTES_MAX: usize = BULK_BYTES_MAX;
-/// Most bytes of parents' results that one job gets, and that one log entry brings.
+/// Maximum total size of the parent results that one job receives, or that one log entry carries.
 pub const PARENT_RESULTS_BYTES_MAX: usize = 2 << 20;
-/// Most jobs one tick moves, and most keys it drops; what is left is still due, and the next tick moves it.
+/// Maximum number of jobs that one tick moves, and of keys that it drops. The next tick handles the rest.
 pub const TICK_MOVES_MAX: u32 = 10_000;
-/// The same from log format 5 on, for each kind of work by itself.
+/// The corresponding maximum from log format 5 on. It applies to each kind of work separately.
 pub const STEP_MOVES_MAX: u32 = 1_000;
-/// How much work that others have left an operation does on its way, from log format 5 on. Ticks do the rest.
+/// How many pending changes an operation makes on top of its own work, from log format 5 on. Ticks do the rest.
 pub const PASSING_MOVES_MAX: u32 = 16;
-/// The maximum number of users with a share.
 pub const SHARES_MAX: usize = 10_000;
 
-/// The bounds of the state as values, so that tests can reach them.
+/// The bounds as runtime values, so that tests can lower them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) keys_max: usize,

@@ -1,8 +1,8 @@
-//! Between memory and the state database: what is written, what may leave memory, and how a service is restored.
+//! Persistence: what we write to the state database, what we evict from memory, and how the service is restored.
 //!
-//! Small tables are declared where they are used and listed in [`Jobs::tables`]. Jobs have tables of their own in
-//! storage, because they are large, and because finished ones are listed there. A test proves that writing and
-//! restoring changes no reply and no hash.
+//! Small tables are declared where they are used, and listed in [`Jobs::tables`]. Jobs have dedicated tables in
+//! storage, because they are large and because finished jobs are listed from there. A test checks that writing and
+//! restoring the state changes neither the replies nor the state hash.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,47 +22,46 @@ use crate::{
     },
 };
 
-/// Memory for the jobs that keep their payloads in a restore.
+/// During a restore, jobs keep their payloads in memory until they use this many bytes.
 const RESTORED_WARM_BYTES: u64 = 1 << 20;
 
-/// About what the fixed fields of a record take in the state database, and those of an event in its history.
+/// Approximate stored size of a record's fixed fields, and of each event in its history.
 const RECORD_BYTES: usize = 100;
 const EVENT_BYTES: usize = 12;
 
-/// What changed in the tables of jobs.
+/// Pending changes to the job tables.
 #[derive(Clone, Debug, Default)]
 pub struct JobRecords {
-    /// To insert or replace.
+    /// The jobs to insert or replace.
     pub jobs: Vec<Arc<Job>>,
-    /// The digest of each.
+    /// The digest of each job in `jobs`.
     pub digests: Vec<u64>,
-    /// To insert, after those of the jobs above and of `withdrawn` were deleted.
+    /// The blocks to insert. Storage first deletes any blocks that cover an id in `jobs` or `withdrawn`.
     pub blocks: Vec<Block>,
-    /// Says which rows every member can read.
+    /// The current log format, which determines the row formats that all members can read.
     pub format: LogFormat,
-    /// Finished jobs to delete, after the others were written.
+    /// The finished jobs to delete, after `jobs` have been written.
     pub deleted: Vec<FinishedJobs>,
     pub expiries: Vec<Expiry>,
-    /// Finished records that are no longer true, to delete before the others are written.
+    /// Obsolete finished records, to delete before `jobs` are written.
     pub withdrawn: Withdrawn,
 }
 
-/// Live jobs as the state database has them.
+/// Live jobs as they are read from the state database.
 #[derive(Clone, Debug)]
 pub enum Stored {
     Job(Job),
-    /// Stands for the records of its ids.
+    /// Replaces the individual records in its id range.
     Block(Block),
 }
 
-/// The numbers that belong to no table.
+/// Persistent state that is not part of any table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Meta {
-    /// The id of the next job.
     pub next_id: JobId,
     /// The log time.
     pub now_ms: u64,
-    /// Jobs finished so far.
+    /// The number of jobs that have finished so far.
     pub finish_seq: u64,
     /// Sum of the digests of all finished jobs.
     pub finished_digest: u64,
@@ -80,7 +79,7 @@ impl raftdeck_state_machine::Meta for Meta {
     }
 }
 
-/// Why the state in the database is not one that was written.
+/// An inconsistency found in the state database during a restore.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     #[error("job {job} is {state}, which is not the state of a live job")]
@@ -95,7 +94,7 @@ pub enum RestoreError {
     Recent(#[from] MissingRecent),
 }
 
-/// What a check needs of the live jobs in a database, which it reads one at a time.
+/// The digest and counts of a database's live jobs. A check builds this one job at a time, without keeping the jobs.
 #[derive(Clone, Debug, Default)]
 pub struct LiveSummary {
     digest: u64,
@@ -113,17 +112,17 @@ impl LiveSummary {
 }
 
 impl Job {
-    /// About what its record takes in the state database, without the payload and the result.
+    /// Estimates the size of the job's record in the state database, excluding the payload and the result.
     pub fn head_bytes(&self) -> usize {
         let history_bytes: usize = self.history.iter().map(|event| EVENT_BYTES + event.note.len()).sum();
-        // Texts that are absent are taken for one long error.
+        // If the texts have been evicted, assume that they are as long as one maximum-length error.
         let absent_bytes = if self.lacks_notes() { ERROR_BYTES_MAX } else { 0 };
         RECORD_BYTES + absent_bytes + history_bytes + self.end.error.as_deref().map_or(0, str::len)
     }
 }
 
 impl Jobs {
-    /// Every small table. Schema, writing, snapshots and restoring follow from this list.
+    /// Returns all small tables. The schema, writes, snapshots and restores are all driven by this list.
     pub(crate) fn tables(&mut self) -> Vec<&mut dyn Persisted> {
         let Self {
             counts,
@@ -175,16 +174,16 @@ impl Jobs {
         ]
     }
 
-    /// Deletes finished jobs, also those that only the state database has. They stay in the counts and in the state
-    /// hash, and the answers to repeated calls do not change.
+    /// Deletes finished jobs, including those that are only in the state database. They remain in the counts and in the
+    /// state hash, and repeated calls still get the same replies.
     pub fn delete_finished(&mut self, which: FinishedJobs, at: At) {
         self.statistics.dismiss_all(&which);
-        // Jobs that finish from now on stay, whenever this is written.
+        // Cap the time, so that jobs that finish from now on are kept however late storage applies the deletion.
         self.deleted.push(FinishedJobs { before_ms: which.before_ms.min(at.now_ms), ..which });
         self.note_deletion(at);
     }
 
-    /// Finished jobs are deleted on request: what was read before is outdated.
+    /// Records that finished jobs were deleted on request. This invalidates any record that the leader read earlier.
     pub(crate) fn note_deletion(&mut self, at: At) {
         let numbers = self.withdrawals.numbers();
         self.withdrawals.set_numbers(FinishedNumbers { deleted_at: at.index, ..numbers });
@@ -200,8 +199,8 @@ impl Jobs {
         self.changed_bytes += (job.head_bytes() + payload_bytes) as u64;
     }
 
-    /// Takes the changes since the last call, and adds the changed jobs to the sums of the digests. So a job that
-    /// changes often between two calls is digested once.
+    /// Takes the changes since the last call, and adds the changed jobs to the digest sums. Deferring the digest to
+    /// this point means that a job is hashed once per write, however often it changed.
     pub(crate) fn take_changed(&mut self) -> JobRecords {
         self.backpressure.taken();
         self.changed_bytes = 0;
@@ -217,13 +216,13 @@ impl Jobs {
         let (jobs, digests) = changed.into_iter().map(take).unzip();
         let (deleted, withdrawn) = (self.deleted.clone(), self.withdrawals.take());
         let mut blocks = self.live.take_blocks(self.next_id);
-        // An earlier release would change jobs without deleting their blocks.
+        // Only write blocks once all members support them. An older release would change jobs but keep their blocks.
         blocks.retain(|_| self.format.has(Feature::PayloadRows));
         let expiries = std::mem::take(&mut self.expiries);
         JobRecords { jobs, digests, blocks, format: self.format, deleted, expiries, withdrawn }
     }
 
-    /// The state database has these changes.
+    /// Called once storage has written these changes.
     pub(crate) fn persisted(&mut self, records: &JobRecords) {
         self.backpressure.written();
         self.drop_finished(&records.jobs);
@@ -231,8 +230,8 @@ impl Jobs {
         self.withdrawals.persisted(&records.withdrawn);
     }
 
-    /// Makes the newest of the jobs that were written cold, while the others take more than `warm_bytes`. Half of that is reserved for jobs
-    /// that can be claimed.
+    /// Makes written jobs cold, newest first, while warm jobs use more than `warm_bytes`. Half of that budget is
+    /// reserved for available jobs.
     pub(crate) fn cool(&mut self, written: &JobRecords, warm_bytes: u64) {
         for job in written.jobs.iter().rev().filter(|job| !job.state.is_final() && job.lease.is_none()) {
             if self.live.warm_bytes() > warm_bytes / if job.state == JobState::Available { 1 } else { 2 } {
@@ -241,12 +240,12 @@ impl Jobs {
         }
     }
 
-    /// Finished jobs that were deleted, and that the state database may still have.
+    /// Returns the sets of finished jobs that were deleted but may still be in the state database.
     pub fn deleted(&self) -> &[FinishedJobs] {
         &self.deleted
     }
 
-    /// Finished jobs leave memory when the state database has them. One that was retried meanwhile may have finished again.
+    /// Evicts finished jobs that have been written. A job that was retried and has finished again since is kept.
     fn drop_finished(&mut self, written: &[Arc<Job>]) {
         for job in written.iter().filter(|job| job.state.is_final()) {
             if self.finished.get(&job.id).is_some_and(|held| held.end.finish_seq == job.end.finish_seq) {
@@ -263,8 +262,7 @@ impl Jobs {
     pub(crate) fn hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
         let changed = self.changed.iter().filter_map(|id| self.job(*id)).map(|job| job.digest());
         let jobs_digest = changed.fold(self.live.digest().wrapping_add(self.finished_digest), u64::wrapping_add);
-        // One sum for all small tables: a table that is empty leaves the hash what it was before there was such a
-        // table.
+        // Sum the digests of the small tables. An empty table adds 0, so introducing one does not change the hash.
         let tables = [
             self.keys.table.digest(),
             self.paused.queues.digest(),
@@ -291,7 +289,7 @@ impl Jobs {
         digest(&(jobs_digest, tables_digest, self.next_id, now_ms, self.finish_seq))
     }
 
-    /// Completes a service whose tables have been loaded. All but the first jobs are cold.
+    /// Finishes a restore after the tables have been loaded, by adding the live jobs. All but the first few are cold.
     ///
     /// # Errors
     /// The tables do not match each other or the jobs.
@@ -348,7 +346,8 @@ impl Jobs {
         self.live.insert_block(block);
     }
 
-    /// Like a restore without the live jobs: afterwards the service has the state hash of the database, and is of no other use.
+    /// Checks the stored state like a restore, but without loading the live jobs. Afterwards the service has the
+    /// database's state hash, but cannot be used for anything else.
     ///
     /// # Errors
     /// The tables do not match each other or the jobs.
@@ -366,7 +365,7 @@ impl Jobs {
         Ok(self.recents.restore(meta.finish_seq, self.bounds.recent_max)?)
     }
 
-    /// Checks that the counts of live states are those of the live jobs, and that those of finished states add up.
+    /// Checks that the stored counts match the live jobs that we found, and the total number of finished jobs.
     fn recount(&self, found: &BTreeMap<Name, QueueCounts>) -> Result<(), RestoreError> {
         let counted: BTreeMap<&str, &QueueCounts> = self.queues().collect();
         for queue in counted.keys().copied().chain(found.keys().map(Name::as_str)) {

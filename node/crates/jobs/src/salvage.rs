@@ -1,4 +1,4 @@
-//! Makes the tables of a state that has lost rows agree with the jobs that are left. No log entry does this.
+//! Repairs a state that has lost rows, by making its tables match the remaining jobs. This happens outside the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::{
 
 const LOST_STATE: &str = "its state was corrupt; check its last job, and resume it";
 
-/// The unfinished jobs that are left, counted by queue and by batch.
+/// Counts of the remaining unfinished jobs, by queue and by batch.
 #[derive(Clone, Debug, Default)]
 pub struct Census {
     queues: BTreeMap<Name, QueueCounts>,
@@ -34,7 +34,8 @@ impl FromIterator<Job> for Census {
 }
 
 impl Jobs {
-    /// Corrects the tables that are no part of the state hash, before [`Jobs::complete`]. Returns how many unfinished jobs are missing.
+    /// Repairs the tables that are not part of the state hash, and returns the number of missing unfinished jobs. Call
+    /// this before [`Jobs::complete`].
     pub fn count_again(&mut self, meta: &Meta, census: &Census) -> u64 {
         self.recents.fill_gaps(meta.finish_seq, self.bounds.recent_max);
         let numbers = self.withdrawals.numbers();
@@ -46,7 +47,8 @@ impl Jobs {
         self.counts.set_live(&census.queues)
     }
 
-    /// Lets all that waits for a lost job see a cancellation, and keeps each schedule whose definition is left. After [`Jobs::complete`].
+    /// Treats lost jobs as cancelled for everything that waits for them, and keeps every schedule whose definition
+    /// survived. Call this after [`Jobs::complete`].
     pub fn forget_lost(&mut self, census: &Census) {
         self.batches.set_live(&census.batches);
         let awaited: BTreeSet<Condition> =
@@ -73,13 +75,14 @@ impl Jobs {
         for name in running.difference(&defined) {
             self.schedules.remove(name);
         }
-        // Without its state, a schedule might have been paused, or might overlap its last job. The operator decides.
+        // If a schedule's state is lost, we don't know whether it was paused or whether its last job is still running.
+        // Pause it and let the operator decide.
         for name in defined.difference(&running) {
             self.schedules.add_paused_state(name, LOST_STATE);
         }
     }
 
-    /// The job itself may be intact, and only the signal of its end lost.
+    /// Returns a job's final state, or `Cancelled` if unknown. The job may be intact, with only its signal lost.
     fn end_of(&self, job: JobId) -> JobState {
         self.recents.get(job).map_or(JobState::Cancelled, |recent| recent.state)
     }

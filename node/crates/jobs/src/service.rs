@@ -1,4 +1,4 @@
-//! The job service as the replicated log sees it. Everything that depends on the operation is in `ops`.
+//! Connects the job service to the replicated log. The logic of the individual operations is in `ops`.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ use crate::{
     state::Jobs,
 };
 
-/// What a session keeps of a reply.
+/// The part of a reply that a session stores in order to answer a repeated call.
 #[derive(Serialize, Deserialize)]
 enum Kept {
-    /// Only the ids of the jobs that a claim got, because their payloads may be megabytes.
+    /// For a claim we only store the job ids, because the payloads may be megabytes.
     Claim(Vec<JobId>),
     Whole(Reply),
 }
 
 impl Jobs {
-    /// Applies an operation. The user pays for the jobs or the schedule that it adds.
+    /// Applies an operation. Any jobs or schedule that it adds are charged to `user`.
     pub fn execute(&mut self, op: &Op, user: Option<&str>, at: At, events: &mut Vec<JobEvent>) -> Reply {
         self.backpressure.begin_operation();
         let maximum = if self.blocked.signals.is_empty() { self.moves_left(0) } else { self.passing_moves() };
@@ -41,7 +41,7 @@ impl Jobs {
     }
 
     fn apply_for(&mut self, user: &str, op: &Op, at: At, events: &mut Vec<JobEvent>) -> Reply {
-        // The leader has checked the share too, but without the submits that were in flight.
+        // The leader has already checked the user's share, but could not account for submits in flight.
         if matches!(op, Op::Submit(_))
             && let Some(limit) = self.refusal_for(user, op)
         {
@@ -54,20 +54,21 @@ impl Jobs {
         reply
     }
 
-    /// Whether the claims in flight may leave a job for one that waits.
+    /// Returns whether a job may be left for a waiting claim after the claims in flight have been applied.
     pub fn has_more<'a>(&self, in_flight: impl Iterator<Item = &'a Claim>) -> bool {
         waiting::unclaimed(self, in_flight) > 0
     }
 
-    /// Chooses the `waiting` claims that are worth proposing now, and returns them in order with their numbers. One without a session
-    /// may ask for less than its worker did, so that others get something too. `proposed` will be in the log before them.
+    /// Chooses the `waiting` claims that are worth proposing now, and returns them in order with their numbers. A claim
+    /// without a session may be reduced to fewer jobs, so that other workers get some too. `proposed` are the
+    /// operations that will precede the claims in the log.
     pub fn choose_waiting<'a>(
         &self,
         waiting: &WaitingClaims,
         proposed: impl Iterator<Item = &'a Op>,
         in_flight: impl Iterator<Item = &'a Claim>,
     ) -> Vec<(u64, Claim)> {
-        // Jobs with options other than a key probably have to wait: their claims are proposed when they are available.
+        // A new job with options other than a key probably cannot start yet, so don't propose claims for it now.
         let lets_start = |option: &JobOption| matches!(option, JobOption::Key(_) | JobOption::UnknownHandler);
         let is_plain = |op: &&Op| matches!(op, Op::Submit(submit) if submit.options().all(lets_start));
         waiting::choose(self, waiting, proposed.filter(is_plain).flat_map(Op::new_jobs), in_flight)
@@ -87,7 +88,7 @@ impl Service for Jobs {
     }
 
     fn next_due_ms(&self) -> Option<u64> {
-        // Signals that have not reached all jobs are due at once.
+        // A signal that has not reached all its jobs is due immediately.
         let signals = (!self.blocked.signals.is_empty()).then_some(0);
         let others = [
             self.keys.due_ms(&self.bounds, &self.ledger).map(|due_ms| self.skipped.to_log(due_ms)),
@@ -105,9 +106,9 @@ impl Service for Jobs {
     fn keep_reply(reply: &Reply) -> Option<Vec<u8>> {
         let kept = match reply {
             Reply::Claimed(jobs) if jobs.is_empty() => return None,
-            // The leader proposes the call again, with a newer record.
+            // The leader will propose the call again with a newer record, so it must not count as answered.
             reply if reply.is_outdated() => return None,
-            // The client tries again when there may be room.
+            // The client will retry the same call once there may be room.
             Reply::Submitted(Err(SubmitRefusal::QueueFull { .. } | SubmitRefusal::BeyondShare(_))) => return None,
             Reply::Claimed(jobs) => Kept::Claim(jobs.iter().map(|job| job.id).collect()),
             reply => Kept::Whole(reply.clone()),
@@ -115,8 +116,8 @@ impl Service for Jobs {
         Some(encode(&kept, 32))
     }
 
-    /// A claim that is sent again gets those of its jobs that it still leases, with their present deadlines. The token
-    /// of the others would be refused anyway.
+    /// A repeated claim returns the jobs that it still holds a lease on, with their current deadlines. The other jobs
+    /// are omitted, since the token would be refused for them anyway.
     fn repeat_reply(&self, kept: &[u8], index: u64) -> Result<Reply, DecodeError> {
         Ok(match decode(kept)? {
             Kept::Claim(ids) => Reply::Claimed(self.claimed_before(&ids, self.token_at(index))),

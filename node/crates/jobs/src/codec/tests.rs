@@ -7,7 +7,7 @@ fn read(bytes: &[u8]) -> Call<Op> {
     decode_record::<Logged<'_>>(bytes).unwrap().into_call().unwrap()
 }
 
-/// Each line has the name of a form, the digest by which a session knows the call, and the bytes that release 0.4.0 writes.
+/// Each line has a variant's name, the call's digest in a session, and the bytes that release 0.4.0 writes.
 #[test]
 fn released_forms_keep_their_bytes_and_digests() {
     for line in include_str!("released.txt").lines() {

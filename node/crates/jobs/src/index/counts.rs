@@ -1,7 +1,8 @@
-//! Jobs counted by queue and state. Finished jobs stay counted.
+//! Job counts by queue and state. Finished jobs remain in the counts.
 //!
-//! A queue is known from its first job on. Names may be used once, such as the id of an order, so a queue without live jobs is
-//! forgotten after some time, or when there are too many of them. Its finished jobs stay counted, in one sum.
+//! A queue exists from its first job on. Some queue names are only used once (an order id, for example), so we forget a
+//! queue without live jobs after a while, or when there are too many idle queues. The counts of all forgotten queues
+//! are merged into one row.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -11,13 +12,13 @@ use serde::{Deserialize, Deserializer, Serialize, de};
 
 use crate::{job::Job, limits::Bounds};
 
-/// The row of the queues that were forgotten. No queue can have this name.
+/// The key of the row that sums up all forgotten queues. No real queue can have this name.
 const FORGOTTEN: &str = "";
 
-/// Most queues that are forgotten when a job finishes. More than one, so that their number falls.
+/// Maximum number of queues to forget when a job finishes. It is more than one so that the table can shrink.
 const FORGOTTEN_AT_ONCE: usize = 2;
 
-/// How many jobs of a queue are in each state; of finished states, how many ever were.
+/// The number of a queue's jobs in each state. The counts of finished states are cumulative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct QueueCounts([u64; JobState::ALL.len()]);
 
@@ -26,22 +27,20 @@ impl QueueCounts {
         self.0[state as usize]
     }
 
-    /// How many jobs the queue ever had.
+    /// Returns the number of jobs that the queue has ever had.
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }
 
-    /// How many jobs of the queue have not ended.
     pub fn live(&self) -> u64 {
         self.total() - self.finished()
     }
 
-    /// How many count against its limit of waiting jobs.
+    /// Returns the number of jobs that count against the queue's limit of waiting jobs.
     pub fn waiting(&self) -> u64 {
         self.live() - self.get(JobState::Running)
     }
 
-    /// How many jobs of the queue have ended.
     pub fn finished(&self) -> u64 {
         JobState::ALL.into_iter().filter(|state| state.is_final()).map(|state| self.get(state)).sum()
     }
@@ -51,7 +50,7 @@ impl QueueCounts {
     }
 }
 
-/// Counts that an earlier release wrote may lack the newest states, which are at the end: these counts are 0.
+/// Counts written by an earlier release may lack the newest states, which come last. These default to 0.
 impl<'de> Deserialize<'de> for QueueCounts {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Counts;
@@ -84,13 +83,13 @@ impl Table for QueueTable {
     type Key = Name;
     type Value = QueueCounts;
 
-    /// 0, because the counts follow from the jobs, which are in the state hash.
+    /// The counts are derived from the jobs, which are already in the state hash.
     fn digest(_: &Name, _: &QueueCounts) -> u64 {
         0
     }
 }
 
-/// Since when a queue has no live job, in log time.
+/// The log time at which each idle queue finished its last live job.
 #[derive(Clone, Debug)]
 pub(crate) struct IdleTable;
 
@@ -99,27 +98,26 @@ impl Table for IdleTable {
     type Key = Name;
     type Value = u64;
 
-    /// 0, as for the counts.
+    /// Like the counts, these times are not part of the state hash.
     fn digest(_: &Name, _: &u64) -> u64 {
         0
     }
 }
 
-/// The counts of all queues.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) queues: Tracked<QueueTable>,
     pub(crate) idle: Tracked<IdleTable>,
-    /// The idle queues by the time since when they are.
+    /// The idle queues, longest idle first.
     idle_by_age: Set<(u64, Name)>,
-    /// The sum of all queues, also of those that were forgotten.
+    /// The sum over all queues, including forgotten ones.
     pub(crate) total: QueueCounts,
 }
 
 footprint!(Counts { queues, idle, idle_by_age }, fixed { total });
 
 impl Counts {
-    /// The part of the memory that idle queues take.
+    /// Estimates the memory used by idle queues.
     pub(crate) fn idle_bytes(&self) -> u64 {
         let rows = self.queues.heap_bytes() * self.idle.len() as u64 / self.known().max(self.idle.len()).max(1) as u64;
         rows + self.idle.heap_bytes() + self.idle_by_age.heap_bytes()
@@ -135,7 +133,7 @@ impl Counts {
         *self.total.get_mut(job.state) -= 1;
     }
 
-    /// A finished job goes back to its queue. If the queue was forgotten since the job finished, so was its count.
+    /// Uncounts a finished job that is being requeued. If its queue was forgotten, the count is in the `FORGOTTEN` row.
     pub(crate) fn requeued(&mut self, job: &Job) {
         let is_counted = self.queues.get(&job.queue).is_some_and(|counts| counts.get(job.state) > 0);
         let count = self.of(if is_counted { &job.queue } else { FORGOTTEN }).get_mut(job.state);
@@ -151,14 +149,14 @@ impl Counts {
         self.queues.get_mut(queue).expect("inserted above")
     }
 
-    /// A queue gets a new job.
+    /// Marks a queue as no longer idle, because it is getting a job.
     pub(crate) fn wake(&mut self, queue: &Name) {
         if let Some(since_ms) = self.idle.remove(queue) {
             self.idle_by_age.remove(&(since_ms, queue.clone()));
         }
     }
 
-    /// A job of a queue has finished. If it was the last one, the queue is idle from now on.
+    /// Marks the queue as idle if its last live job has finished, and forgets idle queues that are too old or too many.
     pub(crate) fn job_finished(&mut self, queue: &Name, now_ms: u64, bounds: &Bounds) {
         if self.queues.get(queue).is_some_and(|counts| counts.live() == 0) {
             self.set_idle(queue, now_ms);
@@ -188,17 +186,17 @@ impl Counts {
         }
     }
 
-    /// The queues with a name after this one, by name.
+    /// Returns the queues after the given name, in name order.
     pub(crate) fn after(&self, name: &str) -> impl Iterator<Item = (&str, &QueueCounts)> {
         self.queues.after(name).map(|(queue, counts)| (queue.as_str(), counts))
     }
 
-    /// How many queues are known.
     pub(crate) fn known(&self) -> usize {
         self.queues.len() - usize::from(self.queues.get(FORGOTTEN).is_some())
     }
 
-    /// Takes the counts of the live jobs that were found, before [`Counts::restore`]. Returns how many more the table had.
+    /// Replaces the live counts with those found by a salvage, and returns the number of missing jobs. Call this before
+    /// [`Counts::restore`].
     pub(crate) fn set_live(&mut self, found: &BTreeMap<Name, QueueCounts>) -> u64 {
         let counted: u64 = self.queues.iter().map(|(_, counts)| counts.live()).sum();
         let queues = Vec::from_iter(self.queues.iter().map(|(queue, _)| queue).chain(found.keys()).cloned());
@@ -215,7 +213,8 @@ impl Counts {
         counted.saturating_sub(found.values().map(QueueCounts::live).sum())
     }
 
-    /// Lets the finished jobs add up to this number, before [`Counts::restore`]. Those of unknown queues count as completed.
+    /// Adjusts the finished counts so that they add up to `finished`. Jobs that no queue accounts for count as
+    /// completed. Call this before [`Counts::restore`].
     pub(crate) fn set_finished(&mut self, finished: u64) {
         let mut left = finished;
         for queue in Vec::from_iter(self.queues.iter().map(|(queue, _)| queue.clone())) {
@@ -230,7 +229,7 @@ impl Counts {
         }
     }
 
-    /// Completes tables that have been loaded. A release without idle queues wrote no time for them: they are idle from now on.
+    /// Rebuilds derived state after loading. Older releases stored no idle times, so their queues are idle as of now.
     pub(crate) fn restore(&mut self, now_ms: u64) {
         for (_, counts) in self.queues.iter() {
             for state in JobState::ALL {

@@ -1,7 +1,6 @@
 //! The time index: which job is due next.
 //!
-//! A job is in it at most once, under its [`Job::due_ms`]: the time at which it becomes available, or at which its
-//! lease or its attempt ends.
+//! Each job appears at most once, under its [`Job::due_ms`]: when it becomes available, expires, or loses its lease.
 
 use raftdeck_state_machine::{Map, Set, Skipped, footprint};
 use raftdeck_types::{JobId, JobState, Name};
@@ -9,14 +8,13 @@ use raftdeck_types::{JobId, JobState, Name};
 use super::sorted::Sorted;
 use crate::job::Job;
 
-/// The jobs that wait for a time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Due {
-    /// By queue, then by log time. No set is empty.
+    /// Jobs that are not running, by queue and then by log time. No set is empty.
     waiting: Map<Name, Sorted<(u64, JobId)>>,
-    /// The first of each queue.
+    /// The first job of each queue in `waiting`.
     heads: Set<(u64, JobId)>,
-    /// By steady time.
+    /// Running jobs, by steady time.
     running: Sorted<(u64, JobId)>,
 }
 
@@ -32,7 +30,7 @@ impl Due {
         }
     }
 
-    /// Adds jobs without options that wait for their time.
+    /// Adds scheduled jobs without options.
     pub(crate) fn insert_all(&mut self, queue: &Name, jobs: impl Iterator<Item = (u64, JobId)>) {
         self.edit(queue, |waiting| jobs.for_each(|job| waiting.insert(job)));
     }
@@ -67,12 +65,12 @@ impl Due {
         self.running.first().map(|(due_ms, id)| (skipped.to_log(due_ms), id))
     }
 
-    /// The job that is due first, and when in log time.
+    /// Returns the job that is due first, with its due time in log time.
     pub(crate) fn first(&self, skipped: Skipped) -> Option<(u64, JobId)> {
         self.heads.first().copied().into_iter().chain(self.first_running(skipped)).min()
     }
 
-    /// One round of the jobs that are due: a running one, and the first of each queue.
+    /// Returns one round of due jobs: at most one running job, and the first job of each queue.
     pub(crate) fn round(&self, skipped: Skipped, now_ms: u64) -> impl Iterator<Item = JobId> {
         let is_due = move |(due_ms, _): &(u64, JobId)| *due_ms <= now_ms;
         let running = self.first_running(skipped).filter(is_due);

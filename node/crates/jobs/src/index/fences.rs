@@ -1,4 +1,4 @@
-//! The newest fencing token of each lock that a submit has named.
+//! Tracks the latest fencing token for each lock that a submit has named.
 
 use raftdeck_state_machine::Table;
 use raftdeck_types::Name;
@@ -15,8 +15,9 @@ impl Table for LockTable {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockReading {
-    /// The token of the oldest holder. All smaller ones have lost the lock.
+    /// The token of the lock's oldest holder. All smaller tokens have lost the lock.
     pub oldest: i64,
-    /// In a request, the last entry of this group that was applied before the reading. In the table, the entry that had it.
+    /// In a request, the last entry that this group had applied before the lock was read. In the table, the entry that
+    /// carried the reading.
     pub index: u64,
 }

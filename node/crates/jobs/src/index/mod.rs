@@ -1,4 +1,4 @@
-//! Indexes over the jobs. Each knows the record of a job, and nothing of the other indexes or of the operations.
+//! Indexes over the jobs. Each index depends on the job record, but not on the operations.
 
 pub(crate) mod counts;
 pub(crate) mod due;

@@ -1,8 +1,8 @@
-//! Jobs with a key: those of one queue and key run in the order of their submits, usually one at a time.
+//! Ordering keys. Jobs with the same queue and key form a *line*, and run in submission order, usually one at a time.
 //!
-//! Only the jobs at the head of a line are in the claim order, so a claim never passes over jobs that it may not take. A job
-//! that failed or was snoozed keeps its place while it waits for its next attempt, if its line runs one job at a time: otherwise, the jobs
-//! behind would overtake it.
+//! Only the jobs at the head of a line are in the claim order, so a claim never has to skip jobs that it may not take.
+//! If a line runs one job at a time, a failed or snoozed job keeps its slot while it waits for its next attempt.
+//! Otherwise the jobs behind it would overtake it.
 
 use std::{collections::BTreeSet, ops::Bound};
 
@@ -27,13 +27,12 @@ pub struct Line {
 
 footprint!(Line { open, waiting, running, failed });
 
-/// The lines by queue and key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lines {
     lines: Map<Name, Box<Line>>,
-    /// Empty lines, to be used again. With many keys, most lines last for one job, and a new one costs four allocations.
+    /// A pool of empty lines for reuse. With many keys, most lines last for one job, and each costs four allocations.
     pub(crate) spare: SpareLines,
-    /// Available jobs that are not in the claim order, by queue.
+    /// The number of available jobs that are not in the claim order, by queue.
     hidden: Map<Name, u64>,
     pub(crate) hidden_total: u64,
 }
@@ -46,20 +45,20 @@ pub(crate) struct SpareLines(Vec<Box<Line>>);
 
 impl Footprint for SpareLines {
     fn heap_bytes(&self) -> u64 {
-        // A line has kept the root of each set that it has used, which are usually two.
+        // An empty line still holds the root node of each set that it has used. That is usually two sets.
         self.0.len() as u64 * (size_of::<Line>() as u64 + 2 * raftdeck_state_machine::tree_bytes::<JobId>(1))
     }
 }
 
 impl Job {
-    /// The line that it stands in, if it has a key.
+    /// Returns the name of the job's line, if it has a key.
     pub(crate) fn line(&self) -> Option<Name> {
         self.options.key().map(|key| scoped(&self.queue, key))
     }
 }
 
 impl Line {
-    /// Whether nothing but the rate limit of the key keeps its next job from starting.
+    /// Returns whether only the key's rate limit keeps the next job from starting.
     pub fn waits_for_rate(&self) -> bool {
         !self.waiting.is_empty() && [&self.open, &self.running, &self.failed].iter().all(|jobs| jobs.is_empty())
     }
@@ -81,8 +80,9 @@ impl Line {
 }
 
 impl Lines {
-    /// Adds a job, and returns whether it enters the claim order at once. It does if it is available and alone in its line.
-    /// [`Lines::refresh`] must follow: it opens other jobs, or closes this one again if a rate requires that.
+    /// Adds a job. Returns true if it enters the claim order immediately, because it is available and alone in its
+    /// line. The caller must then call [`Lines::refresh`], which may open other jobs, or close this one again because
+    /// of a rate limit.
     pub(crate) fn insert(&mut self, scope: Name, job: &Job) -> bool {
         let mut line = self.lines.or_insert_with(scope, || self.spare.0.pop().unwrap_or_default());
         if job.state == JobState::Available && line.is_empty() {
@@ -112,8 +112,8 @@ impl Lines {
         was_open
     }
 
-    /// Opens the first jobs of a line, as many as may run now: `at_a_time` less those that run, and not more than `starts`.
-    /// Calls `set_open` for each job that enters or leaves the claim order.
+    /// Opens as many jobs at the head of a line as may start now. That is `at_a_time` minus the running jobs, but at
+    /// most `starts`. Calls `set_open` for each job that enters or leaves the claim order.
     pub(crate) fn refresh(
         &mut self,
         queue: &Name,
@@ -127,6 +127,8 @@ impl Lines {
         let busy = running.len() + if at_a_time == 1 { failed.len() } else { 0 };
         let room = (at_a_time as usize).saturating_sub(busy).min(starts as usize);
         let hidden_before = waiting.len() as u64;
+        // Open waiting jobs while there is room, and any that are older than an open job. Then close the newest open
+        // jobs until the rest fit.
         while let Some(&first) = waiting.first().filter(|first| open.len() < room || Some(*first) < open.last()) {
             waiting.remove(&first);
             open.insert(first);
@@ -152,13 +154,13 @@ impl Lines {
         self.lines.get(scope).map(|line| &**line)
     }
 
-    /// The available job that comes before this one in its line.
+    /// Returns the available job just ahead of this one in its line.
     pub(crate) fn before(&self, job: &Job) -> Option<JobId> {
         let line = self.lines.get(&job.line()?)?;
         line.open.range(..job.id).next_back().max(line.waiting.range(..job.id).next_back()).copied()
     }
 
-    /// Every line with its queue and its key, by name.
+    /// Returns every line with its queue and key, in name order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
         self.lines.iter().filter_map(|(scope, line)| scope.split_once(' ').map(|(queue, key)| (queue, key, &**line)))
     }
@@ -169,12 +171,12 @@ impl Lines {
         lines.take_while(move |(scope, _)| scope.starts_with(prefix.as_str())).map(|(_, line)| &**line)
     }
 
-    /// The names of the lines after this one.
+    /// Returns the names of the lines that sort after `scope`.
     pub(crate) fn after(&self, scope: &Name) -> impl Iterator<Item = &Name> {
         self.lines.range::<Name, _>((Bound::Excluded(scope), Bound::Unbounded)).map(|(scope, _)| scope)
     }
 
-    /// Available jobs of a queue that are not in the claim order.
+    /// Returns the number of a queue's available jobs that are not in the claim order.
     pub(crate) fn hidden(&self, queue: &str) -> u64 {
         self.hidden.get(queue).copied().unwrap_or(0)
     }

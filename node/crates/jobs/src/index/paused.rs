@@ -1,11 +1,12 @@
-//! Paused queues: workers get none of their jobs.
+//! Paused queues, from which workers cannot claim jobs.
 //!
-//! A pause affects claims and nothing else. Submits to a paused queue are accepted, its due jobs become available, and its
-//! running jobs continue and are settled as usual: so it is safe to pause first and to look then. It lasts until the queue
-//! is resumed; a queue that never had a job can be paused as well, before the first one arrives.
+//! A pause only affects claims. A paused queue still accepts submits, its due jobs become available, and its running
+//! jobs finish as usual, so it is safe to pause first and investigate afterwards. The pause lasts until the queue is
+//! resumed. A queue can be paused before it has had any jobs.
 //!
-//! Invariant: choosing jobs for a claim, asking whether there are any, and counting them all pass over the same queues, those that
-//! [`Jobs::is_open`](crate::state::Jobs) leaves out. Would they disagree, a long poll would be proposed again and again for a job that it never gets.
+//! Invariant: choosing jobs for a claim, checking whether there are any, and counting them must all skip the same
+//! queues, as defined by [`Jobs::is_open`](crate::state::Jobs). If they disagreed, the leader would keep proposing a
+//! long poll for a job that it can never get.
 
 use raftdeck_state_machine::{Map, Table, Tracked, digest, footprint};
 use raftdeck_types::Name;
@@ -23,11 +24,10 @@ impl Table for PausedTable {
     }
 }
 
-/// The queues that are paused.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Paused {
     pub(crate) queues: Tracked<PausedTable>,
-    /// The jobs of each that could start if it were not paused.
+    /// For each paused queue, the number of jobs that could start if it were resumed.
     held: Map<Name, u64>,
     pub(crate) held_total: u64,
 }
@@ -44,7 +44,7 @@ impl Paused {
         self.queues.get(queue).is_some()
     }
 
-    /// Pauses or resumes a queue; false if nothing changed.
+    /// Pauses or resumes a queue. Returns whether anything changed.
     pub(crate) fn set(&mut self, queue: &Name, paused: bool) -> bool {
         if paused == self.has(queue) {
             return false;

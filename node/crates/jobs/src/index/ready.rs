@@ -1,12 +1,15 @@
 //! The claim order: which available job is next.
 //!
-//! Within a queue, the order is priority (0 first), then turn (`fairness.rs`), then the time since which a job may run, then
-//! its id. The first jobs of different queues are compared in the same way, without their turns.
+//! Within a queue, jobs are ordered by priority (0 first), turn (`state/fairness.rs`), run-at time and id. The first
+//! jobs of different queues are compared in the same way, but ignoring turns.
 //!
-//! Jobs wait in lanes, one for each handler, set of labels and queue. Each route keeps the heads of its lanes in order, so the
-//! cost of a claim depends on the names in it and on the jobs that it gets. The lanes of a queue that is paused or has reached a
-//! limit are kept up to date, but are in no such order. The exception is a few queues with many routes, which claims skip: at its
-//! limit, a queue closes and opens with every job.
+//! A *route* is a handler plus a set of labels, and a *lane* holds the available jobs of one route and queue. Each
+//! route keeps the heads of its lanes sorted, so the cost of a claim depends only on the names that it lists and the
+//! jobs that it gets.
+//!
+//! A queue is *closed* while it is paused or at a limit. We keep its lanes up to date, but remove their heads from the
+//! routes. That would be expensive for a queue with many routes, since a queue at its limit closes and reopens with
+//! every job. A few such queues may therefore *linger*: their heads stay in place, and claims skip them.
 
 use std::iter::successors;
 
@@ -16,15 +19,15 @@ use raftdeck_types::{JobId, Name};
 use super::sorted::Sorted;
 use crate::job::Job;
 
-/// A queue with more routes stays in their orders when it closes.
+/// A queue with more routes than this lingers when it closes.
 const FEW_ROUTES: usize = 8;
 /// The maximum number of closed queues that a claim has to skip.
 const LINGERING_MAX: usize = 32;
 
-/// The maximum of released jobs that are passed over in the search for the one that has waited longest.
+/// Maximum number of released jobs to visit when searching for the job that has waited longest.
 const RELEASED_VISITED_MAX: usize = 100;
 
-/// A job's place in the order. Packed, because it is a good part of the memory of a waiting job.
+/// A job's position in the claim order. Packed, because it is a significant part of a waiting job's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed)]
 pub(crate) struct Place {
@@ -39,7 +42,7 @@ pub(crate) type Lane = Sorted<Place>;
 footprint!(flat: Place);
 
 impl Place {
-    /// The place among the first jobs of other queues.
+    /// Returns the position to use when comparing with other queues, which ignores the turn.
     pub(crate) fn across_queues(self) -> Place {
         Place { turn: 0, ..self }
     }
@@ -48,9 +51,9 @@ impl Place {
 /// The lanes of one [`route`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Route {
-    /// By queue. No lane is empty.
+    /// The lanes by queue. No lane is empty.
     pub(crate) lanes: Map<Name, Lane>,
-    /// The open and the lingering queues, by name and by their first jobs.
+    /// The open and lingering queues, sorted by name (`open`) and by their first job (`heads`).
     pub(crate) open: Set<Name>,
     pub(crate) heads: Map<Place, Name>,
 }
@@ -58,7 +61,7 @@ pub(crate) struct Route {
 footprint!(Route { lanes, open, heads });
 
 impl Route {
-    /// Records that the job which a queue offers first has changed.
+    /// Updates `open` and `heads` after a queue's first job has changed.
     fn move_head(&mut self, queue: &Name, old: Option<Place>, new: Option<Place>) {
         if old == new {
             return;
@@ -74,18 +77,17 @@ impl Route {
     }
 }
 
-/// The available jobs, in claim order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ready {
-    /// By [`route`] first, because a claim always names handlers, but need not name queues. No route is empty.
+    /// Indexed by [`route`] first, because a claim always names handlers but need not name queues. No route is empty.
     pub(crate) routes: Map<Name, Route>,
     /// The queue and the route of each lane.
     by_queue: Set<(Name, Name)>,
-    /// The queues that give no job now, and are in no order.
+    /// The closed queues whose heads have been removed from their routes.
     closed: Set<Name>,
-    /// Those that give none, but are still in the orders. Replicas may differ in this.
+    /// The closed queues whose heads are still in their routes. This set may differ between replicas.
     lingering: Set<Name>,
-    /// When workers gave these jobs back. Only [`Ready::oldest_ms`] reads this.
+    /// When each released job was given back by its worker. Only [`Ready::oldest_ms`] reads this.
     released: Map<JobId, u64>,
 }
 
@@ -139,7 +141,7 @@ impl Ready {
         }
     }
 
-    /// Records whether a queue gives jobs.
+    /// Opens or closes a queue for claims.
     pub(crate) fn set_open(&mut self, queue: &Name, is_open: bool) {
         if is_open {
             self.lingering.remove(queue);
@@ -162,7 +164,7 @@ impl Ready {
         self.lingering.insert(queue.clone());
     }
 
-    /// Puts the lanes of a queue into the orders of their routes, or takes them out.
+    /// Adds the heads of a queue's lanes to their routes, or removes them.
     fn move_heads(&mut self, queue: &Name, is_open: bool) {
         let has_changed = if is_open { self.closed.remove(queue) } else { self.closed.insert(queue.clone()) };
         if !has_changed {
@@ -192,20 +194,22 @@ impl Ready {
         lanes.take_while(move |(own, _)| own == queue).map(|(_, route)| route)
     }
 
-    /// A route, and those that need further labels. They follow each other, because a space sorts before every character of a name.
+    /// Returns the route `start` and all routes that extend it with more labels. They are adjacent in the map, because
+    /// a space sorts before any character of a name.
     pub(crate) fn routes_from(&self, start: &Name) -> impl Iterator<Item = &Name> {
         let continues = |rest: &str| rest.is_empty() || rest.starts_with(' ');
         let names = self.routes.range::<Name, _>(start..).map(|(name, _)| name);
         names.take_while(move |name| name.strip_prefix(start.as_str()).is_some_and(continues))
     }
 
-    /// The handler of each lane of a queue, with the time since which its oldest job could run.
+    /// Returns the handler of each of a queue's lanes, with the time since which the lane's oldest job has waited.
     pub(crate) fn oldest(&self, queue: &str) -> impl Iterator<Item = (&str, u64)> {
         self.routes_of_queue(queue)
             .filter_map(move |route| Some((route.split(' ').next()?, self.oldest_ms(self.lane(route, queue)?)?)))
     }
 
-    /// Since when the jobs of a lane have waited. Looks at the first job of each priority, and past those that were released.
+    /// Returns the time since which a lane's oldest job has waited. We check the first job of each priority. A released
+    /// job only counts as waiting since its release, so we also check the jobs behind it.
     pub(crate) fn oldest_ms(&self, lane: &Lane) -> Option<u64> {
         let firsts = successors(lane.first(), |first| lane.after(Place { turn: u64::MAX, ..*first }));
         let next = |place: &Place| self.released.get(&{ place.id }).and_then(|_| lane.after(*place));
@@ -214,7 +218,7 @@ impl Ready {
     }
 }
 
-/// What a worker must have to run a job: its handler and its labels, separated by spaces.
+/// Returns a job's route: the handler and labels that a worker needs to run it, separated by spaces.
 pub(crate) fn route(job: &Job) -> Name {
     job.options.needs().fold(job.handler.clone(), |route, label| route + " " + label)
 }

@@ -1,8 +1,9 @@
-//! The last finished jobs, as far as an answer may depend on them.
+//! A bounded record of the most recently finished jobs.
 //!
-//! A finished job leaves memory when the state database has it, and when that happens differs from replica to replica. The
-//! answer to a repeated ack, a stale lease or a late cancel must not differ, so it is decided by this table alone: its
-//! content follows from the log. Beyond its bound a job is "finished long ago".
+//! A finished job is evicted from memory once it has been written, which happens at a different time on each replica.
+//! But all replicas must give the same reply to a repeated ack, a stale lease or a late cancel. These replies therefore
+//! only use this table, whose content is determined by the log. A job that has dropped out of the table is reported as
+//! "finished long ago".
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,20 +15,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::job::{Job, end::Settlement};
 
-/// What is kept of a finished job.
+/// What we remember about a finished job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recent {
-    /// Its place among the finished jobs.
+    /// The job's position in the order in which jobs finished.
     pub finish_seq: u64,
     pub job: JobId,
-    /// How it ended.
+    /// The job's final state.
     pub state: JobState,
     /// The last ack or fail that was accepted.
     pub settled: Option<Settlement>,
 }
 
 impl Recent {
-    /// What is kept of this job, if it is finished.
     pub fn of(job: &Job) -> Option<Self> {
         Some(Self { finish_seq: job.end.finish_seq?, job: job.id, state: job.state, settled: job.end.settled })
     }
@@ -41,14 +41,15 @@ pub struct MissingRecent {
     pub found: usize,
 }
 
-/// The last finished jobs. A table whose rows only come at its end and go at its start, so it needs no set of changed keys.
+/// The recently finished jobs. Rows are only added at the back and removed at the front, so unlike other tables this
+/// one needs no set of changed keys.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recents {
-    /// The earliest finished first, without gaps. A job that was retried may have finished more than once.
+    /// Ordered by `finish_seq`, without gaps. A job that was retried may appear more than once.
     rows: VecDeque<Recent>,
-    /// When each job finished last, as `finish_seq`.
+    /// The latest `finish_seq` of each job.
     by_job: BTreeMap<JobId, u64>,
-    /// How many of the latest have not been handed out to be written.
+    /// The number of rows at the back that storage has not taken yet.
     unwritten: usize,
 }
 
@@ -60,7 +61,7 @@ impl Footprint for Recents {
 }
 
 impl Recents {
-    /// Completes a table that has been loaded: every one of the last finished jobs must be there.
+    /// Sorts and indexes the rows after loading. Fails if any are missing.
     pub(crate) fn restore(&mut self, finish_seq: u64, recent_max: usize) -> Result<(), MissingRecent> {
         let needed = usize::try_from(finish_seq).map_or(recent_max, |finished| finished.min(recent_max));
         let kept = finish_seq - needed as u64 + 1..=finish_seq;
@@ -74,7 +75,8 @@ impl Recents {
         Ok(())
     }
 
-    /// Stands in for lost rows, before [`Recents::restore`]. Their jobs count as finished long ago.
+    /// Inserts placeholders for lost rows, whose jobs then count as finished long ago. Call before
+    /// [`Recents::restore`].
     pub(crate) fn fill_gaps(&mut self, finish_seq: u64, recent_max: usize) {
         let found: BTreeMap<u64, Recent> = self.rows.iter().map(|recent| (recent.finish_seq, *recent)).collect();
         let kept = finish_seq.saturating_sub(recent_max as u64) + 1..=finish_seq;
@@ -83,7 +85,7 @@ impl Recents {
         self.unwritten = self.rows.len();
     }
 
-    /// How a job finished last.
+    /// Returns the latest row for a job.
     pub(crate) fn get(&self, job: JobId) -> Option<&Recent> {
         let place = self.by_job.get(&job)? - self.rows.front()?.finish_seq;
         self.rows.get(usize::try_from(place).ok()?)

@@ -1,4 +1,5 @@
-//! The queue that round-robin claims have served last. Claims of the same kind share a rotation, whatever their workers are called.
+//! Remembers which queue round-robin claims were last served from. Claims with the same queues, handlers and labels
+//! share one rotation, even if they come from different workers.
 
 use raftdeck_state_machine::{Table, Tracked, footprint};
 use raftdeck_types::Name;
@@ -29,7 +30,7 @@ impl Rotations {
 
     pub(crate) fn served(&mut self, rotation: u64, queue: &Name) {
         self.table.insert(rotation, queue.clone());
-        // The next digest is as good as a random one. A rotation that is dropped only begins anew.
+        // If the table is full, evict the next digest, which is effectively random. That rotation just starts over.
         let next = || self.table.after(&rotation).chain(self.table.iter()).next().map(|(next, _)| *next);
         if self.table.len() > WORKERS_MAX
             && let Some(next) = next()

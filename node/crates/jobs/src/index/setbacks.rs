@@ -1,7 +1,7 @@
-//! The jobs that have had a setback: an attempt has failed or was snoozed, and they are still unfinished.
+//! Indexes the unfinished jobs that have had a *setback*, i.e. a failed or snoozed attempt.
 //!
-//! Such a job gets a new start time, so this index remembers when its setbacks began. Only the diagnosis reads it. It is no part of
-//! the state: a restart estimates the times from the histories.
+//! A setback gives the job a new run-at time, so this index remembers when its setbacks began. Only the diagnosis reads
+//! the index. It is not part of the replicated state, and after a restart we estimate the times from the job histories.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -14,7 +14,7 @@ use crate::{
     state::queue_limits::Limited,
 };
 
-/// A *flow* is the jobs of one queue and handler. The default comes before all flows.
+/// Identifies a *flow*: the jobs with the same queue and handler. The default value sorts before all flows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FlowId {
     pub queue: Name,
@@ -50,7 +50,7 @@ impl Job {
         FlowId { queue: self.queue.clone(), handler: self.handler.clone() }
     }
 
-    /// How its last attempt has ended, unless an operator or a release has given it a new start since.
+    /// Returns how the job's last attempt went wrong, unless an operator or a release has since given it a fresh start.
     pub fn setback(&self) -> Option<Setback> {
         if self.state.is_final() || matches!(self.state, JobState::Blocked | JobState::Suspended) {
             return None;
@@ -66,18 +66,18 @@ impl Job {
         self.options.retry_of().map(|_| Setback::Failed)
     }
 
-    /// When a worker last released the job. A released job keeps its start time, and so its place in the claim order.
+    /// Returns when a worker last released the job. A release keeps the job's run-at time, and thus its position.
     pub(crate) fn released_at_ms(&self) -> Option<u64> {
         let release = self.history.iter().rfind(|event| event.what == HistoryKind::Released)?;
         Some(release.at_ms).filter(|at_ms| *at_ms > self.run_at_ms)
     }
 
-    /// When the job began to wait for a worker. For a running job, this is the wait before its claim.
+    /// Returns when the job began to wait for a worker. For a running job, this refers to the wait before its claim.
     pub fn available_since_ms(&self) -> u64 {
         self.released_at_ms().unwrap_or(self.run_at_ms)
     }
 
-    /// The time of the first setback in the job's history, plus the time that the job has waited since then.
+    /// Returns the time of the first setback in the history, plus any later time spent waiting for a worker.
     fn set_back_since_ms(&self) -> u64 {
         let start = self.history.iter().rposition(|event| is_new_start(event.what)).unwrap_or(0);
         let events = &self.history[start..];
@@ -89,7 +89,7 @@ impl Job {
     }
 }
 
-/// Those of one flow.
+/// The jobs of one flow that have had a setback.
 #[derive(Clone, Debug, Default)]
 pub struct FlowSetbacks {
     by_age: Sorted<(u64, JobId)>,
@@ -103,12 +103,12 @@ impl FlowSetbacks {
         self.by_age.len() as u64
     }
 
-    /// How many of them are in a backlog again.
+    /// Returns how many of these jobs are available again.
     pub fn available(&self) -> u64 {
         self.available
     }
 
-    /// Each job with the time since which it counts as set back.
+    /// Returns each job with the time at which its setbacks began.
     pub fn oldest_first(&self) -> impl Iterator<Item = (u64, JobId)> {
         self.by_age.iter().copied()
     }
@@ -116,7 +116,7 @@ impl FlowSetbacks {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Setbacks {
-    /// None is empty.
+    /// No entry is empty.
     flows: Map<FlowId, FlowSetbacks>,
     by_job: Sorted<(JobId, u64)>,
 }
@@ -150,7 +150,8 @@ impl Setbacks {
         }
     }
 
-    /// Since when a job counts as set back if its attempt fails now. Its later waits count, unless a rate limit accounts for them.
+    /// Returns the time to record as the start of a job's setbacks if its attempt fails now. Time spent waiting since
+    /// the first setback counts too, unless a rate limit explains it.
     pub(crate) fn due_since_ms(&self, job: &Job, limits: &Limited, now_ms: u64) -> u64 {
         let Some(since_ms) = self.find(job.id) else { return now_ms };
         let has_rate = limits.of(&job.queue).is_some_and(|limits| limits.has_rate());

@@ -1,22 +1,22 @@
-//! A sorted set for millions of small values that mostly come in order and leave in order.
+//! A compact sorted set for millions of small values that are mostly added and removed in order.
 //!
-//! A `BTreeSet` that is filled in order keeps its nodes half empty. Here the values are in runs without gaps.
+//! A `BTreeSet` that is filled in order leaves its nodes half empty, so we store the values in dense runs instead.
 
 use std::collections::VecDeque;
 
 use raftdeck_state_machine::Footprint;
 
-/// Most values in a run: an insertion in its middle moves half of them.
+/// Maximum number of values in a run. Inserting into the middle of a run moves half of its values.
 const RUN_MAX: usize = 256;
 
-/// A run with less room than this is not made smaller.
+/// Runs with at most this capacity are never shrunk.
 const ROOM_MIN: usize = 8;
 
 pub(crate) type Iter<'a, T> = std::iter::Flatten<std::collections::vec_deque::Iter<'a, VecDeque<T>>>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sorted<T> {
-    /// None is empty.
+    /// No run is empty.
     runs: VecDeque<VecDeque<T>>,
     len: usize,
 }
@@ -47,13 +47,13 @@ impl<T: Ord + Copy> Sorted<T> {
         self.runs.front()?.front().copied()
     }
 
-    /// The smallest value that is greater than this one.
+    /// Returns the smallest value that is greater than `value`.
     pub(crate) fn after(&self, value: T) -> Option<T> {
         let run = self.runs.get(self.runs.partition_point(|run| run.back() <= Some(&value)))?;
         run.get(run.partition_point(|own| *own <= value)).copied()
     }
 
-    /// The run and the place in it where a value is, or would be.
+    /// Returns the run and the position in it where a value is, or would be inserted.
     fn find(&self, value: T) -> (usize, Result<usize, usize>) {
         match self.runs.back() {
             None => (0, Err(0)),
@@ -69,7 +69,7 @@ impl<T: Ord + Copy> Sorted<T> {
     pub(crate) fn insert(&mut self, value: T) {
         let (mut number, Err(mut place)) = self.find(value) else { return };
         if self.runs.is_empty() {
-            // With a queue for each customer, most sets have one value.
+            // Allocate sparingly. With one queue per customer, most sets only have a single value.
             self.runs.reserve_exact(1);
             self.runs.push_back(VecDeque::new());
         } else if self.runs[number].len() == RUN_MAX {
@@ -83,7 +83,7 @@ impl<T: Ord + Copy> Sorted<T> {
         }
         let run = &mut self.runs[number];
         if run.len() == run.capacity() {
-            // Only a run that is being appended to will be full soon.
+            // Double the capacity when appending, since the run will probably fill up. Otherwise grow it only a little.
             let more = if place == run.len() { run.len() } else { run.len() / 8 };
             run.reserve_exact(more.max(1).min(RUN_MAX - run.len()));
         }
@@ -123,7 +123,7 @@ mod tests {
             for step in 0..20_000_u64 {
                 let [value, kind] = [0, 1].map(|stream| digest(&(step, stream)));
                 let value = if kind % 7 == 0 { tree.last().map_or(0, |last| last + 1) } else { value % range };
-                // It grows, and then shrinks.
+                // The set grows at first, and then shrinks.
                 if kind % 20_000 > step {
                     set.insert(value);
                     tree.insert(value);

@@ -1,7 +1,7 @@
 //! How long a job waits between two attempts.
 //!
-//! Jitter keeps jobs that failed together from coming back together. It is a hash of job and attempt, not a random number:
-//! every replica must come to the same time.
+//! Jitter keeps jobs that failed together from being retried together. We hash the job id and attempt instead of using
+//! a random number, because every replica must compute the same time.
 
 use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
@@ -10,10 +10,9 @@ use xxhash_rust::xxh3::xxh3_64;
 const POLYNOMIAL_BASE_S: u64 = 15;
 const POLYNOMIAL_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-/// The wait between two attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Backoff {
-    /// `attempt^4 + 15` seconds, 10 % more or less, at most a day.
+    /// `attempt^4 + 15` seconds with ±10 % jitter, capped at one day.
     #[default]
     Polynomial,
     Fixed {
@@ -21,7 +20,7 @@ pub enum Backoff {
     },
 }
 
-/// The wait after attempt number `attempt` (from 1) has failed.
+/// Returns how long to wait after the given attempt has failed. Attempts are numbered from 1.
 pub(crate) fn delay_ms(backoff: Backoff, job: JobId, attempt: u32) -> u64 {
     match backoff {
         Backoff::Fixed { delay_ms } => delay_ms,

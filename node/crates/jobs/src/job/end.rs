@@ -1,4 +1,4 @@
-//! How the last attempt at a job ended, and the job itself.
+//! The outcome of a job's last attempt, and of the job itself.
 
 use std::ops::{Deref, DerefMut};
 
@@ -12,21 +12,20 @@ pub struct End {
     pub result: Bytes,
     /// The error of the last attempt; `None` once the job is completed.
     pub error: Option<String>,
-    /// The last ack or fail that was accepted, to answer its repeats.
+    /// The last accepted ack or fail, kept in order to answer repeats.
     pub settled: Option<Settlement>,
     pub finished_at_ms: Option<u64>,
-    /// Its place among the finished jobs, from 1.
+    /// The job's position in the order in which jobs finished, starting at 1.
     pub finish_seq: Option<u64>,
 }
 
-/// An ack or fail that was accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settlement {
     pub token: LeaseToken,
     pub outcome: Outcome,
-    /// Digest of the result or error: with another one, it is not a repeat.
+    /// Digest of the result or error. A request with a different digest is not a repeat.
     pub digest: u64,
-    /// The state that followed.
+    /// The job's state after the ack or fail.
     pub state: JobState,
 }
 
@@ -37,7 +36,8 @@ pub enum Outcome {
     Fail,
 }
 
-/// An [`End`] that is allocated when it is first changed. It would be a third of a job, and millions of waiting jobs have none.
+/// An [`End`] that is allocated on first write. Inline, it would be a third of a job's size, and millions of waiting
+/// jobs do not need one.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct LazyEnd(Option<Box<End>>);
 
@@ -75,27 +75,27 @@ impl<'de> Deserialize<'de> for LazyEnd {
     }
 }
 
-/// An attempt has failed.
+/// A worker's report that an attempt has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     pub job: JobId,
     /// The token of the claim that leased the job.
     pub token: LeaseToken,
     pub error: String,
-    /// When to try again, in place of the job's backoff.
+    /// How long to wait before the next attempt. Overrides the job's backoff.
     pub retry_after_ms: Option<u64>,
-    /// Another attempt is of no use.
+    /// If true, the job is not retried even if it has attempts left.
     pub non_retryable: bool,
 }
 
 impl Failure {
-    /// Hashes the failure, to recognize a repeated report for a lease.
+    /// Hashes the failure, to recognise a repeated report for a lease.
     pub(crate) fn digest(&self) -> u64 {
         digest(&(&self.error, self.retry_after_ms, self.non_retryable))
     }
 }
 
-/// Hashes the result, to recognize a repeated ack of a lease.
+/// Hashes the result, to recognise a repeated ack of a lease.
 pub(crate) fn ack_digest(result: &Bytes) -> u64 {
     digest(result)
 }

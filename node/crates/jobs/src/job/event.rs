@@ -1,12 +1,12 @@
-//! What applied operations did to jobs, for the console, metrics and transcripts.
+//! Events that describe the effects of applied operations, for the console, metrics and transcripts.
 //!
-//! An event is a value; `shared/src/describe.rs` has its text. An operation that changed nothing has no event.
+//! Events are plain data, and `shared/src/describe.rs` turns them into text. An operation that changes nothing emits no
+//! event, unless it is refused.
 
 use raftdeck_types::{JobId, Name};
 
 use super::FinishedJobs;
 
-/// What an applied operation did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobEvent {
     /// New jobs were submitted; duplicates under an idempotency key are not counted.
@@ -31,7 +31,7 @@ pub enum JobEvent {
     Cancelled {
         job: JobId,
     },
-    /// A bulk action has changed these jobs. A cancel that has ended them counts as a terminate.
+    /// A bulk action changed these jobs. A bulk cancel that ended them is reported as a terminate.
     ChangedTogether {
         change: crate::JobChange,
         jobs: JobSpan,
@@ -40,7 +40,7 @@ pub enum JobEvent {
     CancelRequested {
         job: JobId,
     },
-    /// A job that waited for its time, or had failed for good, became available on request.
+    /// A job was made available on request, either ahead of its time or after it had failed permanently.
     Retried {
         job: JobId,
     },
@@ -50,11 +50,11 @@ pub enum JobEvent {
     Unsuspended {
         job: JobId,
     },
-    /// What these jobs waited for has happened.
+    /// The conditions that these jobs waited for were met.
     Unblocked {
         jobs: JobSpan,
     },
-    /// A job that these jobs waited for did not complete, so they were cancelled.
+    /// These jobs were cancelled because a job that they depend on did not complete.
     ParentFailed {
         jobs: JobSpan,
     },
@@ -67,7 +67,6 @@ pub enum JobEvent {
     Purged {
         jobs: FinishedJobs,
     },
-    /// Finished jobs were deleted.
     Deleted {
         jobs: JobSpan,
     },
@@ -81,7 +80,7 @@ pub enum JobEvent {
     },
 }
 
-/// The jobs of one event: how many, and the first and the last of them. Others may lie between.
+/// Summarises the jobs of an event by their count and the first and last id. Unrelated jobs may lie in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JobSpan {
     pub first: JobId,
@@ -90,7 +89,6 @@ pub struct JobSpan {
 }
 
 impl JobSpan {
-    /// `None` without jobs.
     pub fn of(jobs: impl IntoIterator<Item = JobId>) -> Option<Self> {
         jobs.into_iter().fold(None, |span, job| {
             let (first, count) = span.map_or((job, 0), |span: Self| (span.first, span.count));

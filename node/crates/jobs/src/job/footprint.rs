@@ -1,4 +1,4 @@
-//! The memory of a job that is not packed.
+//! Estimates the memory that an unpacked job uses.
 
 use bytes::Bytes;
 use raftdeck_state_machine::{Footprint, footprint, tree_bytes};

@@ -1,4 +1,4 @@
-//! A job as queries see it.
+//! Exposes a job's fields to queries.
 
 use raftdeck_types::query::JobFields;
 
@@ -28,8 +28,9 @@ impl Job {
         }
     }
 
-    /// Whether a query certainly says the same about this job now as it did after the entry `index`. Every change that a query can
-    /// see is in the history. `ignores_progress` is that of the query.
+    /// Returns true if a query is certain to give the same result for this job now as after log entry `index`. This
+    /// works because the history records every change that a query can see. `ignores_progress` says that the query
+    /// keeps matching while the job waits, runs and fails.
     pub fn is_as_it_was(&self, index: u64, ignores_progress: bool) -> bool {
         let earlier = self.history.partition_point(|event| event.index <= index);
         let is_progress = |what| !matches!(what, HistoryKind::Retried | HistoryKind::Replaced);

@@ -1,4 +1,4 @@
-//! The record of a job: everything that is known about it, in one value. `transition` has what each event does to it.
+//! The job record, which holds everything that we know about one job. Its state transitions are in `transition.rs`.
 
 pub(crate) mod backoff;
 pub(crate) mod end;
@@ -26,7 +26,6 @@ use self::{
 };
 use crate::limits::NOTE_BYTES_MAX;
 
-/// The record of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     pub id: JobId,
@@ -34,41 +33,42 @@ pub struct Job {
     pub handler: Name,
     /// 0 runs first, 9 last.
     pub priority: u8,
-    /// The input of the handler, unless it is absent.
+    /// The handler's input. Empty if the payload is absent (see `absent_bytes`).
     pub payload: Payload,
-    /// The size of a payload that only the state database has; else 0. See `state/live.rs`.
+    /// The payload's size if it is *absent*, i.e. only in the state database. Otherwise 0. See `state/live.rs`.
     #[serde(skip)]
     pub absent_bytes: u32,
     /// Computed once, so that a change of state need not read the payload again.
     pub payload_digest: u64,
     pub state: JobState,
-    /// Attempts that have begun.
+    /// The number of attempts that have started.
     pub attempt: u32,
     pub max_attempts: u32,
-    /// Not before this time. Also its place among the jobs of one priority.
+    /// The earliest time at which the job may run. This also orders jobs of the same priority.
     pub run_at_ms: u64,
     pub submitted_at_ms: u64,
-    /// The log entry that submitted it.
+    /// The index of the log entry that submitted the job.
     pub submit_index: u64,
     /// How long an attempt may take.
     pub timeout_ms: Option<u64>,
     pub backoff: Backoff,
     /// Present while the job is running. Boxed, because most jobs in memory wait.
     pub lease: Option<Box<ActiveLease>>,
-    /// The worker is asked to stop.
+    /// Whether the worker has been asked to stop.
     pub cancel_requested: bool,
-    /// Takes no memory before the first attempt has ended.
+    /// The outcome of the last attempt. Not allocated until the first attempt has ended.
     pub end: LazyEnd,
-    /// The oldest event first; heartbeats are left out. A job that [lacks notes](Job::lacks_notes) has only some events here.
+    /// The job's events, oldest first, without heartbeats. Incomplete if the job [lacks notes](Job::lacks_notes).
     pub history: Vec<HistoryEvent>,
-    /// Older events that were dropped from the history.
+    /// The number of older events that were dropped from the history.
     pub history_dropped: u32,
-    /// The last field: it takes no room in the record of a job without options, which is that of older releases.
+    /// Must be the last field. It is omitted when empty, so a job without options is encoded as in older releases.
     #[serde(skip_serializing_if = "JobOptions::is_empty", deserialize_with = "JobOptions::read_last")]
     pub options: JobOptions,
 }
 
-/// A record inside of another value: as bytes, because a record ends where its bytes end (see [`Job::options`]).
+/// Serializes a job nested in another value as a byte string. The decoder needs to know where the record ends, because
+/// [`Job::options`] is optional.
 pub(crate) mod as_bytes {
     use bytes::Bytes;
     use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer, de::Error as _};
@@ -85,26 +85,25 @@ pub(crate) mod as_bytes {
     }
 }
 
-/// The lease of a running job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActiveLease {
     pub token: LeaseToken,
-    /// The lease expires here unless a heartbeat extends it. In steady time, see [`Jobs::shown`](crate::state::Jobs::shown).
+    /// When the lease expires unless a heartbeat extends it. In steady time, see
+    /// [`Jobs::shown`](crate::state::Jobs::shown).
     pub deadline_ms: u64,
-    /// The attempt ends here, with or without heartbeats. In steady time.
+    /// When the attempt times out, regardless of heartbeats. In steady time.
     pub timeout_at_ms: Option<u64>,
     pub claimed_at_ms: u64,
     pub worker: Name,
 }
 
 impl ActiveLease {
-    /// When the job is taken from its worker.
+    /// Returns when the worker loses the job: at the deadline or the timeout, whichever comes first.
     pub fn ends_at_ms(&self) -> u64 {
         self.timeout_at_ms.map_or(self.deadline_ms, |timeout_at_ms| timeout_at_ms.min(self.deadline_ms))
     }
 }
 
-/// An event in the history of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEvent {
     /// In log time.
@@ -117,11 +116,11 @@ pub struct HistoryEvent {
     pub note: Name,
 }
 
-/// What can happen to a job. New kinds are added at the end: the place of a kind is its number in records.
+/// What can happen to a job. Add new kinds at the end, because records encode them by position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HistoryKind {
     Submitted,
-    /// Its run-at time came.
+    /// The job's run-at time arrived.
     Available,
     Claimed,
     /// The worker reported a failure.
@@ -135,13 +134,13 @@ pub enum HistoryKind {
     Discarded,
     /// Made available before its time, on request.
     Retried,
-    /// The worker gave it back.
+    /// The worker gave the job back.
     Released,
-    /// What it waited for has happened.
+    /// The conditions that the job waited for were met.
     Unblocked,
-    /// Another submit under its unique key gave it new work.
+    /// Another submit with the same unique key replaced the job's work.
     Replaced,
-    /// The worker gave it back for some time.
+    /// The worker gave the job back, to be run again after a delay.
     Snoozed,
     Suspended,
     Unsuspended,
@@ -171,12 +170,12 @@ impl HistoryKind {
     }
 }
 
-/// Why a job was discarded; the note of its last event.
+/// Why a job was discarded. Stored as the note of the job's last event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiscardReason {
     /// No attempts are left.
     Exhausted,
-    /// The worker said that another attempt is of no use.
+    /// The worker reported that retrying is pointless.
     NonRetryable,
     /// The job did not start in time.
     Expired,
@@ -193,13 +192,14 @@ impl DiscardReason {
 }
 
 impl Job {
-    /// The token of the ack or fail that finished the job. `None` if it is live, or was finished by time or a cancel.
+    /// Returns the token of the ack or fail that finished the job. Returns `None` if the job is live, or was finished
+    /// by a tick or a cancel.
     pub fn completed_token(&self) -> Option<LeaseToken> {
         let settled = self.end.settled.filter(|settled| self.state.is_final() && settled.state.is_final())?;
         Some(settled.token)
     }
 
-    /// Why a job that was just discarded was. The record has that as the note of its last event.
+    /// Returns why a job was discarded. Call this right after the discard, since it reads the last event's note.
     pub(crate) fn discard_reason(&self) -> DiscardReason {
         let is_noted = |reason: &DiscardReason| self.history.last().is_some_and(|last| last.note == reason.as_str());
         [DiscardReason::NonRetryable, DiscardReason::Expired]
@@ -208,7 +208,7 @@ impl Job {
             .unwrap_or(DiscardReason::Exhausted)
     }
 
-    /// When the last attempt began, and when it ended.
+    /// Returns the start time of the last attempt, and its end time if it has ended.
     pub fn last_attempt(&self) -> Option<(u64, Option<u64>)> {
         let claim = self.history.iter().rposition(|event| event.what == HistoryKind::Claimed)?;
         let mut later = self.history[claim + 1..].iter();
@@ -216,7 +216,7 @@ impl Job {
         Some((self.history[claim].at_ms, end.map(|event| event.at_ms)))
     }
 
-    /// How many attempts in a row, up to the one before the running one, ended because their lease expired.
+    /// Returns how many consecutive attempts before the running one ended with an expired lease.
     pub fn lost_attempts(&self) -> u32 {
         let mut lost = 0;
         for event in self.history.iter().rev() {
@@ -226,16 +226,17 @@ impl Job {
                 _ => {}
             }
         }
-        // Snoozes may have pushed the ends out of the history. If no worker has reported one, they count as lost.
+        // Snoozes may have pushed earlier attempts out of the history. If no worker has ever acked or failed the job,
+        // count all earlier attempts as lost.
         if self.end.settled.is_none() { self.attempt.saturating_sub(1) } else { lost }
     }
 
-    /// What the job waits for.
+    /// Returns the conditions that the job is waiting for.
     pub fn conditions(&self) -> impl Iterator<Item = Condition> {
         self.options.iter().filter_map(|option| Some(option.condition(&self.queue)?.0))
     }
 
-    /// The job or the batch whose end has cancelled this job.
+    /// Returns the job or batch whose outcome caused this job to be cancelled.
     pub fn cancelled_by(&self) -> Option<Condition> {
         let recorded = self.options.iter().find_map(|option| match option {
             JobOption::CancelledBy(cause) => Some(cause.clone()),
@@ -244,16 +245,16 @@ impl Job {
         recorded.or_else(|| self.cause_in_history())
     }
 
-    /// The conditions under which other jobs wait for this one: its own, and that of its batch.
+    /// Returns the conditions that other jobs can use to wait for this job: the job itself, and its batch.
     pub fn awaited_as(&self) -> Vec<Condition> {
         [Condition::Finished(self.id)].into_iter().chain(self.scoped_batch().map(Condition::Batch)).collect()
     }
 
-    /// Records of release 0.4.0 and earlier have the cause only in the note of their last event.
+    /// Parses the cause from the note of the last event. Release 0.4.0 and earlier did not record it anywhere else.
     fn cause_in_history(&self) -> Option<Condition> {
         let last = self.history.last().filter(|last| last.what == HistoryKind::Cancelled)?;
         let (cause, _) = last.note.split_once(" is ").unwrap_or((&last.note, ""));
-        // A long note is cut, perhaps within the name.
+        // A long note is truncated, possibly in the middle of the name.
         let is_cut = last.note.len() == NOTE_BYTES_MAX;
         self.conditions().find(|condition| {
             let name = condition.key();
@@ -261,7 +262,7 @@ impl Job {
         })
     }
 
-    /// When the job is discarded unless it has started.
+    /// Returns the time at which the job is discarded if it has not started.
     pub fn expires_at_ms(&self) -> Option<u64> {
         self.options.iter().find_map(|option| match option {
             JobOption::Expires { after_ms } => Some(self.submitted_at_ms.saturating_add(*after_ms)),
@@ -269,7 +270,7 @@ impl Job {
         })
     }
 
-    /// When a tick would change it: in steady time if it runs, otherwise in log time.
+    /// Returns when a tick will next change the job. This is steady time for a running job, and log time otherwise.
     pub fn due_ms(&self) -> Option<u64> {
         match self.state {
             JobState::Scheduled | JobState::Retryable => {
@@ -281,7 +282,7 @@ impl Job {
         }
     }
 
-    /// The size of the payload, also of an absent one.
+    /// Returns the size of the payload, even if the payload is absent.
     pub fn payload_bytes(&self) -> usize {
         self.payload.len() + self.absent_bytes as usize
     }
@@ -291,14 +292,14 @@ impl Job {
         self.payload = Payload::default();
     }
 
-    /// The job with its absent payload, from a record of it in the state database. `None` if that has another payload.
+    /// Returns a copy of the job with the payload of its stored record, or `None` if that is a different payload.
     #[must_use]
     pub fn with_payload_of(&self, stored: &Job) -> Option<Job> {
         let is_same = stored.payload_digest == self.payload_digest;
         is_same.then(|| Job { payload: stored.payload.clone(), absent_bytes: 0, ..self.clone() })
     }
 
-    /// The record without the payload, for a job that has a row for that.
+    /// Encodes the record without its payload, for a job whose payload is stored in a separate row.
     pub fn encode_head(&self) -> Vec<u8> {
         let mut head = self.clone();
         head.leave_payload();
@@ -310,13 +311,13 @@ impl Job {
         decode(record).map(|(absent_bytes, job)| Job { absent_bytes, ..job })
     }
 
-    /// The job with its absent payload. `None` if this is another one.
+    /// Returns a copy of the job with the given payload, or `None` if the payload does not match the job's digest.
     #[must_use]
     pub fn with_payload(&self, payload: Payload) -> Option<Job> {
         (payload.digest() == self.payload_digest).then(|| Job { payload, absent_bytes: 0, ..self.clone() })
     }
 
-    /// The record of a job whose payload is absent.
+    /// Encodes a job whose payload is absent.
     pub(crate) fn pack(&self) -> Vec<u8> {
         encode(&(self.absent_bytes, self), 128)
     }
@@ -332,7 +333,7 @@ impl Job {
         encode(self, 512 + self.payload.len() + self.end.result.len())
     }
 
-    /// Reads what [`Job::encode`] wrote. A payload that is not the submitted one is refused.
+    /// Reads what [`Job::encode`] wrote. Fails if the payload does not match its digest.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let job: Self = decode(bytes)?;
         if job.payload.digest() != job.payload_digest {
@@ -342,7 +343,7 @@ impl Job {
         Ok(job)
     }
 
-    /// A hash of the whole record; the payload enters by its own digest. For long texts, see `notes`.
+    /// Hashes the whole record, using `payload_digest` for the payload. Long texts are excluded, see `notes.rs`.
     pub fn digest(&self) -> u64 {
         if self.notes().is_none() {
             return self.digest_of_fields();
@@ -353,7 +354,7 @@ impl Job {
     }
 
     fn digest_of_fields(&self) -> u64 {
-        // Taken apart without `..`: a new field that is forgotten here does not compile.
+        // Destructure without `..`, so that forgetting a new field is a compile error.
         let Self {
             id,
             queue,
@@ -394,7 +395,7 @@ pub struct FinishedJobs {
     pub queue: Option<Name>,
     /// `None` for every state.
     pub state: Option<JobState>,
-    /// They finished before this log time.
+    /// Only jobs that finished before this log time.
     pub before_ms: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A job as a client submits it, with its limits, and what the client learns of it.
+//! A job as a client submits it, its validation, and the reply that the client gets.
 
 use raftdeck_state_machine::digest;
 use raftdeck_types::{
@@ -13,38 +13,35 @@ use crate::limits::{
     TIMEOUT_MS_MAX,
 };
 
-/// A job as it is submitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewJob {
     pub queue: Name,
-    /// The handler that runs the job.
     pub handler: Name,
     /// 0 runs first, 9 last.
     pub priority: u8,
     /// The input of the handler.
     pub payload: Payload,
-    /// Not before this time, unix milliseconds.
+    /// The earliest time at which the job may run, in Unix milliseconds.
     pub run_at_ms: Option<u64>,
-    /// Not before this long after the submit.
+    /// How long after the submit the job may run at the earliest.
     pub delay_ms: u64,
-    /// Expired leases and timeouts count as attempts.
+    /// The maximum number of attempts. Expired leases and timeouts count as attempts.
     pub max_attempts: u32,
-    /// An attempt may take this long, with or without heartbeats.
+    /// How long an attempt may take, regardless of heartbeats.
     pub timeout_ms: Option<u64>,
     pub backoff: Backoff,
-    /// A second submit under the same key is answered with the first.
+    /// A second submit with the same key gets the first submit's reply, and creates no job.
     pub idempotency_key: Option<String>,
 }
 
-/// A job that was submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Submitted {
     pub id: JobId,
-    /// Its first state.
+    /// The job's initial state.
     pub state: JobState,
-    /// The log entry that made the job.
+    /// The index of the log entry that created the job.
     pub index: u64,
-    /// The job was made by an earlier submit under the same idempotency key, whose answer this is, or has the unique key.
+    /// True if no job was created, because an earlier submit used the same idempotency key or unique key.
     pub duplicate: bool,
 }
 
@@ -66,7 +63,6 @@ impl Default for NewJob {
 }
 
 impl NewJob {
-    /// Checks the job against the limits.
     pub fn validate(&self) -> Result<(), Invalid> {
         queue_name(Subject::QueueName, &self.queue)?;
         name(Subject::HandlerName, &self.handler)?;
@@ -89,7 +85,7 @@ impl NewJob {
         self.idempotency_key.as_deref().map_or(Ok(()), validate_key)
     }
 
-    /// The digest of the request, without its key.
+    /// Hashes the request, excluding its idempotency key.
     pub(crate) fn digest(&self, options: &[JobOption]) -> u64 {
         let NewJob {
             queue,
@@ -107,7 +103,7 @@ impl NewJob {
         if options.is_empty() { job } else { digest(&(job, options)) }
     }
 
-    /// Whether a worker can have it at once.
+    /// Returns whether the job has neither a delay nor a run-at time.
     pub(crate) fn is_due(&self) -> bool {
         self.delay_ms == 0 && self.run_at_ms.is_none()
     }

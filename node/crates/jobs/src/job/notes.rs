@@ -1,7 +1,9 @@
-//! What no operation reads of a job: its error, its log, the notes of its history, and most events. These can leave memory like a payload.
+//! Evicts a job's *notes* from memory: its error, its log lines, the notes in its history, and most history events. No
+//! operation reads these, so we can evict them like a payload.
 //!
-//! A job gets the option [`Notes`] once its texts or its history are long. From then on they are no part of its digest, which must be
-//! computed without them. The checksum of the row still covers them, and the digest of the last failure covers its error.
+//! A job gets the [`Notes`] option once its texts or its history grow long. From then on the notes are excluded from
+//! the job's digest, since we must be able to compute it after eviction. The row's checksum still covers the notes, and
+//! the digest of the last failure covers the error.
 
 use std::collections::BTreeMap;
 
@@ -11,26 +13,27 @@ use serde::{Deserialize, Serialize};
 use super::{HistoryEvent, HistoryKind, Job, options::JobOption};
 use crate::limits::HISTORY_MAX;
 
-/// Shorter texts are not worth a read of the state database.
+/// Texts are evicted once they total this size. Below it, the savings are not worth a database read.
 const LONG_BYTES: usize = 96;
 
-/// The same for a history with fewer events.
+/// Likewise, the number of events from which a history is worth evicting.
 const LONG_EVENTS: usize = 12;
 
-/// Every event with a multiple of this number stays in memory, to show how far back the history reaches.
+/// Events whose number is a multiple of this are never evicted. They show how far back the history reaches.
 const MILESTONE_EVERY: u64 = HISTORY_MAX as u64 / 2;
 
 const _: () = assert!(HISTORY_MAX <= u64::BITS as usize, "`Notes::evicted` has one bit for each event");
 
-/// Which texts only the state database has. Events and lines are numbered with those that were dropped.
+/// Tracks which texts are only in the state database. Event and line numbers count from the job's first event or line,
+/// including any that were dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notes {
     lines_dropped: u64,
-    /// Events and lines with smaller numbers have empty texts here. This differs between replicas.
+    /// Events and lines below these numbers have empty texts in memory. The values differ between replicas.
     absent_events: u64,
     absent_lines: u64,
     is_error_absent: bool,
-    /// The events that are missing in `Job::history`. The lowest bit stands for the oldest event that was not dropped.
+    /// A bitmap of the events evicted from `Job::history`. The lowest bit is the oldest event that was not dropped.
     evicted: u64,
 }
 
@@ -46,12 +49,12 @@ impl Job {
         }
     }
 
-    /// How many events it has ever had.
+    /// Returns the total number of events that the job has ever had.
     pub fn event_count(&self) -> u64 {
         u64::from(self.history_dropped) + self.history_len() as u64
     }
 
-    /// The length of its history with the evicted events, which is the same on all replicas.
+    /// Returns the length of the history including evicted events. This is the same on all replicas.
     pub(crate) fn history_len(&self) -> usize {
         self.history.len() + self.evicted().count_ones() as usize
     }
@@ -60,14 +63,15 @@ impl Job {
         self.notes().map_or(0, |notes| notes.evicted)
     }
 
-    /// The events that this record has, each with its number. The submit has the number 0.
+    /// Returns the events in this record, with their numbers. The submit is event 0.
     pub fn numbered_events(&self) -> impl Iterator<Item = (u64, &HistoryEvent)> {
         let evicted = self.evicted();
         let places = (0..HISTORY_MAX as u64).filter(move |place| evicted & (1 << place) == 0);
         places.map(|place| u64::from(self.history_dropped) + place).zip(&self.history)
     }
 
-    /// Whether the job existed at the entry `index`, and certainly no later event was dropped. Eviction does not change the result.
+    /// Returns true if the job existed at log entry `index` and we are sure that no later event has been dropped. The
+    /// result does not depend on eviction.
     pub(super) fn has_history_since(&self, index: u64) -> bool {
         let milestone = self.numbered_events().find(|(number, _)| number.is_multiple_of(MILESTONE_EVERY));
         milestone.is_some_and(|(_, event)| event.index <= index)
@@ -81,8 +85,9 @@ impl Job {
         self.history_dropped = self.history_dropped.saturating_add(1);
     }
 
-    /// Whether an operation or a query may read this event of `history`: it is the last of its kind, ends the last attempt, or
-    /// counts in [`Job::lost_attempts`]. Further events never make it true again, so replicas may evict at different times.
+    /// Returns whether an operation or query may still read the event at this position in `history`. That is the case
+    /// if it is the last of its kind, ends the last attempt, or counts towards [`Job::lost_attempts`]. Once false, the
+    /// result stays false as events are added, so replicas can safely evict at different times.
     fn is_read(&self, position: usize) -> bool {
         use HistoryKind::{CancelRequested, Claimed, Failed, LeaseExpired, TimedOut};
         let what = self.history[position].what;
@@ -107,7 +112,7 @@ impl Job {
         self.options.progress().map_or(&[], |progress| &progress.log)
     }
 
-    /// Allows the texts and events of a waiting job to leave memory, if they are long.
+    /// Marks the notes of a waiting job as evictable ("detached"), if they are long.
     pub(crate) fn detach_long_notes(&mut self) {
         if self.state.is_final() || self.lease.is_some() || self.notes().is_some() {
             return;
@@ -129,7 +134,7 @@ impl Job {
         self.edit_notes(|notes| notes.lines_dropped += lines as u64);
     }
 
-    /// Drops the texts and events, if they are detached. The result is the same on all replicas.
+    /// Evicts the notes if they are detached. The resulting record is the same on all replicas.
     pub(crate) fn leave_notes(&mut self) {
         let Some(Notes { lines_dropped, .. }) = self.notes() else { return };
         let read = self
@@ -149,12 +154,12 @@ impl Job {
         self.options.set(JobOption::Notes(notes));
     }
 
-    /// Whether the state database has texts that this record lacks.
+    /// Returns whether some of the job's notes are only in the state database.
     pub fn lacks_notes(&self) -> bool {
         self.notes().is_some_and(|notes| notes.absent_events > 0)
     }
 
-    /// The job with its absent texts, from a record of it in the state database.
+    /// Fills in the evicted notes from the job's record in the state database.
     #[must_use]
     pub fn with_notes_of(mut self, stored: &Job) -> Job {
         let Some(notes) = self.notes() else { return self };
@@ -172,7 +177,7 @@ impl Job {
         if notes.is_error_absent {
             self.end.error = Some(stored.end.error.clone().unwrap_or_default());
         }
-        // The copy from a peer that is ahead may have dropped some of the evicted events.
+        // If the stored record came from a peer that is ahead of us, it may have dropped some of the evicted events.
         let evicted = self.evicted();
         self.options.set(JobOption::Notes(Notes { lines_dropped: notes.lines_dropped, evicted, ..Notes::default() }));
         self

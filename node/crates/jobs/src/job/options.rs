@@ -1,6 +1,6 @@
 //! Optional properties of a job, such as being unique, or waiting for other jobs and for events.
 //!
-//! A job keeps its options in its record, and a job without any pays nothing for them.
+//! Options are stored in the job's record. A job without options needs no allocation or storage for them.
 
 use std::{fmt, mem::discriminant};
 
@@ -16,7 +16,7 @@ use crate::{
     limits::{DELAY_MS_MAX, KEY_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPTIONS_MAX, WEIGHT_MAX},
 };
 
-/// One option. New options are added at the end: their place is their number in the log.
+/// A job option. Add new options at the end, because the log encodes them by position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JobOption {
     Unique(Unique),
@@ -27,36 +27,36 @@ pub enum JobOption {
     },
     /// Waits until an event happens.
     Event(Name),
-    /// Jobs of a queue with the same key run in their order, see `index/ordering.rs`.
+    /// An ordering key. Jobs with the same queue and key run in submission order, see `index/ordering.rs`.
     Key(Name),
-    /// Is discarded unless it starts within this time after its submit.
+    /// The job is discarded unless it starts within this time after its submit.
     Expires {
         after_ms: u64,
     },
-    /// Runs only on a worker with this label, see `workers.rs`.
+    /// The job only runs on a worker with this label, see `state/workers.rs`.
     Needs(Name),
-    /// Its key takes turns with other keys, see `fairness.rs`. The machine sets `turn`.
+    /// The job's key takes turns with other keys, see `state/fairness.rs`. The state machine sets `turn`.
     Weight {
         weight: u32,
         turn: u64,
     },
-    /// Belongs to a batch of its queue, see `batches.rs`.
+    /// The job belongs to this batch in its queue, see `state/batches.rs`.
     Batch(Name),
-    /// Waits until all jobs of a batch of its queue have finished.
+    /// Waits until all jobs in a batch of the same queue have finished.
     AfterBatch {
         batch: Name,
         if_failed: IfFailed,
     },
-    /// Only in a request: the job begins as suspended.
+    /// Only in a request: the job starts out suspended.
     Suspended,
-    /// Only in a request: the submit is refused unless this token holds the lock. The node checks that against its keys.
+    /// Only in a request: refuse the submit unless this token holds the lock. The node checks its key-value store.
     Fence {
         lock: Name,
         token: i64,
     },
-    /// Only in a record: what workers have reported.
+    /// Only in a record: the progress that workers have reported.
     Progress(Box<Progress>),
-    /// Only in a record: an [`After`](Self::After) whose job has finished. `state` is `None` if nothing says how.
+    /// Only in a record: an [`After`](Self::After) whose job has finished. `state` is `None` if the outcome is unknown.
     Parent {
         job: JobId,
         if_failed: IfFailed,
@@ -67,44 +67,44 @@ pub enum JobOption {
         batch: Name,
         if_failed: IfFailed,
     },
-    /// Only in a record: the schedule that submitted the job, and for which of its times.
+    /// Only in a record: the schedule that submitted the job, and the scheduled time of the run.
     Scheduled {
         schedule: Name,
         at_ms: u64,
     },
-    /// Only in a request: the leader accepts the job although it knows no such handler.
+    /// Only in a request: the leader accepts the job even if it does not know the handler.
     UnknownHandler,
-    /// Set by the leader: whoever submitted the job may not read this parent, so the job does not get its result.
+    /// Set by the leader if the submitter may not read this parent. The job then does not receive the parent's result.
     WithoutResult(JobId),
     /// Only in a record: the user to whom the job is charged, see `state/ledger.rs`.
     Owner(Name),
-    /// Only in a record: its texts may leave memory.
+    /// Only in a record: the job's notes may be evicted from memory, see `job/notes.rs`.
     Notes(Notes),
-    /// Only in a record: the job or the batch whose end has cancelled it.
+    /// Only in a record: the job or batch whose outcome cancelled this job.
     CancelledBy(Condition),
-    /// Is the next attempt at a job that is running, as a retry of Celery is. Only the statistics and the diagnosis read this.
+    /// This job is the next attempt at a running job, like a Celery retry. Only statistics and the diagnosis use this.
     RetryOf(JobId),
 }
 
 choice! {
-    /// What becomes of a job when one that it waits for does not complete.
+    /// What happens to a job when a job that it waits for does not complete.
     IfFailed, IfFailed {
         #[default]
         Cancel = "cancel",
         Run = "run",
-        /// Runs only then, and is cancelled if the other one completes.
+        /// Run only if the other job does not complete. If it does complete, this job is cancelled.
         Only = "only",
     }
 }
 
 impl IfFailed {
-    /// Whether a job may run after another one that finished in this state.
+    /// Returns whether a job may run after its parent has finished in the given state.
     pub(crate) fn allows(self, state: JobState) -> bool {
         self == Self::Run || (self == Self::Cancel) == (state == JobState::Completed)
     }
 }
 
-/// The options of a job. Those that wait for something change when it has happened, see `JobOption::met`.
+/// A job's options. An option that waits for something is replaced once that has happened, see `JobOption::met`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::box_collection, reason = "every job has this field, which takes 8 bytes instead of 24")]
 pub struct JobOptions(Option<Box<Vec<JobOption>>>);
@@ -119,7 +119,7 @@ pub enum Condition {
 }
 
 impl JobOption {
-    /// What this makes a job of `queue` wait for, and what the job does if that fails.
+    /// Returns the condition that this option makes a job in `queue` wait for, and the policy if the condition fails.
     pub(crate) fn condition(&self, queue: &str) -> Option<(Condition, IfFailed)> {
         match self {
             Self::After { job, if_failed } => Some((Condition::Finished(*job), *if_failed)),
@@ -129,7 +129,7 @@ impl JobOption {
         }
     }
 
-    /// What a record keeps of a condition that has come true, for a retry and for the results of parents.
+    /// Returns the option that replaces this condition once it is met. We keep it for retries and for parent results.
     pub(crate) fn met(&self, state: Option<JobState>) -> Option<Self> {
         match self {
             &Self::After { job, if_failed } => Some(Self::Parent { job, if_failed, state }),
@@ -140,7 +140,7 @@ impl JobOption {
         }
     }
 
-    /// The condition that this was before it was [met](Self::met).
+    /// Reverses [`met`](Self::met), returning the original condition.
     pub(crate) fn unmet(&self) -> Self {
         match self {
             &Self::Parent { job, if_failed, .. } => Self::After { job, if_failed },
@@ -157,7 +157,7 @@ impl JobOption {
         matches!(self, Self::After { .. } | Self::AfterBatch { .. } | Self::Event(_))
     }
 
-    /// The first format of the log that has this option.
+    /// Returns the oldest log format that supports this option.
     pub(crate) fn format(&self) -> u32 {
         match self {
             Self::After { if_failed: IfFailed::Only, .. } => 2,
@@ -188,7 +188,6 @@ impl JobOption {
         }
     }
 
-    /// The name that it holds.
     pub(crate) fn name(&self) -> Option<&Name> {
         match self {
             Self::Unique(Unique { key: name, .. })
@@ -216,7 +215,6 @@ impl JobOption {
     }
 }
 
-/// Checks the options of one job.
 pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
     let count = |is: fn(&JobOption) -> bool| options.iter().filter(|option| is(option)).count();
     let conditions = count(JobOption::is_condition);
@@ -287,12 +285,12 @@ impl JobOptions {
         self.iter().find_map(|option| if let JobOption::RetryOf(job) = option { Some(*job) } else { None })
     }
 
-    /// The labels that the worker must have.
+    /// Returns the labels that a worker must have to run the job.
     pub fn needs(&self) -> impl Iterator<Item = &Name> {
         self.iter().filter_map(|option| if let JobOption::Needs(label) = option { Some(label) } else { None })
     }
 
-    /// The weight of the job's key, and the turn of the job.
+    /// Returns the weight of the job's key, and the job's turn.
     pub fn weight(&self) -> Option<(u32, u64)> {
         self.iter().find_map(|option| match option {
             JobOption::Weight { weight, turn } => Some((*weight, *turn)),
@@ -304,7 +302,7 @@ impl JobOptions {
         self.iter().find_map(|option| if let JobOption::Progress(progress) = option { Some(&**progress) } else { None })
     }
 
-    /// The schedule that submitted the job, and for which of its times.
+    /// Returns the schedule that submitted the job, and the scheduled time of the run.
     pub fn scheduled(&self) -> Option<(&Name, u64)> {
         self.iter().find_map(|option| match option {
             JobOption::Scheduled { schedule, at_ms } => Some((schedule, *at_ms)),
@@ -312,7 +310,7 @@ impl JobOptions {
         })
     }
 
-    /// The jobs for which it waits, or has waited.
+    /// Returns the job's parents, whether or not they have finished.
     pub fn parents(&self) -> impl Iterator<Item = JobId> {
         self.iter().filter_map(|option| match option {
             JobOption::After { job, .. } | JobOption::Parent { job, .. } => Some(*job),
@@ -320,7 +318,7 @@ impl JobOptions {
         })
     }
 
-    /// The jobs for which it has waited, and how they ended.
+    /// Returns the parents that have finished, with their final states.
     pub(crate) fn finished_parents(&self) -> impl Iterator<Item = (JobId, Option<JobState>)> {
         self.iter().filter_map(|option| match option {
             JobOption::Parent { job, state, .. } => Some((*job, *state)),
@@ -328,7 +326,7 @@ impl JobOptions {
         })
     }
 
-    /// Adds an option, or replaces the one of its kind.
+    /// Adds an option, replacing any existing option of the same kind.
     pub(crate) fn set(&mut self, new: JobOption) {
         let options = self.0.get_or_insert_default();
         match options.iter_mut().find(|option| discriminant(&**option) == discriminant(&new)) {
@@ -351,7 +349,7 @@ impl JobOptions {
         self.iter().find_map(|option| if let JobOption::Owner(user) = option { Some(user) } else { None })
     }
 
-    /// Whether the job has no option but its owner.
+    /// Returns whether the job has no options other than its owner.
     pub(crate) fn is_plain(&self) -> bool {
         self.iter().all(|option| matches!(option, JobOption::Owner(_)))
     }
@@ -365,14 +363,14 @@ impl JobOptions {
         &mut []
     }
 
-    /// Reads the last field of a record. Records of releases without options end before it.
+    /// Reads the options at the end of a record. The field is missing in records of jobs without options.
     pub(crate) fn read_last<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(Self::deserialize(deserializer).unwrap_or_default())
     }
 }
 
 impl Condition {
-    /// The form in which records and tables keep it. It is part of the state hash, so it never changes.
+    /// Returns the text that records and tables store. It is part of the state hash, so it must never change.
     pub fn key(&self) -> String {
         match self {
             Self::Finished(job) => format!("job {}", job.0),
@@ -401,19 +399,18 @@ impl fmt::Display for Condition {
     }
 }
 
-/// What is known of a job for which another one is to wait.
+/// What we know about a parent, i.e. a job that another job waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Parent {
     Live,
     Finished(JobState),
-    /// It has finished, and nothing says how.
+    /// The job has finished, but its outcome is no longer known.
     Deleted,
     /// No job ever had this id.
     Unknown,
 }
 
 impl Parent {
-    /// How it has finished, if that is known.
     pub(crate) fn state(self) -> Option<JobState> {
         if let Self::Finished(state) = self { Some(state) } else { None }
     }

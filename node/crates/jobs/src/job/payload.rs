@@ -1,7 +1,8 @@
-//! The input of a job, which is compressed once and stays so until someone reads it.
+//! A job's input. A payload is compressed once, and stays compressed until someone reads it.
 //!
-//! Invariant: the form changes nothing that replicas agree on or that users see. Size, digest, equality and serialization are those
-//! of the submitted bytes. Only the log (`codec`) and the state database ask for the compressed form.
+//! Invariant: compression does not affect anything that replicas agree on or that users see. Size, digest, equality and
+//! serialization all use the submitted bytes. Only the log (`codec.rs`) and the state database access the compressed
+//! form.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ pub enum Payload {
     Compressed(Arc<CompressedPayload>),
 }
 
-/// It always decompresses: it is either made here, or decoded with its checksum.
+/// Decompression cannot fail, because we either compressed the payload here or verified its checksum when decoding.
 #[derive(Debug)]
 pub struct CompressedPayload {
     /// The digest of the submitted bytes.
@@ -32,7 +33,7 @@ impl Payload {
         if let Payload::Plain(bytes) = self
             && let Some(block) = compression::compress(bytes)
         {
-            // A copy has none of the spare capacity that the compressor needed.
+            // Copy the block to shed the spare capacity that the compressor allocated.
             return Payload::Compressed(Arc::new(CompressedPayload { digest: self.digest(), block: block[..].into() }));
         }
         self.clone()
@@ -50,7 +51,7 @@ impl Payload {
         }
     }
 
-    /// The bytes in the form in which they are held.
+    /// Returns the bytes as they are held in memory, which may be compressed.
     pub fn stored(&self) -> &[u8] {
         match self {
             Payload::Plain(bytes) => bytes,
@@ -58,7 +59,7 @@ impl Payload {
         }
     }
 
-    /// The number of submitted bytes. All limits count these.
+    /// Returns the uncompressed size. All limits apply to this size.
     pub fn len(&self) -> usize {
         match self {
             Payload::Plain(bytes) => bytes.len(),
@@ -113,7 +114,7 @@ impl<'de> Deserialize<'de> for Payload {
     }
 }
 
-/// The form of a [`CompressedPayload`] in the log. The checksum lets a follower check it without decompressing it.
+/// The log encoding of a [`CompressedPayload`]. The checksum lets a follower verify it without decompressing.
 #[derive(Serialize, Deserialize)]
 struct Logged<'a> {
     digest: [u8; 8],

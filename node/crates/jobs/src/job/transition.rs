@@ -1,7 +1,7 @@
-//! The transition table, row by row: what each event does to the record of one job.
+//! The state transitions of a single job, with one function for each row of the table in `lib.rs`.
 //!
-//! These functions know nothing of other jobs, indexes or replies. The operations have checked the state and the token
-//! before they call them.
+//! These functions know nothing about other jobs, indexes or replies. The caller must already have checked the job's
+//! state and the lease token.
 
 use bytes::Bytes;
 use raftdeck_state_machine::{At, Feature, LogFormat};
@@ -18,7 +18,7 @@ use crate::limits::{HISTORY_MAX, NOTE_BYTES_MAX};
 impl Job {
     /// submit -> scheduled | available | blocked | suspended
     pub(crate) fn submit(id: JobId, new: &NewJob, mut options: JobOptions, at: At) -> Self {
-        // A time that has passed counts as now: a run-at time long ago does not overtake earlier jobs.
+        // Clamp a run-at time in the past to now, so that it cannot be used to overtake earlier jobs.
         let run_at_ms = new.run_at_ms.unwrap_or(at.now_ms).max(at.now_ms).saturating_add(new.delay_ms);
         let state = match run_at_ms > at.now_ms {
             _ if options.iter().any(JobOption::is_condition) => JobState::Blocked,
@@ -48,7 +48,7 @@ impl Job {
             lease: None,
             cancel_requested: false,
             end: Default::default(),
-            history: Vec::with_capacity(1), // Most jobs of a long queue have one event.
+            history: Vec::with_capacity(1), // Most jobs in a long queue have only one event.
             history_dropped: 0,
             options,
         };
@@ -58,10 +58,11 @@ impl Job {
 
     /// blocked -> blocked | scheduled | available | cancelled
     ///
-    /// `state` is that of the job for which it waited; `None` for an event. With `remembers`, the record keeps what it has waited for.
+    /// Applies a met condition. `state` is the parent's final state, or `None` for an event or an unknown parent.
     pub(crate) fn meet(&mut self, condition: &Condition, state: Option<JobState>, format: LogFormat, at: At) {
         let if_failed = |option: &JobOption| Some(option.condition(&self.queue).filter(|(own, _)| own == condition)?.1);
         let forbids = |state: &JobState| self.options.iter().filter_map(if_failed).any(|policy| !policy.allows(*state));
+        // Cancel the job if its policy does not allow running after this outcome.
         if let Some(state) = state.filter(forbids) {
             self.state = JobState::Cancelled;
             self.note(at, HistoryKind::Cancelled, &format!("{} is {state}", condition.key()));
@@ -70,6 +71,7 @@ impl Job {
             }
             return;
         }
+        // If the parent's outcome is unknown, only a job that runs regardless of the outcome may continue.
         let is_unknown = state.is_none() && matches!(condition, Condition::Finished(_));
         if is_unknown && self.options.iter().filter_map(if_failed).any(|policy| policy != super::options::IfFailed::Run)
         {
@@ -77,6 +79,7 @@ impl Job {
             self.note(at, HistoryKind::Cancelled, &format!("there is no {}", condition.key()));
             return;
         }
+        // Replace the condition with a record of its outcome. Older log formats just remove it.
         let left = self.options.iter().filter_map(|option| match if_failed(option) {
             Some(_) if format.has(Feature::ParentResults) => option.met(state),
             Some(_) => None,
@@ -89,7 +92,7 @@ impl Job {
         }
     }
 
-    /// Lets the job run from a time on. A time that has passed counts as now.
+    /// Makes the job scheduled or available, depending on `run_at_ms`. A time in the past counts as now.
     fn enqueue(&mut self, run_at_ms: u64, at: At) {
         self.run_at_ms = run_at_ms.max(at.now_ms);
         self.state = if self.run_at_ms > at.now_ms { JobState::Scheduled } else { JobState::Available };
@@ -113,7 +116,7 @@ impl Job {
         self.note(at, HistoryKind::Cancelled, "terminated");
     }
 
-    /// Gives a job that has not started the work of another submit, and with `restart` also its time.
+    /// Replaces an unstarted job's work with that of another submit. With `restart`, also replaces its run-at time.
     pub(crate) fn replace(&mut self, new: &NewJob, options: &[JobOption], restart: bool, at: At) {
         let other = Self::submit(self.id, new, JobOptions::default(), at);
         let Self { handler, priority, payload, payload_digest, max_attempts, timeout_ms, backoff, .. } = other;
@@ -126,7 +129,7 @@ impl Job {
             }
         }
         self.count_dropped_lines(self.log().len());
-        // Labels, expiry and progress belong to the work. The job keeps its key, its batch and what it waits for.
+        // Labels, expiry and progress belong to the work, so replace them. The job keeps its key, batch and conditions.
         self.options.remove(|option| {
             matches!(option, JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_))
         });
@@ -140,7 +143,7 @@ impl Job {
         self.note(at, HistoryKind::Replaced, "");
     }
 
-    /// Says in the history what submitted it, if that was no client.
+    /// Records in the history what submitted the job, for jobs that were not submitted by a client.
     pub(crate) fn note_origin(&mut self, origin: &str) {
         if let Some(submitted) = self.history.first_mut() {
             submitted.note = origin[..origin.floor_char_boundary(NOTE_BYTES_MAX)].into();
@@ -192,7 +195,7 @@ impl Job {
 
     /// running -> available | scheduled | cancelled
     ///
-    /// The attempt does not count. Without a delay, the job keeps its place in the order.
+    /// The attempt does not count. Without a delay, the job keeps its position in the claim order.
     pub(crate) fn release(&mut self, delay_ms: u64, at: At) {
         self.note(at, if delay_ms == 0 { HistoryKind::Released } else { HistoryKind::Snoozed }, "");
         self.lease = None;
@@ -229,7 +232,7 @@ impl Job {
 
     /// scheduled | retryable | blocked | suspended -> available
     ///
-    /// A job that was due already, and was only not moved by a tick yet, keeps its place in the order.
+    /// A job that is already due and only awaits a tick keeps its position in the claim order.
     pub(crate) fn retry(&mut self, at: At) {
         match self.state {
             JobState::Scheduled | JobState::Retryable | JobState::Blocked | JobState::Suspended => {
@@ -249,7 +252,7 @@ impl Job {
 
     /// cancelled | discarded -> available | blocked
     ///
-    /// `options` replace those of the record, and say what it waits for.
+    /// `options` replaces the job's options. The job is blocked if they contain any conditions.
     pub(crate) fn requeue(&mut self, options: Vec<JobOption>, at: At) {
         self.options = JobOptions::new(options);
         self.options.remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::CancelledBy(_)));
@@ -283,8 +286,7 @@ impl Job {
         self.expires_at_ms().is_some_and(|expires_at_ms| expires_at_ms <= now_ms)
     }
 
-    /// Ends an attempt whose worker was silent for too long, or which took too long. The limit that was reached first
-    /// is the reason.
+    /// Ends an attempt whose lease has expired or that has timed out. We report whichever limit was reached first.
     fn lose_lease(&mut self, at: At) {
         let Some(lease) = &self.lease else { return };
         let (what, error) = match lease.timeout_at_ms {
@@ -301,8 +303,8 @@ impl Job {
         self.end_attempt(None, false, at);
     }
 
-    /// Ends an attempt without a result: the job is cancelled if that was requested, else retried if it may be, else
-    /// discarded.
+    /// Ends an unsuccessful attempt. The job is cancelled if a cancel was requested, discarded if it cannot be retried,
+    /// and otherwise retried after its backoff.
     fn end_attempt(&mut self, retry_after_ms: Option<u64>, non_retryable: bool, at: At) {
         self.lease = None;
         if std::mem::take(&mut self.cancel_requested) {

@@ -1,4 +1,4 @@
-//! The option that makes a job unique: its key, how long the key is taken, and what a second submit does.
+//! The option that makes a job unique: its key, how long it holds the key, and what a duplicate submit does.
 
 use raftdeck_types::{
     Name, Subject,
@@ -11,36 +11,35 @@ use crate::{
     limits::{KEY_TTL_MS, NAME_BYTES_MAX},
 };
 
-/// How a job is unique.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unique {
-    /// Within the queue of the job.
+    /// The unique key, scoped to the job's queue.
     pub key: Name,
     pub until: Until,
     pub if_exists: IfExists,
 }
 
-/// How long a job has its key.
+/// How long a job holds its unique key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Until {
     #[default]
     Finished,
-    /// So that a change during its run is followed by another run.
+    /// Until the job starts. A submit during the run then creates another job, so no change is missed.
     Started,
-    /// For this long after its submit, finished or not.
+    /// For this long after the submit, whether or not the job has finished.
     Time { period_ms: u64 },
 }
 
 choice! {
-    /// What a submit does if another job has the key.
+    /// What a submit does if another job holds the key.
     IfExists, IfExists {
-        /// Answers with that job.
+        /// Returns the existing job.
         #[default]
         Return = "return",
         Reject = "reject",
-        /// Gives that job the new work, at its old time.
+        /// Replaces the existing job's work, but keeps its run-at time.
         Replace = "replace",
-        /// Gives that job the new work and the new time: it runs when no submit has come for a while.
+        /// Replaces the existing job's work and run-at time, so that it runs once submits have stopped for a while.
         Debounce = "debounce",
     }
 }

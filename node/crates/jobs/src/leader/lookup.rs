@@ -1,7 +1,8 @@
-//! Looks up a job whose record may be in the state database alone, and decides what follows from it.
+//! Looks up a job whose record may only be in the state database.
 //!
-//! `apply` reads no database. So the leader takes a [`Lookup`] from its machine, adds the stored record if one is missing, and
-//! proposes what it found together with the request. If the reply [is outdated](crate::ops::Reply::is_outdated), it begins again.
+//! `apply` never reads the database. Instead, the leader gets a [`Lookup`] from the state machine, loads the stored
+//! record if necessary, and proposes what it found together with the request. If the reply [is
+//! outdated](crate::ops::Reply::is_outdated), the leader starts over.
 
 use std::sync::Arc;
 
@@ -15,17 +16,17 @@ use crate::{
     state::{Jobs, results::Parents},
 };
 
-/// One job, as of one entry of the log.
+/// What we know about one job as of a particular log entry.
 #[derive(Clone, Debug)]
 pub struct Lookup {
     id: JobId,
     record: Option<Arc<Job>>,
-    /// Whether the state database may have the record, or has its payload or its texts.
+    /// Whether we still have to read the state database, for the whole record or for its payload or notes.
     is_stored: bool,
-    /// Whether only its state and its result are wanted.
+    /// Whether the caller only needs the job's state and result.
     is_parent: bool,
     deleted: Vec<FinishedJobs>,
-    /// How it ended, if it is among the last finished jobs.
+    /// The job's final state, if it is among the recently finished jobs.
     remembered: Option<JobState>,
     result: Option<Bytes>,
     was_made: bool,
@@ -33,7 +34,7 @@ pub struct Lookup {
 }
 
 impl Jobs {
-    /// Begins to look up a job. `applied` is the last entry that was applied.
+    /// Starts a lookup of a job. `applied` is the index of the last applied entry.
     pub fn look_up(&self, id: JobId, applied: u64) -> Lookup {
         let shown = |job: Arc<Job>| if job.lease.is_some() { Arc::new(self.shown(&job)) } else { job };
         let (record, was_made) = (self.job(id).map(shown), self.was_made(id));
@@ -52,7 +53,7 @@ impl Jobs {
         }
     }
 
-    /// As [`Jobs::look_up`], if the job is wanted only as one of [`Parents`]. That needs the state database less often.
+    /// Like [`Jobs::look_up`], for a job that is only needed for [`Parents`]. This can often skip the state database.
     pub fn look_up_parent(&self, id: JobId, applied: u64) -> Lookup {
         let lookup = self.look_up(id, applied);
         let is_known = lookup.remembered.is_some_and(|state| state != JobState::Completed || lookup.result.is_some());
@@ -60,7 +61,8 @@ impl Jobs {
     }
 }
 
-/// A job in memory with what only its stored record has. `None` if that record is newer, and no longer has it.
+/// Fills in an in-memory job's absent payload and notes from its stored record. Returns `None` if the stored record is
+/// newer and no longer matches.
 fn completed(own: &Job, stored: &Job) -> Option<Job> {
     if own.lacks_notes() && stored.event_count() > own.event_count() {
         return None;
@@ -70,7 +72,7 @@ fn completed(own: &Job, stored: &Job) -> Option<Job> {
 }
 
 impl Lookup {
-    /// Takes the record from the state database, if it is needed.
+    /// Reads the record from the state database, if necessary.
     pub fn complete<E>(&mut self, read: impl FnOnce(JobId) -> Result<Option<Job>, E>) -> Result<(), E> {
         if self.is_stored {
             match read(self.id)? {
@@ -96,17 +98,17 @@ impl Lookup {
         self.id
     }
 
-    /// The last entry that was applied.
+    /// Returns the index of the last entry that was applied when the lookup started.
     pub fn index(&self) -> u64 {
         self.read.index
     }
 
-    /// The job as a client sees it, unless it was deleted.
+    /// Returns the job as a client sees it, unless it was deleted.
     pub fn job(&self) -> Option<&Job> {
         self.record.as_deref().filter(|job| !self.deleted.iter().any(|deleted| deleted.contains(job)))
     }
 
-    /// The operation that retries the job. If it has a record, the leader adds the parents.
+    /// Builds the operation that retries the job. If the operation carries a record, the leader then adds the parents.
     pub fn retry(&self) -> Retry {
         match self.job().filter(|job| matches!(job.state, JobState::Cancelled | JobState::Discarded)) {
             Some(job) => Requeue { job: Box::new(job.clone()), read: self.read }.into(),
@@ -114,7 +116,7 @@ impl Lookup {
         }
     }
 
-    /// As [`Lookup::retry`], but a blocked job goes on waiting: a [`Resume`](crate::ops::Resume) leaves it as it is.
+    /// Like [`Lookup::retry`], but a blocked job keeps waiting, because [`Resume`](crate::ops::Resume) leaves it alone.
     pub fn retry_unless_blocked(&self) -> Retry {
         match self.job().filter(|job| job.state == JobState::Blocked) {
             Some(job) => Requeue { job: Box::new(job.clone()), read: self.read }.into(),
@@ -122,7 +124,7 @@ impl Lookup {
         }
     }
 
-    /// The result, if the job has completed and was not deleted.
+    /// Returns the result, if the job has completed and was not deleted.
     pub(super) fn result(&self) -> Option<&Bytes> {
         let result = self.record.as_ref().map(|job| &job.end.result).or(self.result.as_ref());
         result.filter(|_| self.parent() == Parent::Finished(JobState::Completed))

@@ -1,4 +1,5 @@
-//! What a leader decides outside the log: which claims get jobs, what it reads before it proposes, and what it sends to other groups.
+//! Decisions that the leader makes outside the log: which waiting claims get jobs, what to read before proposing, and
+//! what to send to other groups.
 
 pub(crate) mod lookup;
 pub(crate) mod outbox_sender;

@@ -1,7 +1,8 @@
-//! Decides what a leader sends to other groups, and what the receiving leader proposes. `outbox.rs` has the rules.
+//! Decides what a leader sends to other Raft groups, and what the receiver proposes. See also `state/outbox.rs`.
 //!
-//! The sender takes [`OutboxBatch`]s from its [`OutboxSender`]. The receiver makes an [`Arrival`] of each and proposes its operation. When
-//! that is committed, the sender proposes the [receipt](OutboxBatch::receipt).
+//! The sending leader takes an [`OutboxBatch`] from its [`OutboxSender`]. The receiving leader turns the batch into an
+//! [`Arrival`] and proposes its operation. Once that is committed, the sender proposes the
+//! [receipt](OutboxBatch::receipt).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,23 +23,23 @@ use crate::{
     },
 };
 
-/// Interval at which a group asks again for the parents of its blocked jobs.
+/// How often a group resends the watches for the parents of its blocked jobs.
 pub const REMIND_EVERY_MS: u64 = 5_000;
 
-/// What is sent to one group at a time.
+/// A batch of messages or events for one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OutboxBatch {
-    /// From the outbox.
+    /// Messages from the outbox.
     Commands(Vec<Message>),
-    /// Watches that were delivered before. A group that was recovered from a loss may no longer have them.
+    /// Watches that were delivered before. We resend them because a group that was recovered may have lost them.
     Reminders(Vec<Message>),
     Events(Vec<LateEvent>),
-    /// From the outbox, with the results of completed parents.
+    /// Messages from the outbox, along with the results of completed parents.
     Results(Vec<Message>, BTreeMap<JobId, Bytes>),
 }
 
 impl OutboxBatch {
-    /// The group that receives it; `None` if no group of a cluster with so many groups can have sent it.
+    /// Returns the receiving group, or `None` if the batch is not valid in a cluster with `groups` groups.
     pub fn to(&self, groups: u64) -> Option<u64> {
         let has_queues = |group: u64| (2..=groups).contains(&group);
         let receivers: Vec<Option<u64>> = match self {
@@ -55,7 +56,7 @@ impl OutboxBatch {
         to.filter(|_| receivers.len() <= MESSAGES_MAX && receivers.iter().all(|other| *other == to))
     }
 
-    /// The operation that removes it from the outbox.
+    /// Returns the operation that removes the batch from the sender's outbox.
     pub fn receipt(self) -> Option<Op> {
         match self {
             OutboxBatch::Commands(messages) | OutboxBatch::Results(messages, _) => {
@@ -67,16 +68,16 @@ impl OutboxBatch {
     }
 }
 
-/// What a leader has in flight. Each receiver gets one batch at a time, and none delays another.
+/// Tracks a leader's batches in flight. Each receiver gets one batch at a time, and does not hold up other receivers.
 #[derive(Clone, Debug, Default)]
 pub struct OutboxSender {
     busy: BTreeSet<u64>,
-    /// For each receiver, when it gets the next reminders, and the parent after which they begin.
+    /// For each receiver, when the next reminders are due and the parent after which they resume.
     reminders: BTreeMap<u64, (u64, JobId)>,
 }
 
 impl OutboxSender {
-    /// Returns the batches to send now, each with its receiver. `now_ms` is any time that does not go back.
+    /// Returns the batches to send now, each with its receiver. `now_ms` can come from any monotonic clock.
     pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, OutboxBatch)> {
         let receivers =
             Vec::from_iter((2..=groups).filter(|to| *to != jobs.next_id.group() && !self.busy.contains(to)));
@@ -92,6 +93,7 @@ impl OutboxSender {
 
     fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<OutboxBatch> {
         let (due_ms, after) = self.reminders.entry(to).or_insert((now_ms + REMIND_EVERY_MS, JobId(0)));
+        // Periodically resend our watches, one page at a time. Start over after the last page.
         if now_ms >= *due_ms {
             let watches = Vec::from_iter(jobs.watches(to, *after).take(MESSAGES_MAX));
             *due_ms = now_ms + REMIND_EVERY_MS;
@@ -107,6 +109,7 @@ impl OutboxSender {
         if !events.is_empty() {
             return Some(OutboxBatch::Events(events));
         }
+        // Attach the results of finished parents to their messages, as long as they fit into one log entry.
         let (mut messages, mut results, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
         for message in jobs.outbox(to).take(MESSAGES_MAX) {
             if let Some(result) = jobs.results.get(message.parent).filter(|_| message.kind == MessageKind::Finished) {
@@ -126,17 +129,17 @@ impl OutboxSender {
     }
 }
 
-/// A batch at its receiver.
+/// A batch that the receiving leader is processing.
 #[derive(Clone, Debug)]
 pub struct Arrival {
     batch: OutboxBatch,
-    /// The parents that it asks for. The leader completes these.
+    /// Lookups of the watched parents. The leader must complete them before it calls `op`.
     pub lookups: Vec<Lookup>,
     format: LogFormat,
 }
 
 impl Jobs {
-    /// Begins to receive a batch. The leader must have applied all that was committed before the batch came.
+    /// Starts processing a batch. The leader must have applied everything that was committed before the batch arrived.
     pub fn arrival(&self, mut batch: OutboxBatch, applied: u64) -> Arrival {
         let mut lookups = Vec::new();
         if let OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) | OutboxBatch::Results(messages, _) =
@@ -144,7 +147,7 @@ impl Jobs {
         {
             messages.retain(|message| !self.outbox.has_watch(message));
             for watch in messages.iter_mut().filter(|message| message.kind == MessageKind::Watch) {
-                // The answer may replace one that was not sent yet, and must not know less.
+                // Our answer may replace one that is still in the outbox, so carry over the state from that one.
                 watch.state = self.outbox.unsent_answer(watch);
                 lookups.push(self.look_up_parent(watch.parent, applied));
             }
@@ -154,8 +157,9 @@ impl Jobs {
 }
 
 impl Arrival {
-    /// Returns the operation to propose, unless the batch has nothing new, and the watches to receive once more after that. Those are
-    /// the ones whose parent may complete before the operation is applied, and those whose result does not fit into it.
+    /// Returns the operation to propose (`None` if the batch has nothing new), and the watches to process again
+    /// afterwards. A watch is repeated if its parent may complete before the operation is applied, or if the parent's
+    /// result does not fit into the operation.
     pub fn op(self) -> (Option<Op>, Option<OutboxBatch>) {
         let (sent, mut results) = match self.batch {
             OutboxBatch::Events(events) => return (Some(Op::Relay(Relay::Receive(events))), None),

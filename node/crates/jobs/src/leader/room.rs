@@ -1,4 +1,4 @@
-//! Whether there is room for what an operation would add.
+//! Admission control: checks whether there is room for what an operation would add.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Jobs {
-    /// The first limit that an operation of this user would exceed, in a group with so much memory.
+    /// Returns the first limit that the user's operation would exceed, in a group with `memory_bytes` of memory.
     pub fn limit_reached(&self, op: &Op, user: Option<&str>, memory_bytes: u64) -> Option<Limit> {
         let of_default_share = user.and_then(|user| self.default_share_refusal(user, op, memory_bytes));
         of_default_share.or_else(|| self.share_refusal(op, user)).or_else(|| match op {

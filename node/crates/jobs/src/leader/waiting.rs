@@ -1,11 +1,11 @@
-//! Claims that wait at the leader, and which of them get the jobs that are there.
+//! Long polling: tracks the claims that wait at the leader, and decides which of them get the available jobs.
 //!
-//! As many waiting claims are proposed as there are jobs for them. If each of them were sent again by itself, every job would
-//! wake every idle worker. The jobs are shared among them: a worker that runs eight at a time must not take all eight
-//! while seven others have none. Jobs that are just being submitted count as well: their claims follow them in the same log
-//! entry, so a worker has its job one round through the log earlier.
+//! We only propose as many waiting claims as there are jobs for. If each claim retried on its own, every job would wake
+//! every idle worker. The jobs are shared among the claims, so that a worker with eight slots does not take all eight
+//! jobs while seven other workers get none. Jobs that are being submitted count too: their claims follow them in the
+//! same log entry, which saves the worker one round of replication.
 //!
-//! The choice goes from the lanes of jobs to their claims, so a claim for other queues or handlers is never looked at.
+//! We search from the lanes of available jobs to the matching claims, so we never visit unrelated claims.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -22,20 +22,20 @@ use crate::{
     state::Jobs,
 };
 
-/// Most claims that are chosen at a time.
+/// Maximum number of claims to choose at a time.
 const CHOSEN_MAX: usize = 1024;
 
-/// The numbers of claims, by something that they name. No set is empty.
+/// Maps a key, such as a handler, to the numbers of the claims that name it. No set is empty.
 type Index<K> = BTreeMap<K, BTreeSet<u64>>;
 
-/// The claims that wait.
+/// The claims that are waiting for a job, identified by number.
 #[derive(Clone, Debug, Default)]
 pub struct WaitingClaims {
-    /// Each with whether it is the call of a session.
+    /// Each claim, and whether it belongs to a session.
     claims: BTreeMap<u64, (Claim, bool)>,
-    /// Those that name no queue.
+    /// The claims that accept any queue.
     by_handler: Index<Name>,
-    /// The others, then by the digest of their handlers.
+    /// The claims that name their queues, by queue and then by the digest of their handlers.
     by_queue: BTreeMap<Name, Index<u64>>,
     by_worker: Index<Name>,
 }
@@ -79,7 +79,7 @@ fn remove<K: Ord>(index: &mut Index<K>, key: &K, number: u64) {
 }
 
 impl WaitingClaims {
-    /// The routes that may have jobs for these claims. They are found from the side that has fewer names.
+    /// Returns the routes that may have jobs for the waiting claims. We scan routes or claims, whichever are fewer.
     fn routes<'a>(&self, jobs: &'a Jobs) -> Vec<&'a str> {
         if jobs.ready.routes.len() <= self.by_handler.len() + self.by_queue.len() {
             return jobs.ready.routes.iter().map(|(route, _)| route.as_str()).collect();
@@ -88,7 +88,7 @@ impl WaitingClaims {
         let maximum = self.by_handler.len() + self.claims.len();
         let mut of_handlers = Vec::from_iter(of_handlers.take(maximum + 1));
         if of_handlers.len() > maximum {
-            // There are more sets of labels than claims.
+            // There are more label sets than claims, so it is cheaper to start from the claims.
             let claims = self.claims.values().filter(|(claim, _)| claim.queues.is_empty());
             of_handlers =
                 claims.flat_map(|(claim, _)| jobs.routes_of_handlers(claim)).map(|(route, _)| route).collect();
@@ -97,7 +97,7 @@ impl WaitingClaims {
         of_queues.chain(of_handlers).collect::<BTreeSet<_>>().into_iter().map(Name::as_str).collect()
     }
 
-    /// The claims for a handler in a queue, the oldest first.
+    /// Returns the claims that accept this handler and queue, oldest first.
     fn of(&self, handler: &str, queue: &str) -> impl Iterator<Item = u64> + use<'_> {
         let fits = |numbers: &&BTreeSet<u64>| numbers.first().is_some_and(|n| names(&self.claims[n].0, handler, queue));
         let named = self.by_queue.get(queue).into_iter().flat_map(BTreeMap::values).filter(fits);
@@ -115,16 +115,17 @@ fn names(claim: &Claim, handler: &str, queue: &str) -> bool {
         && (claim.queues.is_empty() || has(&claim.queues, queue))
 }
 
-/// Claimable jobs that the claims in flight leave.
+/// Returns the number of claimable jobs that will be left if all claims in flight take their maximum.
 pub(crate) fn unclaimed<'a>(jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> u64 {
     let taken = in_flight.map(|claim| u64::from(claim.max_jobs)).sum();
     jobs.claimable_count().saturating_sub(taken)
 }
 
-/// Chooses as many waiting claims as there are jobs for them, and returns their numbers, each with the claim for its
-/// share of the jobs. Jobs that a claim in flight may take do not count; jobs that are just being submitted do.
+/// Chooses as many waiting claims as there are jobs for. Returns each claim with its number, and with `max_jobs`
+/// reduced to its share of the jobs. Jobs that are being submitted count, but jobs that a claim in flight may take do
+/// not.
 ///
-/// The claim of a session is not changed, because its client may send it again.
+/// A claim that belongs to a session is never modified, because its client may send the same call again.
 pub(crate) fn choose<'a>(
     jobs: &Jobs,
     waiting: &WaitingClaims,
@@ -148,7 +149,7 @@ pub(crate) fn choose<'a>(
             let count = count as u64 + new.remove(&(route, queue)).unwrap_or(0);
             choice.offer(route, queue, count.min(room))
         };
-        // Claims for any queue take from lane after lane, until none of them is left.
+        // If some claims accept any queue, offer them one lane after another until we run out of claims.
         let mut rest = Bound::Unbounded;
         if waiting.by_handler.contains_key(handler_of(route)) {
             let Some(last) = open.iter().find(|queue| !offer(queue, lanes.get(*queue).map_or(0, Lane::len))) else {
@@ -156,7 +157,7 @@ pub(crate) fn choose<'a>(
             };
             rest = Bound::Excluded(last);
         }
-        // The other lanes matter only if a claim names their queue.
+        // The remaining lanes only matter if a claim names their queue.
         let rest = (rest, Bound::Unbounded);
         let named: Vec<_> = if lanes.len() < waiting.by_queue.len() {
             lanes.range::<Name, _>(rest).filter(|(queue, _)| waiting.by_queue.contains_key(*queue)).collect()
@@ -167,6 +168,7 @@ pub(crate) fn choose<'a>(
             offer(queue, lane.len());
         }
     }
+    // Finally, offer the new jobs whose lanes we have not visited.
     for ((handler, queue), count) in new {
         choice.offer(handler, queue, count);
     }
@@ -177,13 +179,13 @@ fn handler_of(route: &str) -> &str {
     route.split_once(' ').map_or(route, |(handler, _)| handler)
 }
 
-/// The claims that were chosen so far.
+/// The state of `choose` while it matches claims to jobs.
 struct Choice<'a> {
     jobs: &'a Jobs,
     waiting: &'a WaitingClaims,
-    /// Each with the number of jobs that it may still take.
+    /// The claims in flight, each with the number of jobs that it may still take.
     in_flight: Vec<(&'a Claim, u64)>,
-    /// The jobs of all lanes for which there is no claim yet.
+    /// The number of jobs, across all lanes, that no claim has been chosen for yet.
     left: u64,
     chosen: BTreeSet<u64>,
 }
@@ -193,7 +195,7 @@ impl Choice<'_> {
         self.left == 0 || self.chosen.len() >= CHOSEN_MAX.min(self.waiting.claims.len())
     }
 
-    /// Chooses claims for so many jobs of a lane. Returns whether there were enough.
+    /// Chooses claims for `count` jobs of a lane. Returns whether there were enough claims for all of them.
     fn offer(&mut self, route: &str, queue: &str, mut count: u64) -> bool {
         let (Self { jobs, waiting, .. }, handler) = (&*self, handler_of(route));
         let (workers, waiting) = (&jobs.workers, *waiting);
@@ -203,11 +205,12 @@ impl Choice<'_> {
         if count == 0 || candidates.peek().is_none() || self.is_complete() {
             return count == 0;
         }
+        // Claims in flight are ahead of ours in the log, so they take their jobs first.
         for (_, takes) in self.in_flight.iter_mut().filter(|(claim, takes)| *takes > 0 && fits(claim)) {
             let taken = count.min(*takes);
             (count, *takes) = (count - taken, *takes - taken);
         }
-        // Only registered workers have labels, and they may be far fewer than the claims.
+        // If the jobs need labels, only registered workers qualify. Start from those if they are fewer than the claims.
         let by_workers = (route != handler && workers.table.len() < waiting.claims.len()).then(|| {
             let able = workers.table.iter().filter(|(name, worker)| !worker.labels.is_empty() && can_run(name));
             able.filter_map(|(name, _)| waiting.by_worker.get(name)).flatten().copied().collect::<BTreeSet<_>>()
@@ -226,12 +229,12 @@ impl Choice<'_> {
         count == 0
     }
 
-    /// Each claim has one job, and gets its part of the others.
+    /// Divides the remaining jobs evenly among the chosen claims without a session, which already have one job each.
     fn shares(mut self) -> Vec<(u64, Claim)> {
         let claims = &self.waiting.claims;
         let mut chosen: Vec<_> = self.chosen.iter().map(|number| (*number, claims[number].0.clone())).collect();
         let mut sharing: Vec<_> = chosen.iter_mut().filter(|(number, _)| !claims[number].1).collect();
-        // Those that want the fewest are first, so that none is left over.
+        // Serve the smallest claims first, so that the larger ones can take whatever those leave.
         sharing.sort_by_key(|(_, claim)| claim.max_jobs);
         for (others, (_, claim)) in (1..=sharing.len() as u64).rev().zip(sharing) {
             let part = self.left.div_ceil(others).min(u64::from(claim.max_jobs).saturating_sub(1));
@@ -263,7 +266,7 @@ mod tests {
         }
     }
 
-    /// The numbers of the chosen claims, and their shares.
+    /// Returns the number and the share of each chosen claim.
     fn shares(log: &TestLog, claims: &[(Claim, bool)], in_flight: &[Claim]) -> Vec<(u64, u32)> {
         let mut waiting = WaitingClaims::default();
         for (number, (claim, has_session)) in (0..).zip(claims) {

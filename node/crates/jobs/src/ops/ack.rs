@@ -1,4 +1,4 @@
-//! Ack: jobs are done.
+//! Ack: a worker reports that jobs have completed.
 
 use bytes::Bytes;
 use raftdeck_state_machine::At;
@@ -26,7 +26,6 @@ pub struct Acks {
     pub acks: Vec<Ack>,
 }
 
-/// A job is done.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ack {
     pub job: JobId,

@@ -1,6 +1,7 @@
 //! One step of a bulk action: changes or deletes the jobs that a query has selected, unless they have changed since.
 //!
-//! A step belongs to no session. A second attempt changes nothing more, and counts the jobs of the first one again.
+//! Steps do not use a session, because they are idempotent. A repeated step changes nothing, but its reply still counts
+//! the jobs that the first attempt changed.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -36,21 +37,21 @@ pub enum BulkChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
     pub jobs: Vec<JobId>,
-    /// The state in which they matched.
+    /// The point in the log at which the jobs matched.
     pub read: ReadAt,
-    /// Whether they go on matching while they wait, run and fail.
+    /// Whether the jobs keep matching the query while they wait, run and fail.
     pub ignores_progress: bool,
-    /// About the size of their records.
+    /// The approximate total size of the jobs' records.
     pub bytes: u64,
 }
 
-/// So many jobs have finished since the selection that the machine cannot tell whether the selected ones are among them.
+/// Too many jobs have finished since the selection for us to tell whether the selected jobs are among them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("the jobs have changed since they were selected")]
 pub struct OutdatedSelection;
 
 impl JobOp for BulkStep {
-    /// The number of selected jobs that have had the change.
+    /// The number of selected jobs that were changed, by this step or by an earlier attempt.
     type Reply = Result<u64, OutdatedSelection>;
 
     fn describe(&self) -> String {
@@ -80,7 +81,7 @@ impl JobOp for BulkStep {
 }
 
 impl Jobs {
-    /// Changes the live jobs of a selection. With `None`, it cancels them.
+    /// Changes the live jobs of a selection, or cancels them if `change` is `None`.
     fn change_selected(
         &mut self,
         change: Option<JobChange>,
@@ -88,7 +89,7 @@ impl Jobs {
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> u64 {
-        // One event stands for all jobs, because there may be millions.
+        // Emit a single event for all jobs, because there may be millions.
         let mut changed = Vec::new();
         let mut done = 0;
         for &id in &selection.jobs {
@@ -100,7 +101,7 @@ impl Jobs {
                 }
             };
             match change {
-                // The usual case unpacks a cold job once less.
+                // Fast path for the usual case, which avoids unpacking a cold job an extra time.
                 None if state != JobState::Running => changed.push(self.change(id, at, |job| job.cancel(at)).id),
                 None if self.cancel(id, at) == Ok(CancelOutcome::Requested) => {
                     events.push(JobEvent::CancelRequested { job: id });
@@ -115,7 +116,7 @@ impl Jobs {
         done
     }
 
-    /// Whether a job has had a change since it was selected, such as by an earlier attempt at the same step.
+    /// Returns whether the change was already applied after the selection, e.g. by an earlier attempt at this step.
     fn was_changed(&self, id: JobId, change: Option<JobChange>, read: ReadAt) -> bool {
         let sign = match change {
             None => HistoryKind::CancelRequested,

@@ -1,4 +1,4 @@
-//! Cancel: a waiting job ends at once, a running one when its worker stops.
+//! Cancel: a waiting job is cancelled immediately, and a running job once its worker stops.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{JobId, JobState};
@@ -12,18 +12,16 @@ pub struct Cancel {
     pub job: JobId,
 }
 
-/// What a cancel did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CancelOutcome {
     /// The job was waiting and will not run.
     Cancelled,
-    /// The job is running; its worker learns of it with the next heartbeat.
+    /// The job is running. Its worker is asked to stop in the reply to its next heartbeat.
     Requested,
     /// The state is `None` if the job finished so long ago that only the state database has it.
     AlreadyFinished { state: Option<JobState> },
 }
 
-/// Why nothing could be cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum CancelRefusal {
     #[error("there is no job {job}")]

@@ -1,4 +1,4 @@
-//! Suspend a job that waits, let it run again, or terminate a job without waiting for its worker.
+//! Suspend or unsuspend a waiting job, or terminate a job without waiting for its worker.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{JobId, JobState};
@@ -23,12 +23,11 @@ choice! {
         #[default]
         Suspend = "suspend",
         Unsuspend = "unsuspend",
-        /// Cancels the job at once. If it runs, its token is refused from now on.
+        /// Cancels the job immediately. If the job is running, its token is refused from now on.
         Terminate = "terminate",
     }
 }
 
-/// Why a job was not changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ChangeRefusal {
     #[error("there is no job {0}")]

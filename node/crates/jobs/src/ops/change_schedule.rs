@@ -1,4 +1,4 @@
-//! Pause, resume or remove a schedule, or run times that it missed.
+//! Pause, resume or remove a schedule, or backfill the runs that it missed.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -23,15 +23,15 @@ pub struct ChangeSchedule {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScheduleChange {
-    /// The times that come during a pause are not made up.
+    /// Runs that fall into the pause are not made up.
     Pause {
-        /// Why; may be empty.
+        /// The reason for the pause. May be empty.
         note: String,
     },
     Resume,
-    /// Its history is deleted, its jobs stay.
+    /// Deletes the schedule and its history, but keeps its jobs.
     Remove,
-    /// Runs the times from `from_ms` to `until_ms` that have passed and have not run. Its jobs may overlap.
+    /// Runs the past times from `from_ms` to `until_ms` that have not run yet. The resulting jobs may overlap.
     Backfill {
         from_ms: u64,
         until_ms: u64,
@@ -106,7 +106,7 @@ impl Jobs {
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<ScheduleOutcome, ScheduleRefusal> {
-        // A time that is due belongs to the next tick.
+        // Leave times that are currently due to the next tick.
         let due_ms = self.schedules.states.get(name).and_then(|state| state.next_ms).unwrap_or(u64::MAX);
         let until_ms = until_ms.min(at.now_ms).min(due_ms - 1);
         let has_run = |time_ms: &u64| matches!(self.schedules.fire_at(name, *time_ms), Some(Fire::Submitted(_)));

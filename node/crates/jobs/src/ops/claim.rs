@@ -1,7 +1,7 @@
 //! Claim: a worker gets the most urgent jobs that it can run.
 //!
-//! A claim is the one operation that may wait: a worker that finds no job waits at the leader, up to the time it named
-//! (`waiting.rs`).
+//! Claim is the only operation that supports long polling. If there is no job, the claim waits at the leader for as
+//! long as the worker asked (`leader/waiting.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ use crate::{
     state::{Jobs, results::FinishedParent},
 };
 
-/// Claims the jobs of every handler. No handler has this name.
+/// A wildcard that claims the jobs of every handler. It is not a valid handler name.
 pub const ANY_HANDLER: &str = "*";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,51 +32,51 @@ pub struct Claim {
     pub worker: Name,
     /// Queues to take jobs from; empty for every queue.
     pub queues: Vec<Name>,
-    /// Handlers that the worker has. It never gets a job that it has no handler for, so an empty list gets nothing.
-    /// [`ANY_HANDLER`] alone stands for all.
+    /// The worker's handlers. The claim only returns jobs for these, so an empty list gets nothing. A list with just
+    /// [`ANY_HANDLER`] matches all handlers.
     pub handlers: Vec<Name>,
     pub max_jobs: u32,
-    /// The lease of each job lasts this long, and longer with heartbeats.
+    /// The duration of each lease. Heartbeats extend it.
     pub lease_ms: u64,
-    /// Take from the queues in turn. The codec writes it.
+    /// Whether to take jobs from the queues in turn. The codec encodes this as a separate variant.
     #[serde(skip)]
     pub round_robin: bool,
 }
 
-/// A job as its worker gets it.
+/// A claimed job, as it is sent to the worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimedJob {
     pub id: JobId,
-    /// To be shown with every heartbeat, ack and fail.
+    /// The worker must present this token with every heartbeat, ack and fail.
     pub token: LeaseToken,
-    /// From 1.
+    /// The number of this attempt, starting at 1.
     pub attempt: u32,
     pub max_attempts: u32,
-    /// See [`Job::lost_attempts`]. It is not encoded, so that a reply has the bytes that it has in every release.
+    /// See [`Job::lost_attempts`]. Not serialized, so that a reply's encoding is the same in every release.
     #[serde(skip)]
     pub lost_attempts: u32,
-    /// The lease expires here unless a heartbeat extends it. Log time, unix milliseconds.
+    /// When the lease expires unless a heartbeat extends it. In log time, as Unix milliseconds.
     pub deadline_ms: u64,
-    /// The attempt may take this long.
+    /// How long the attempt may take.
     pub timeout_ms: Option<u64>,
     pub queue: Name,
     pub handler: Name,
     pub payload: Payload,
-    /// The digest of a payload that only the state database has. The node [takes it from there](ClaimedJob::take_payload).
+    /// If the payload is only in the state database, its digest. The node then [loads it](ClaimedJob::take_payload).
     pub absent: Option<u64>,
     /// The steps that earlier attempts have finished.
     pub steps: BTreeMap<Name, Bytes>,
-    /// The labels that it needs.
+    /// The labels that the job needs.
     pub needs: Vec<Name>,
-    /// The wait after this attempt, if it fails and names no other.
+    /// How long the job will wait if this attempt fails, unless the failure specifies a delay.
     pub backoff_ms: u64,
-    /// The schedule that submitted it, and for which of its times.
+    /// The schedule that submitted the job, and the scheduled time of the run.
     pub scheduled: Option<(Name, u64)>,
     pub parents: Vec<FinishedParent>,
 }
 
 impl ClaimedJob {
-    /// Takes the absent payload from a stored record. If that has another one, the lease has ended meanwhile.
+    /// Fills in the absent payload from a stored record. If that has a different payload, the lease has already ended.
     pub fn take_payload(&mut self, stored: &Job) {
         if self.absent.take_if(|digest| *digest == stored.payload_digest).is_some() {
             self.payload = stored.payload.clone();
@@ -123,8 +123,9 @@ impl Claim {
         self.handlers == [ANY_HANDLER]
     }
 
-    /// A claim that would get nothing needs no log entry. That also holds if claims of the same kind that are in flight
-    /// may take every available job: every idle worker of the cluster asks when a single job arrives.
+    /// Returns true if the claim would get no job, and thus needs no log entry. This includes the case where similar
+    /// claims in flight may take all available jobs, which matters because every idle worker asks when a single job
+    /// arrives.
     pub fn would_get_nothing<'a>(&self, jobs: &Jobs, in_flight: impl Iterator<Item = &'a Claim>) -> bool {
         let same = in_flight.filter(|claim| claim.queues == self.queues && claim.handlers == self.handlers);
         let taken: u64 = same.map(|claim| u64::from(claim.max_jobs)).sum();
@@ -134,7 +135,7 @@ impl Claim {
 }
 
 impl Jobs {
-    /// Leases jobs in order, until there are enough or they are large enough for one reply.
+    /// Leases jobs in claim order, until we reach `max_jobs` or the size limit for a reply.
     fn claim(&mut self, claim: &Claim, at: At) -> Vec<ClaimedJob> {
         let (mut claimed, mut bytes) = (Vec::new(), 0);
         let rotation = claim.round_robin.then(|| self.rotation_of(claim));
@@ -149,7 +150,7 @@ impl Jobs {
             for id in ids {
                 let job = self.live.of(id);
                 if job.has_expired(at.now_ms) {
-                    // A tick is due, for example because the cluster was down. It discards the others that have expired.
+                    // A tick is overdue, e.g. after an outage. That tick will discard any other expired jobs.
                     self.change(id, at, |job| job.come_due(at));
                     return claimed;
                 }
@@ -161,7 +162,7 @@ impl Jobs {
                     .flat_map(|parent| &parent.result)
                     .map(Bytes::len)
                     .sum::<usize>();
-                drop(job); // Or its change would copy it.
+                drop(job); // Otherwise changing the job would have to clone it.
                 if bytes > self.bounds.claim_bytes_max && !claimed.is_empty() {
                     return claimed;
                 }
@@ -171,6 +172,7 @@ impl Jobs {
                 }
                 claimed.push(leased);
             }
+            // If a job used up one of the worker's labels, fewer lanes qualify now and we have to choose again.
             if !fills_label {
                 return claimed;
             }
@@ -183,8 +185,8 @@ impl Jobs {
         digest(&(BTreeSet::from_iter(&claim.queues), BTreeSet::from_iter(&claim.handlers), labels))
     }
 
-    /// The next jobs of a claim. The list ends early, and the flag is true, with a job that fills the capacity of a label: from
-    /// then on, the claim has other lanes.
+    /// Chooses the next jobs for a claim. If a job uses up the worker's capacity for a label, we stop after that job
+    /// and return true, because the claim can no longer take from the same lanes.
     fn choose(&self, claim: &Claim, order: impl Iterator<Item = JobId>) -> (Vec<JobId>, bool) {
         let (mut chosen, mut free) = (Vec::new(), BTreeMap::new());
         for id in order {
@@ -208,12 +210,12 @@ impl Jobs {
         claimed(self, &job, token).expect("leased above")
     }
 
-    /// The jobs of an earlier claim that are still leased under its token.
+    /// Returns the jobs of an earlier claim that are still leased under its token.
     pub(crate) fn claimed_before(&self, ids: &[JobId], token: LeaseToken) -> Vec<ClaimedJob> {
         ids.iter().filter_map(|id| claimed(self, self.live.unpacked(*id)?, token)).collect()
     }
 
-    /// The next jobs like this one whose payloads are absent, with the sizes of those. Looks at `maximum` jobs.
+    /// Looks at the next `maximum` jobs in the lane of `like`, and returns the id and size of each absent payload.
     pub fn next_absent(&self, like: &ClaimedJob, maximum: usize) -> impl Iterator<Item = (JobId, usize)> {
         let route = like.needs.iter().fold(like.handler.clone(), |route, label| route + " " + label);
         let lane = self.ready.lane(&route, &like.queue);
@@ -222,7 +224,7 @@ impl Jobs {
     }
 }
 
-/// The job as its worker gets it, if it is leased under this token.
+/// Builds the worker's view of a job, if the job is leased under this token.
 fn claimed(jobs: &Jobs, job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
     let lease = job.lease.as_ref().filter(|lease| lease.token == token)?;
     Some(ClaimedJob {

@@ -1,4 +1,5 @@
-//! Merges the lanes of available jobs that a claim may take into one order. A queue is looked at only when its turn may have come.
+//! Merges the lanes that a claim may take jobs from into a single order. The merge is lazy: we only look at a queue
+//! once it may have the next job.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -18,7 +19,6 @@ use crate::{
 };
 
 impl Jobs {
-    /// Whether a claim would get a job.
     pub fn claimable(&self, claim: &Claim) -> bool {
         let offer = self.offer(claim);
         if claim.queues.is_empty() {
@@ -41,7 +41,8 @@ impl Jobs {
         Offer { jobs: self, queues: &claim.queues, routes }
     }
 
-    /// Extends each handler by the free labels of the worker, so the routes for other labels are never looked at.
+    /// Returns the routes that the claim's worker can serve. We build them by extending each handler with the worker's
+    /// free labels, so we never visit routes that need other labels.
     pub(crate) fn routes_of_handlers(&self, claim: &Claim) -> Vec<(&Name, &Route)> {
         if !self.workers.can_run(&claim.worker, std::iter::empty()) {
             return Vec::new();
@@ -59,23 +60,24 @@ impl Jobs {
     }
 }
 
-/// The jobs that a claim may take: no more of each queue than its limits allow.
+/// The jobs that a claim may take, capped for each queue by the queue's limits.
 pub(super) struct Offer<'a> {
     jobs: &'a Jobs,
-    /// Empty for all.
+    /// The queues that the claim names. Empty means all queues.
     queues: &'a [Name],
     routes: Vec<&'a Route>,
 }
 
 impl<'a> Offer<'a> {
-    /// The most urgent job first.
+    /// Returns the jobs in order of urgency.
     pub(super) fn by_urgency(&self) -> impl Iterator<Item = JobId> {
         let mut opened: BTreeMap<Place, Cursor<'a>> =
             distinct(self.queues).filter_map(|queue| self.open(queue)).collect();
         let mut unopened = self.heads().peekable();
         let mut seen = BTreeSet::new();
         std::iter::from_fn(move || {
-            // The first job of a queue is the head of one of its lanes. So it is not more urgent than the first of those.
+            // Open each queue that may beat the best job so far. A queue's first job is the head of one of its lanes,
+            // so it cannot be more urgent than the best of those heads.
             while let Some((_, queue)) =
                 unopened.next_if(|(head, _)| opened.first_key_value().is_none_or(|(best, _)| head < best))
             {
@@ -89,7 +91,7 @@ impl<'a> Offer<'a> {
         })
     }
 
-    /// One job of each queue in turn, by name, beginning after the queue `last`.
+    /// Returns one job from each queue in turn. Queues are visited in name order, starting after `last`.
     pub(super) fn in_turn(&self, last: &'a Name) -> impl Iterator<Item = JobId> {
         let from =
             move |start: &Name| std::iter::successors(self.queue_after(start), move |queue| self.queue_after(queue));
@@ -111,7 +113,7 @@ impl<'a> Offer<'a> {
         }
     }
 
-    /// The heads of all lanes in order, each with its queue. None if the claim names its queues.
+    /// Returns the heads of all lanes in order, each with its queue. Returns nothing if the claim names its queues.
     fn heads(&self) -> impl Iterator<Item = (Place, &'a Name)> {
         let routes = self.routes.iter().filter(|_| self.queues.is_empty());
         let mut routes = Vec::from_iter(routes.map(|route| route.heads.iter().peekable()));
@@ -126,7 +128,7 @@ impl<'a> Offer<'a> {
         self.routes.iter().filter_map(move |route| route.lanes.get(queue))
     }
 
-    /// Takes the first job of a queue.
+    /// Returns a queue's first job, and a cursor for the rest.
     fn open(&self, queue: &Name) -> Option<(Place, Cursor<'a>)> {
         if !self.jobs.is_open(queue) {
             return None;
@@ -136,15 +138,15 @@ impl<'a> Offer<'a> {
     }
 }
 
-/// The jobs that one queue has left for a claim.
+/// A cursor over the jobs that a claim may still take from one queue.
 struct Cursor<'a> {
     lanes: Vec<Peekable<sorted::Iter<'a, Place>>>,
-    /// How many more its limits allow.
+    /// How many more jobs the queue's limits allow.
     room: u64,
 }
 
 impl Cursor<'_> {
-    /// Takes the next job of the queue, and returns its place among those of other queues.
+    /// Takes the queue's next job, and returns its position for comparison with other queues.
     fn advance(mut self) -> Option<(Place, Self)> {
         self.room = self.room.checked_sub(1)?;
         let heads = self.lanes.iter_mut().filter_map(|lane| Some((**lane.peek()?, lane)));
@@ -154,7 +156,6 @@ impl Cursor<'_> {
     }
 }
 
-/// Leaves out repeated names.
 fn distinct(names: &[Name]) -> impl Iterator<Item = &Name> {
     let mut seen = BTreeSet::new();
     names.iter().filter(move |name| names.len() == 1 || seen.insert(*name))

@@ -22,7 +22,7 @@ pub struct Delete {
 }
 
 impl JobOp for Delete {
-    /// The jobs that have not finished, and so were not deleted.
+    /// The jobs that were not deleted because they have not finished.
     type Reply = Vec<JobId>;
 
     fn describe(&self) -> String {

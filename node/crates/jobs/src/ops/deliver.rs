@@ -1,4 +1,5 @@
-//! Deliver: a group executes commands of another one. Delivered: that one removes them from its outbox (`outbox.rs`).
+//! Messages between Raft groups (see `state/outbox.rs`). `Deliver` applies messages in the receiving group, and
+//! `Delivered` then removes them from the sender's outbox.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::{
     state::{Jobs, outbox::Message},
 };
 
-/// Most commands of one delivery.
+/// Maximum number of messages in one delivery.
 pub const MESSAGES_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +26,7 @@ pub struct Deliver(pub Vec<Message>);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered(pub Vec<Message>);
 
-/// Commands with the results of their parents.
+/// A delivery that also carries the results of the parents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliverResults(pub Deliver, pub BTreeMap<JobId, Bytes>);
 

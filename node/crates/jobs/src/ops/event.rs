@@ -1,4 +1,4 @@
-//! Happen: an event happens, and the jobs that wait for it can run.
+//! Send an event, which unblocks the jobs that wait for it.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -16,7 +16,7 @@ pub struct SendEvent {
 }
 
 impl JobOp for SendEvent {
-    /// How many jobs waited for it.
+    /// The number of jobs that were waiting for the event.
     type Reply = u64;
 
     fn describe(&self) -> String {

@@ -1,4 +1,4 @@
-//! Fail: attempts have failed. A job is retried after its backoff, or discarded.
+//! Fail: a worker reports failed attempts. Each job is retried after its backoff, or discarded.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{

@@ -1,4 +1,5 @@
-//! One step of freeing what a user holds: its idle handlers and idempotency keys, then its unique periods, then perhaps its unfinished jobs.
+//! Frees what a user holds, one bounded step at a time. We free idle handlers and idempotency keys first, then
+//! time-limited unique keys, and finally (if requested) unfinished jobs.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{JobId, Name};
@@ -18,7 +19,7 @@ pub struct Free {
     pub from: FreeCursor,
 }
 
-/// Where a step begins.
+/// Where the next step resumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FreeCursor {
     #[default]
@@ -62,7 +63,7 @@ impl JobOp for Free {
 }
 
 impl Free {
-    /// Their table is small enough for one step.
+    /// Forgets the user's handlers that no worker has registered lately. The table is small enough for a single step.
     fn forget_idle_handlers(&self, jobs: &mut Jobs, at: At) {
         if !self.holds(jobs, Holding::RegisteredHandlers) {
             return;

@@ -1,4 +1,4 @@
-//! Heartbeat: a worker extends the leases of the jobs that it runs, and hears whether it should stop.
+//! Heartbeat: a worker extends the leases of its running jobs, and learns whether it should stop any of them.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -20,11 +20,10 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub leases: Vec<Lease>,
-    /// The new deadlines are this far away.
+    /// The new deadlines are this far in the future.
     pub lease_ms: u64,
 }
 
-/// A lease that was extended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewed {
     pub deadline_ms: u64,
@@ -54,7 +53,7 @@ impl JobOp for Heartbeat {
 }
 
 impl Heartbeat {
-    /// Whether the worker that holds these leases is to take no new jobs.
+    /// Returns whether the worker that holds these leases has been told to take no new jobs.
     pub(super) fn is_quiet(&self, jobs: &Jobs) -> bool {
         let worker = |lease: &Lease| {
             let live = jobs.live.unpacked(lease.job)?.lease.as_ref().filter(|live| live.token == lease.token)?;

@@ -12,17 +12,17 @@ pub(crate) trait JobOp {
     /// Describes the request in a few words.
     fn describe(&self) -> String;
 
-    /// Checks the request against the limits, before it is proposed. `apply` does not look at them again: a limit that
-    /// moved between two releases must not make two replicas disagree.
+    /// Checks the request against the limits before it is proposed. `apply` must not check them again, or replicas
+    /// could diverge when a limit differs between two releases.
     fn validate(&self) -> Result<(), Invalid> {
         Ok(())
     }
 
-    /// The bytes that the client sent, roughly.
+    /// Estimates the size of the request as the client sent it.
     fn weight_bytes(&self) -> usize {
         0
     }
 
-    /// Changes the jobs, and says what changed. Accepts any request, also one beyond the limits.
+    /// Applies the request and appends the resulting events. Must accept any request, even one that exceeds the limits.
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply;
 }

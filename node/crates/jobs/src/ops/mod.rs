@@ -1,6 +1,7 @@
-//! The operations, one file for each: its request, limits, reply, refusals, what it changes, and its tests.
+//! The job operations. Each has its own file with its request, limits, reply, refusals, effects and tests.
 //!
-//! This file is their list. `docs/design/extending.md` says what else a new operation touches ("Add an operation").
+//! This file lists the operations and dispatches to them. See "Add an operation" in `docs/design/extending.md` for the
+//! other places that a new operation touches.
 
 mod ack;
 mod bulk_step;
@@ -64,7 +65,7 @@ use crate::{
     },
 };
 
-/// Everything that can be done to jobs. `codec` has their forms in the log.
+/// All operations on jobs. `codec.rs` defines their encoding in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     Submit(Submit),
@@ -74,9 +75,9 @@ pub enum Op {
     Fail(Failures),
     Cancel(Cancel),
     Tick,
-    /// Opens a client session that only its owner may use. The machine does that: jobs know nothing of it.
+    /// Opens a client session that only its owner may use. The generic state machine handles this, not the job service.
     OpenSession(SessionOwner),
-    /// Opens a session that has the same id in all groups. The machine does that.
+    /// Opens a session that has the same id in all groups. The generic state machine handles this too.
     JoinSession(SessionId),
     Retry(Retry),
     PauseQueue(PauseQueue),
@@ -102,28 +103,28 @@ pub enum Op {
     RunSchedule(RunSchedule),
 }
 
-/// The reply to an operation. New replies are added at the end: the place of a reply is its number in the sessions.
+/// The reply to an operation. Add new replies at the end, because sessions store them encoded by position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// One for each job, in their order.
+    /// One result for each job, in request order.
     Submitted(Result<Vec<Submitted>, SubmitRefusal>),
-    /// The jobs leased, the most urgent first. May be none.
+    /// The leased jobs, most urgent first. May be empty.
     Claimed(Vec<ClaimedJob>),
-    /// One for each lease.
+    /// One result for each lease.
     Heartbeats(Vec<Result<Renewed, LeaseRefusal>>),
-    /// One for each ack.
+    /// One result for each ack.
     Acked(Vec<Result<Settled, LeaseRefusal>>),
-    /// One for each failure.
+    /// One result for each failure.
     Failed(Vec<Result<Settled, LeaseRefusal>>),
     Cancelled(Result<CancelOutcome, CancelRefusal>),
     Ticked {
-        /// How many changes were due.
+        /// The number of due changes that the tick made.
         moved: u32,
     },
     SessionOpened {
         session: SessionId,
     },
-    /// Never given: it keeps the numbers of the replies below.
+    /// Never returned. This placeholder keeps the positions of the following variants stable.
     #[doc(hidden)]
     Reserved,
     /// The call did not run.
@@ -134,12 +135,12 @@ pub enum Reply {
         /// Jobs that finished before this log time are deleted.
         before_ms: u64,
     },
-    /// One for each lease.
+    /// One result for each lease.
     Released(Vec<Result<Settled, LeaseRefusal>>),
     /// The reply to setting or changing a schedule.
     Scheduled(Result<ScheduleOutcome, ScheduleRefusal>),
     Deleted {
-        /// These have not finished, and stay.
+        /// The jobs that were kept because they have not finished.
         unfinished: Vec<JobId>,
     },
     EventSent {
@@ -151,7 +152,7 @@ pub enum Reply {
     Reported(Result<(), ReportRefusal>),
     /// Whether the worker is quiet.
     Worker(Result<bool, WorkerRefusal>),
-    /// As `Heartbeats`, for a worker that is quiet.
+    /// Like `Heartbeats`, but also tells the worker that it is quiet.
     QuietHeartbeats(Vec<Result<Renewed, LeaseRefusal>>),
     Delivered,
     BulkStepped(Result<u64, OutdatedSelection>),
@@ -163,7 +164,7 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// Whether the leader must read again what it has proposed with the request, see [`Lookup`](crate::leader::lookup::Lookup).
+    /// Returns whether the leader must repeat its [`Lookup`](crate::leader::lookup::Lookup) and propose the call again.
     pub fn is_outdated(&self) -> bool {
         matches!(
             self,
@@ -171,7 +172,7 @@ impl Reply {
         )
     }
 
-    /// Why the operation was refused, or a part of it.
+    /// Returns the reason if the operation, or part of it, was refused.
     pub fn refusal(&self) -> Option<String> {
         fn refusal<T, E: fmt::Display>(outcome: &Result<T, E>) -> Option<String> {
             outcome.as_ref().err().map(E::to_string)
@@ -247,15 +248,13 @@ macro_rules! for_request {
 }
 
 impl Op {
-    /// Opens a session without an owner.
     pub const OPEN_SESSION: Op = Op::OpenSession(SessionOwner::NONE);
 
-    /// Checks the request against the limits.
     pub fn validate(&self) -> Result<(), Invalid> {
         for_request!(self, request => request.validate())
     }
 
-    /// Compresses the payloads of a submit. Older members get them plain: see [`Op::downgrade`].
+    /// Compresses the payloads of a submit. [`Op::downgrade`] undoes this if a member runs an older release.
     pub fn compress_payloads(&mut self) {
         if let Op::Submit(submit) = self {
             for (job, _) in &mut submit.jobs {
@@ -264,12 +263,12 @@ impl Op {
         }
     }
 
-    /// The jobs that this submits, now or on a schedule.
+    /// Returns the jobs that this operation submits, either now or on a schedule.
     pub fn new_jobs(&self) -> impl Iterator<Item = &NewJob> {
         self.jobs_with_options().map(|(job, _)| job)
     }
 
-    /// The handlers of its new jobs that the leader must know.
+    /// Returns the handlers that the leader must know in order to accept the operation's new jobs.
     pub fn required_handlers(&self) -> impl Iterator<Item = &str> {
         let strict = self.jobs_with_options().filter(|(_, options)| !options.contains(&JobOption::UnknownHandler));
         strict.map(|(job, _)| job.handler.as_str())
@@ -385,15 +384,15 @@ impl Operation for Op {
             | Self::RunSchedule(_)
             | Self::ChangeSchedule(ChangeSchedule { change: ScheduleChange::Backfill { .. }, .. })
             | Self::Retry(Retry { record: Some(_), .. }) => 100,
-            // The rest is for the results of the jobs that run already.
+            // Stop claims at half of the reserve. The rest is for the results of jobs that are already running.
             Self::Claim(_) => 50,
             _ => 0,
         }
     }
 
     fn may_follow(&self, earlier: &Self) -> bool {
-        // A lease token is the index of the claim. After a failure or a release in the same entry, the same job might be
-        // leased twice under one token.
+        // A lease token is the claim's log index. If a claim followed a failure or release in the same entry, it could
+        // lease the same job twice under one token.
         !matches!(
             (earlier, self),
             (Self::Fail(_) | Self::Release(_) | Self::ChangeJob(_) | Self::BulkStep(_) | Self::Free(_), Self::Claim(_))
@@ -401,7 +400,7 @@ impl Operation for Op {
     }
 }
 
-/// A number with its noun: `1 job`, `2 jobs`.
+/// Formats a number with its noun: `1 job`, `2 jobs`.
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -1,8 +1,8 @@
-//! Leases, sessions and idempotency keys that belong to a user.
+//! Ties leases, sessions and idempotency keys to the user who created them.
 //!
-//! A lease token is a log index: it must grow to serve as a fencing token, so any client can guess it. Instead of hiding it,
-//! the leader puts the user's name before that of the worker (`alice/worker-1`), and accepts the token from that user alone.
-//! Clients cannot forge such a name, because names in requests have no slash.
+//! A lease token is a log index, because it must increase to work as a fencing token. That means any client can guess
+//! it. Instead of hiding the token, the leader prefixes the worker's name with the user's (`alice/worker-1`), and only
+//! accepts the token from that user. Clients cannot forge the prefix, because names in requests cannot contain a slash.
 
 use raftdeck_state_machine::SessionOwner;
 
@@ -29,7 +29,7 @@ impl Op {
         }
     }
 
-    /// The leases that this operation extends or ends.
+    /// Returns the leases that this operation uses.
     pub fn leases(&self) -> Vec<Lease> {
         match self {
             Op::Heartbeat(heartbeat) => heartbeat.leases.clone(),

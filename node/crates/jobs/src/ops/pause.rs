@@ -1,4 +1,4 @@
-//! Pause and resume a queue. What a pause means is in `paused.rs`.
+//! Pause or resume a queue. `index/paused.rs` describes what a pause does.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{Name, Subject, queue_name, validation::Invalid};
@@ -17,11 +17,10 @@ pub struct PauseQueue {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PauseOutcome {
-    /// False if the queue was so before.
+    /// False if the queue was already in the requested state.
     pub changed: bool,
 }
 
-/// Why a queue was not paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PauseRefusal {
     #[error("number of paused queues would be {}, the limit is {limit}", limit + 1)]

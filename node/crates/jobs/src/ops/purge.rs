@@ -16,7 +16,7 @@ pub struct Purge {
     pub queue: Option<Name>,
     /// `None` for every finished state.
     pub state: Option<JobState>,
-    /// Jobs that finished at least this long ago.
+    /// Only purge jobs that finished more than this long ago.
     pub older_than_ms: u64,
 }
 

@@ -12,9 +12,9 @@ use crate::{WorkerRefusal, job::event::JobEvent, state::Jobs};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quiet {
-    /// With TLS, `USER/WORKER`.
+    /// The worker's name. With TLS, this is `USER/WORKER`.
     pub worker: Name,
-    /// False lets it take jobs again.
+    /// False lets the worker take jobs again.
     pub quiet: bool,
 }
 

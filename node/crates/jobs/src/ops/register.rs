@@ -1,4 +1,4 @@
-//! Register: a worker says which handlers and labels it has, and repeats that while it runs.
+//! Register: a worker announces its handlers and labels. It renews the registration periodically while it runs.
 
 use std::collections::BTreeMap;
 
@@ -24,13 +24,12 @@ use crate::{
 pub struct Register {
     pub worker: Name,
     pub handlers: Vec<Name>,
-    /// Each with its capacity; 0 is no limit.
+    /// The worker's labels, each with its capacity. A capacity of 0 means unlimited.
     pub labels: BTreeMap<Name, u32>,
-    /// The worker is shutting down: a claim that it has left waiting must get no job.
+    /// The worker is shutting down. Any long poll that it has left behind must not get a job.
     pub stopping: bool,
 }
 
-/// Why a worker was not registered or changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum WorkerRefusal {
     #[error("there is no registered worker {0:?}")]
@@ -67,7 +66,7 @@ impl JobOp for Register {
         if before.is_none() && jobs.workers.table.len() >= WORKERS_MAX {
             return Err(WorkerRefusal::TooManyWorkers(WORKERS_MAX + 1));
         }
-        // A worker that has stopped and starts again takes jobs.
+        // Re-registering keeps a worker quiet, unless it has stopped and is now starting again.
         let quiet = before.is_some_and(|before| before.quiet && !before.stopping);
         let seen_ms = jobs.skipped.to_steady(at.now_ms);
         let payer = user_of_worker(&self.worker).filter(|user| jobs.ledger.shares.get(*user).is_some()).map(Name::from);
@@ -79,14 +78,14 @@ impl JobOp for Register {
 }
 
 impl Register {
-    /// Whether it needs more memory than the registration that it replaces.
+    /// Returns whether this registration needs more memory than the one that it replaces.
     pub(crate) fn grows(&self, jobs: &Jobs) -> bool {
         let before = jobs.workers.table.get(&self.worker).map(|before| list_bytes(&before.handlers, &before.labels));
         Some(list_bytes(&self.handlers, &self.labels)) > before
     }
 }
 
-/// If the table is too full, handlers that have had no worker for a long time make room.
+/// Records a worker's handlers. If the table is full, first evicts handlers that have had no worker for a long time.
 fn add_handlers(
     known: &mut Tracked<HandlerTable>,
     names: &[Name],

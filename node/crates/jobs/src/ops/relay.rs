@@ -1,7 +1,7 @@
-//! Relay: an event reaches a group that was down when it happened.
+//! Relay: delivers an event to a group that was down when the event was sent.
 //!
-//! Another group keeps the event in its outbox, with its log time. It reaches only the jobs that were submitted until then, so it
-//! may arrive late or twice.
+//! Another group keeps the event in its outbox, along with its log time. The event only unblocks jobs that were
+//! submitted up to that time, so it can safely arrive late or twice.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -16,16 +16,16 @@ use crate::{
     state::{Jobs, outbox::LateEvent},
 };
 
-/// Most events in an outbox.
+/// Maximum number of events in an outbox.
 pub(crate) const LATE_EVENTS_MAX: usize = 100_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Relay {
     /// Puts an event for these groups into the outbox.
     Keep { event: Name, groups: Vec<u64> },
-    /// Executes events from the outbox of another group.
+    /// Applies events from another group's outbox.
     Receive(Vec<LateEvent>),
-    /// Removes events that were received from the outbox.
+    /// Removes delivered events from the outbox.
     Confirm(Vec<LateEvent>),
 }
 
@@ -78,7 +78,7 @@ impl JobOp for Relay {
 }
 
 impl Jobs {
-    /// The events that wait to be sent to a group.
+    /// Returns the events that are waiting to be sent to a group.
     pub fn late_events(&self, group: u64) -> impl Iterator<Item = LateEvent> {
         let from = self.outbox.events.after(format!("{group} ").as_str());
         from.map(|(_, late)| late.clone()).take_while(move |late| late.to == group)
@@ -86,7 +86,7 @@ impl Jobs {
 
     fn happen_late(&mut self, late: &LateEvent) {
         let event = Condition::Event(late.event.clone());
-        // Ids and times of submits have the same order.
+        // Ids increase with submit time, so we only need to find the last job that was submitted before the event.
         let was_there = |id: &JobId| self.job(*id).is_some_and(|job| job.submitted_at_ms <= late.at_ms);
         let last = self.blocked.waiting_for(&event, self.next_id).rfind(was_there);
         if let Some(last) = last {

@@ -1,4 +1,4 @@
-//! Release and snooze: a worker gives jobs back, because it stops or because they cannot run yet. The attempt does not count.
+//! Release and snooze: a worker gives back jobs because it is stopping or they cannot run yet. This costs no attempt.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
     pub leases: Vec<Lease>,
-    /// How long the jobs wait afterwards.
+    /// How long the jobs wait before they are available again. 0 is a release, and anything else a snooze.
     pub delay_ms: u64,
 }
 

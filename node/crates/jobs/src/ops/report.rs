@@ -20,11 +20,11 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub lease: Lease,
-    /// What is new since the last report.
+    /// The progress made since the last report.
     pub progress: Box<Progress>,
 }
 
-/// Why nothing of a report was recorded.
+/// Why a report was refused. No part of a refused report is recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ReportRefusal {
     #[error(transparent)]

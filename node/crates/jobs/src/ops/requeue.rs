@@ -1,14 +1,15 @@
-//! Requeue: a finished job goes back to its queue, under its own id and with its history.
+//! Requeue: puts a finished job back into its queue, keeping its id and history.
 //!
-//! The record of a finished job may be in the state database alone, and `apply` reads no database. So the leader reads the record,
-//! and proposes it together with the moment as of which it was read. The machine accepts it if the job did not change since:
+//! A finished job's record may only be in the state database, which `apply` never reads. The leader therefore reads the
+//! record and proposes it, along with the point in the log at which it was read. The state machine accepts the record
+//! if the job cannot have changed since then:
 //!
-//! - it is not live;
-//! - it did not finish again: the last finished jobs are known ([`Recents`](crate::index::recent)), so a reading that is older than
-//!   these is refused as well;
-//! - no finished jobs were deleted on request.
+//! - The job is not live.
+//! - The job has not finished again. We check this in [`Recents`](crate::index::recent), so we also refuse a read that
+//!   is older than that table reaches back.
+//! - No finished jobs have been deleted on request.
 //!
-//! Otherwise the record is outdated, and the leader reads again.
+//! Otherwise the record is outdated, and the leader reads it again.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::JobState;
@@ -28,17 +29,17 @@ pub struct Requeue {
     pub read: ReadAt,
 }
 
-/// The state as of which a finished job was read. The record may be newer.
+/// The point in the log at which a finished job was read. The record itself may be newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadAt {
-    /// The last entry that was applied.
+    /// The index of the last applied entry.
     pub index: u64,
     /// How many jobs had finished.
     pub finished: u64,
 }
 
 impl Jobs {
-    /// As of now, for a record that is read next.
+    /// Returns the current point in the log. Call this before reading the record.
     pub fn read_at(&self, applied: u64) -> ReadAt {
         ReadAt { index: applied, finished: self.finish_seq }
     }
@@ -63,7 +64,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Makes a finished job live, with these options. Returns its state.
+    /// Makes a finished job live again with the given options, and returns its new state.
     pub(super) fn put_back(&mut self, record: &Job, options: Vec<JobOption>, at: At) -> JobState {
         self.withdraw(record.id);
         self.counts.requeued(record);
@@ -77,12 +78,12 @@ impl Jobs {
         self.put(job.into(), at).state
     }
 
-    /// Whether all jobs that have finished since a reading are among the recent ones.
+    /// Returns whether every job that has finished since `read` is still in `recents`.
     pub(super) fn remembers_ends_since(&self, read: ReadAt) -> bool {
         self.finish_seq.saturating_sub(read.finished) <= self.bounds.recent_max as u64
     }
 
-    /// Whether this is still the record of a finished job.
+    /// Returns whether this is still the current record of a finished job.
     fn is_current(&self, record: &Job, read: ReadAt) -> bool {
         let is_last = self.recents.get(record.id).is_none_or(|last| Some(last.finish_seq) == record.end.finish_seq);
         let is_kept = self.withdrawals.numbers().deleted_at <= read.index;

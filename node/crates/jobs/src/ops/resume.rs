@@ -1,7 +1,8 @@
-//! Resume: a [`Requeue`] that respects what the job depends on, and its unique key.
+//! Resume: a [`Requeue`] that respects the job's dependencies and its unique key.
 //!
-//! The job waits again for parents and batches that are live, and for events that had not happened. A parent that has ended in a way
-//! that would cancel the job refuses the retry: the job would wait for something that may never be retried.
+//! The job waits again for parents and batches that are live, and for events that had not happened. If a parent's
+//! outcome would cancel the job, we refuse the retry. Otherwise the job would wait for a parent that may never be
+//! retried.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::JobState;
@@ -19,7 +20,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
     pub parents: Parents,
-    /// The job waits for nothing, and runs beside another one with its unique key.
+    /// Ignore the job's dependencies, and run it even if another job holds its unique key.
     pub force: bool,
 }
 
@@ -32,7 +33,7 @@ impl Jobs {
     ) -> Result<RetryOutcome, RetryRefusal> {
         let (record, id) = (&*requeue.job, requeue.job.id);
         match self.live.get(&id).map(|job| job.state) {
-            // Another retry was first. This one must not override what the job waits for.
+            // Another retry got there first. Don't override the conditions that the job now waits for.
             Some(JobState::Blocked) if !force => return Ok(RetryOutcome::Blocked),
             Some(_) => return self.retry(id, at),
             None if !self.was_made(id) => return self.retry(id, at),
@@ -45,6 +46,7 @@ impl Jobs {
         if let Some(holder) = holder.filter(|holder| holder.id != id && !force) {
             return Err(RetryRefusal::NotUnique { job: id, holder: holder.id });
         }
+        // Re-evaluate each dependency. With `force`, drop those that would block or refuse the job.
         let (mut options, mut overrode) = (Vec::new(), false);
         for option in record.options.iter() {
             match self.renewed(record, option, parents) {
@@ -64,15 +66,15 @@ impl Jobs {
         })
     }
 
-    /// An option of a finished job, as it stands now.
+    /// Re-evaluates one option of a finished job against the current state of its parent or batch.
     fn renewed(&self, record: &Job, option: &JobOption, read: &Parents) -> Result<JobOption, RetryRefusal> {
         let (job, unmet) = (record.id, option.unmet());
         let Some((condition, if_failed)) = unmet.condition(&record.queue) else { return Ok(unmet) };
         let (parent, refusal) = match &condition {
             Condition::Event(_) => return Ok(unmet),
-            // The signal of an earlier end would reach this job, too.
+            // A signal from an earlier outcome is still pending, and would wrongly reach this job too.
             _ if self.blocked.is_signalled(&condition) => return Err(RetryRefusal::Outdated { job }),
-            // A completed job stays so. If its group has not answered, it is asked again for the result.
+            // A completed parent cannot change. If it is remote and has not answered, ask again for its result.
             Condition::Finished(id) if matches!(option, JobOption::Parent { state: Some(JobState::Completed), .. }) => {
                 let is_known = !self.is_remote(*id) || read.states.contains_key(id) || self.results.get(*id).is_some();
                 return Ok(if is_known { option.clone() } else { unmet });

@@ -1,4 +1,4 @@
-//! Retry: a job that waits for its time becomes available now. For a finished job, the leader adds what it has read.
+//! Retry: makes a waiting job available now. To retry a finished job, the leader adds the job's record and parents.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, LeaseToken};
@@ -10,9 +10,9 @@ use crate::{job::event::JobEvent, state::Jobs};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retry {
     pub job: JobId,
-    /// The record of a job that has finished.
+    /// The job's record, if the job has finished.
     pub record: Option<Requeue>,
-    /// The parents of that job. Without them, it waits for nothing, as in release 0.2.0.
+    /// The state of the finished job's parents. If `None`, the job's conditions are dropped, as in release 0.2.0.
     pub resume: Option<Resume>,
 }
 
@@ -28,16 +28,15 @@ impl From<Requeue> for Retry {
     }
 }
 
-/// What a retry did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RetryOutcome {
-    /// The job waited for its time, and is available now.
+    /// The job is now available.
     Available,
-    /// It was available before; nothing changed.
+    /// The job was already available, and nothing changed.
     AlreadyAvailable,
-    /// It had finished, and waits again for something that has not happened.
+    /// The job had finished, and is now waiting for its conditions again.
     Blocked,
-    /// It is available now, although something that it waited for has not happened.
+    /// The job is now available, even though some of its conditions were not met.
     Overrode,
 }
 
@@ -47,7 +46,6 @@ impl RetryOutcome {
     }
 }
 
-/// Why a job was not made available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RetryRefusal {
     #[error("there is no job {job}")]
@@ -72,7 +70,7 @@ pub enum RetryRefusal {
 }
 
 impl RetryRefusal {
-    /// Whether another job keeps this one from its retry.
+    /// Returns whether the retry was refused because of another job.
     pub fn holds_back(self) -> bool {
         matches!(self, Self::ParentFailed { .. } | Self::BatchFailed { .. } | Self::NotUnique { .. })
     }
@@ -117,8 +115,8 @@ impl JobOp for Retry {
 }
 
 impl Jobs {
-    /// A finished job is always refused: its record may be in the state database alone, and no reply depends on whether
-    /// it is.
+    /// Retries a live job. A finished job is always refused here, because its record may already have been evicted and
+    /// the reply must not depend on that.
     pub(super) fn retry(&mut self, id: JobId, at: At) -> Result<RetryOutcome, RetryRefusal> {
         let Some(live) = self.live.get(&id) else {
             if !self.was_made(id) {

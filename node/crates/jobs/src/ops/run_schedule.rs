@@ -1,6 +1,7 @@
-//! Run a schedule now, even a paused one. The run follows the overlap policy, enters the history, and moves no other time.
+//! Run a schedule now, even if it is paused. The run follows the overlap policy and is recorded in the history. It does
+//! not affect the schedule's regular times.
 //!
-//! If the last job blocks the run while it waits in its backoff, that job is retried in place of a new run.
+//! If the schedule's last job is waiting out its backoff and would block the run, we retry that job instead.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{
@@ -31,7 +32,6 @@ pub struct RunOutcome {
     pub next_ms: Option<u64>,
 }
 
-/// Why a schedule did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RunRefusal {
     #[error("there is no schedule {name}")]
@@ -78,9 +78,10 @@ impl JobOp for RunSchedule {
 }
 
 impl Jobs {
-    /// Returns the job that a manual run would retry: the last one of the schedule, if it blocks the run while it waits in its backoff.
+    /// Returns the job that a manual run would retry instead of submitting a new one. That is the schedule's last job,
+    /// if it is waiting out its backoff and would block the run.
     ///
-    /// A job of a replaced definition is not retried, because the run supersedes it.
+    /// If the schedule was replaced since that job was submitted, we do not retry it, because the run supersedes it.
     pub fn job_retried_by_run(&self, name: &str) -> Option<JobId> {
         let (schedule, state) = self.schedule(name)?;
         if !self.format.has(Feature::RunRetries) || state.is_last_job_outdated {
@@ -100,7 +101,7 @@ impl Jobs {
         let unknown = || RunRefusal::Unknown { name: name.clone() };
         let (schedule, state) = self.schedule(name).ok_or_else(unknown)?;
         let next_ms = state.next_ms;
-        // The history has one row for each time, and whole seconds belong to the expression.
+        // Find an unused time, since the history has one row per time. Whole seconds are reserved for regular runs.
         let mut time_ms = at.now_ms;
         while time_ms.is_multiple_of(1000) || self.schedules.fire_at(name, time_ms).is_some() {
             time_ms += 1;
@@ -111,7 +112,7 @@ impl Jobs {
         Ok(RunOutcome { job, next_ms })
     }
 
-    /// Refuses a run that would submit no job, before it cancels or replaces another one.
+    /// Refuses a run that would not submit a job. We must check this before the run cancels or replaces another job.
     pub(crate) fn check_run(&self, schedule: &Schedule, plan: RunPlan, at: At) -> Result<(), RunRefusal> {
         let cancelled = match plan {
             RunPlan::Full => return Err(RunRefusal::Full),

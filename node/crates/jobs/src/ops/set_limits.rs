@@ -1,4 +1,4 @@
-//! Set the limits of a queue, see `queue_limits.rs`.
+//! Set the limits of a queue, see `state/queue_limits.rs`.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{Name, Subject, queue_name, validation::Invalid};
@@ -14,17 +14,16 @@ use crate::{
 pub struct SetLimits {
     /// May be a queue that never had a job.
     pub queue: Name,
-    /// Replaces the limits that it has. The default removes them.
+    /// Replaces all of the queue's limits. The default value removes them.
     pub limits: QueueLimits,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitsOutcome {
-    /// False if the queue had these limits before.
+    /// False if the queue already had these limits.
     pub changed: bool,
 }
 
-/// Why the limits were not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LimitsRefusal {
     #[error("number of queues with limits would be {}, the limit is {limit}", limit + 1)]

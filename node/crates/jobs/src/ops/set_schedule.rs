@@ -1,4 +1,4 @@
-//! Set a schedule: adds it, or replaces the one of that name.
+//! Add a schedule, or replace the schedule with the same name.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{
@@ -18,7 +18,7 @@ use crate::{
 pub struct SetSchedule {
     pub name: Name,
     pub schedule: Box<Schedule>,
-    /// Whether another schedule of that name may be replaced. Its history stays.
+    /// Whether to replace an existing schedule with this name. The history is kept.
     pub replace: bool,
 }
 
@@ -28,18 +28,16 @@ impl From<SetSchedule> for Op {
     }
 }
 
-/// What an operation on a schedule did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleOutcome {
-    /// False if the schedule was so before.
+    /// False if the schedule was already in the requested state.
     pub changed: bool,
-    /// When it fires next. `None` if it is paused or has ended.
+    /// When the schedule fires next. `None` if it is paused or has ended.
     pub next_ms: Option<u64>,
-    /// Jobs that a backfill submitted.
+    /// The number of jobs that a backfill submitted.
     pub submitted: u64,
 }
 
-/// Why a schedule was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ScheduleRefusal {
     #[error("there is no schedule {name}")]
@@ -78,12 +76,12 @@ impl JobOp for SetSchedule {
 }
 
 impl SetSchedule {
-    /// What its user is charged for.
+    /// Returns the number of bytes that the schedule's user is charged for.
     fn data_bytes(&self) -> usize {
         self.weight_bytes() + 3 * self.schedule.zone.rules.len()
     }
 
-    /// Whether it changes the schedule, and to more than this user pays for.
+    /// Returns whether the request changes the schedule and needs more bytes than this user is already charged for it.
     pub(crate) fn grows(&self, jobs: &Jobs, user: &str) -> bool {
         jobs.schedules.get(&self.name) != Some(&*self.schedule)
             && Some(self.data_bytes()) > jobs.ledger.paid_bytes(user, Holding::Schedules, &self.name)
@@ -139,7 +137,7 @@ impl Jobs {
 mod tests {
     use crate::tests::*;
 
-    /// The history of schedule "s": the second of each time, and its job.
+    /// Returns the history of schedule "s", with times in seconds.
     fn history(log: &TestLog) -> Vec<(u64, Fire)> {
         log.jobs().schedule_history("s").map(|(time_ms, fire)| (time_ms / 1000, fire)).collect()
     }
@@ -213,7 +211,7 @@ mod tests {
         assert_eq!(run(CatchUp::All, 20_000, 34_000), [&[(5, true), (15, false), (20, false)][..], &on_time].concat());
         assert_eq!(run(CatchUp::All, 60_000, 34_000).len(), 7);
 
-        // A schedule of every hour, after three and a half hours.
+        // An hourly schedule, after an outage of three and a half hours.
         let hourly = |catch_up_ms| {
             let mut log = TestLog::new();
             let cron = Cron::parse("@hourly").unwrap();

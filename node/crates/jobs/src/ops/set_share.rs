@@ -1,4 +1,4 @@
-//! Set the share of a user, see `state/shares.rs`. What the user holds beyond it stays.
+//! Set a user's share, see `state/shares.rs`. A user who is already over the new share keeps what they hold.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
@@ -20,7 +20,7 @@ const MEMORY_BYTES_MAX: u64 = 1_000_000_000_000_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetShare {
     pub user: Name,
-    /// The default removes the share.
+    /// The default value removes the share.
     pub share: Share,
 }
 

@@ -1,4 +1,4 @@
-//! Submit: new jobs, all of them or none.
+//! Submit: atomically adds one or more jobs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -23,16 +23,16 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Submit {
-    /// They get ids in this order.
+    /// The jobs and their options. Ids are assigned in this order.
     pub jobs: Vec<(NewJob, Vec<JobOption>)>,
-    /// The leader adds this if a job names parents or a lock.
+    /// What the leader has looked up, if any job names a parent or a lock.
     pub read: Option<Readings>,
 }
 
-/// Why no job of a submit was accepted.
+/// Why a submit was refused. None of its jobs are created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SubmitRefusal {
-    /// `job` was made under the key, or would have been by an earlier part of the same bulk.
+    /// `job` was created with this key, or would have been by an earlier item of the same bulk.
     #[error("idempotency key {key:?} was used for job {job} with another request")]
     KeyConflict { key: String, job: JobId },
     #[error("job {job} has the unique key {key:?}")]
@@ -51,7 +51,7 @@ pub enum SubmitRefusal {
     UnknownBatch { queue: Name, batch: Name },
     #[error("token {token} does not hold the lock {lock:?}")]
     Fenced { lock: Name, token: i64 },
-    /// The leader reads again: no client gets this.
+    /// Tells the leader to look up the parents again. Clients never see this.
     #[error("job {job} has finished since it was read")]
     Outdated { job: JobId },
     #[error("{0}")]
@@ -96,7 +96,6 @@ impl Submit {
 }
 
 impl Jobs {
-    /// Submits jobs with their options: all of them or none.
     pub(super) fn submit<'a>(
         &mut self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])> + Clone,
@@ -115,13 +114,13 @@ impl Jobs {
         Ok(submitted)
     }
 
-    /// Why a submit would be refused if it were applied now, as far as this group knows.
+    /// Returns why a submit would be refused if it were applied now, as far as this group can tell.
     pub fn conflict(&self, submit: &Submit, at: At) -> Option<SubmitRefusal> {
         self.refuse_conflicts(submit.each(), submit.read.as_ref().map(|read| &read.parents.states), at).err()
     }
 
-    /// Refuses a bulk in which a key was used for another request, either before or in the same bulk, or in which the options
-    /// of a job cannot be met.
+    /// Checks a whole bulk before any job is created. Refuses it if an idempotency key was used for a different request
+    /// (earlier or in the same bulk), or if a job's options cannot be met.
     fn refuse_conflicts<'a>(
         &self,
         jobs: impl Iterator<Item = (&'a NewJob, &'a [JobOption])>,
@@ -134,6 +133,7 @@ impl Jobs {
         let mut by_queue: BTreeMap<&str, u64> = BTreeMap::new();
         let mut next_id = self.next_id;
         for (new, options) in jobs {
+            // A repeated idempotency key creates no job, so it needs no further checks.
             if let Some(key) = new.idempotency_key.as_deref() {
                 let digest = new.digest(options);
                 let known = self.known_key(key, at.now_ms).map(|entry| (entry.request_digest, entry.job));
@@ -148,6 +148,7 @@ impl Jobs {
                     None => drop(in_bulk.insert(key, (digest, next_id))),
                 }
             }
+            // Nor is a job created if another job holds its unique key. Otherwise it must fit into its queue.
             let mut checked =
                 options.iter().map(|option| self.refuse_option(new, option, &mut unique_in_bulk, next_id, read, at));
             if let Some(holder) = checked.find_map(Result::transpose).transpose()? {
@@ -163,7 +164,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Refuses a job that would have to wait in a queue with too many others. `new` are the jobs of the same bulk.
+    /// Refuses a job if its queue has reached the limit of waiting jobs. `new` counts this bulk's jobs by queue.
     pub(crate) fn refuse_beyond_limit<'a>(
         &self,
         queue: &'a Name,
@@ -218,7 +219,7 @@ impl Jobs {
     }
 }
 
-/// Checks jobs that are submitted together; an error names the job by its place, from 1.
+/// Validates the jobs of a bulk. An error identifies the job by its position, starting at 1.
 pub fn validate_bulk<'a>(
     jobs: impl IntoIterator<Item = &'a NewJob, IntoIter: ExactSizeIterator>,
 ) -> Result<(), Invalid> {

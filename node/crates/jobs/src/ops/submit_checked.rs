@@ -1,9 +1,11 @@
-//! What the leader has read for a submit: how its parents have ended, their results, and whether its sender holds a lock of group 1.
+//! What the leader looks up before proposing a submit: the states and results of the parents, and whether the sender
+//! holds a lock in group 1.
 //!
-//! `apply` sees neither the state database nor other groups. What the leader read there was true at some moment of the call. A parent
-//! that this group knows itself counts as it is now.
+//! `apply` can see neither the state database nor other groups, so it relies on what the leader read at some point
+//! during the call. If this group has its own knowledge of a parent, that takes precedence.
 //!
-//! A sender may lose its lock between the reading and the entry. Its submit is refused if one of a later holder has overtaken it.
+//! A sender may lose its lock between the read and the log entry. We refuse its submit if a submit from a later holder
+//! of the lock has been applied first.
 
 use raftdeck_state_machine::At;
 use raftdeck_types::Name;
@@ -16,13 +18,13 @@ use crate::{
     state::{Jobs, results::Parents},
 };
 
-/// Most locks whose last reading is kept. A reading matters only while an earlier one is on its way to the log.
+/// Maximum number of locks whose last reading we keep. A reading only matters while an older one is still in flight.
 const LOCKS_MAX: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readings {
     pub parents: Parents,
-    /// If the token of its fence held the lock in group 1. Otherwise the node checks it against the keys of this group.
+    /// Set if the fence's token held the lock in group 1. Otherwise the node checks this group's key-value store.
     pub lock: Option<LockReading>,
 }
 
@@ -50,6 +52,7 @@ impl Readings {
 
 impl Jobs {
     fn pass_fence(&mut self, lock: &Name, token: i64, reading: LockReading, at: At) -> Result<(), SubmitRefusal> {
+        // If another reading was applied after ours was taken, it may show that our token has lost the lock.
         let since = self.locks.get(lock).filter(|other| other.index > reading.index);
         let oldest = since.map_or(reading.oldest, |other| other.oldest.max(reading.oldest));
         if token < oldest {

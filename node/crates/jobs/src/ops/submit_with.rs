@@ -1,4 +1,4 @@
-//! The options of a submit: new jobs that are unique, or that wait for other jobs or for events.
+//! Handles the options of a submit: unique jobs, and jobs that wait for other jobs or for events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,11 @@ use crate::{
     state::Jobs,
 };
 
-/// The parents as the leader has read them, if it has.
+/// The states of the parents, if the leader has looked them up.
 pub(crate) type ParentsRead<'a> = Option<&'a BTreeMap<JobId, Parent>>;
 
 impl Submit {
-    /// The locks and tokens that the sender must hold.
+    /// Returns the locks and tokens that the sender must hold.
     pub fn fences(&self) -> BTreeSet<(&Name, i64)> {
         let fences = self.options().filter_map(|option| match option {
             JobOption::Fence { lock, token } => Some((lock, *token)),
@@ -28,14 +28,14 @@ impl Submit {
         fences.collect()
     }
 
-    /// The jobs for which its jobs are to wait.
+    /// Returns the parents of all jobs in the submit.
     pub fn parents(&self) -> BTreeSet<JobId> {
         self.options()
             .filter_map(|option| if let JobOption::After { job, .. } = option { Some(*job) } else { None })
             .collect()
     }
 
-    /// Keeps the results of these parents from its jobs.
+    /// Prevents the submitted jobs from receiving the results of these parents.
     pub fn withhold(&mut self, parents: &BTreeSet<JobId>) {
         for (_, options) in &mut self.jobs {
             let withheld = options.iter().filter_map(|option| match option {
@@ -46,7 +46,7 @@ impl Submit {
         }
     }
 
-    /// Whether the leader has to read something for it, see [`Readings`](super::Readings).
+    /// Returns whether the leader must look something up first, see [`Readings`](super::Readings).
     pub fn needs_check(&self) -> bool {
         self.options().any(|option| matches!(option, JobOption::After { .. } | JobOption::Fence { .. }))
     }
@@ -55,21 +55,21 @@ impl Submit {
         self.jobs.iter().map(|(job, options)| (job, &options[..]))
     }
 
-    /// Whether it creates no job, because all its idempotency keys are known.
+    /// Returns whether every job has a known idempotency key, in which case the submit creates no jobs.
     pub fn is_repeat(&self, jobs: &Jobs, now_ms: u64) -> bool {
         let is_known = |key: &str| jobs.known_key(key, now_ms).is_some();
         self.jobs.iter().all(|(job, _)| job.idempotency_key.as_deref().is_some_and(is_known))
     }
 
-    /// The options of all its jobs.
     pub(crate) fn options(&self) -> impl Iterator<Item = &JobOption> {
         self.jobs.iter().flat_map(|(_, options)| options)
     }
 }
 
 impl Jobs {
-    /// Checks an option of a new job. Returns the other job that has its unique key, if any: then no job is created.
-    /// `next_id` is the id that the job would get; `in_bulk` has the unique keys of earlier jobs in this request.
+    /// Checks one option of a new job. If another job holds the unique key, returns that job, and no new job will be
+    /// created. `next_id` is the id that the new job would get. `in_bulk` has the unique keys of earlier jobs in this
+    /// request.
     pub(super) fn refuse_option<'a>(
         &self,
         new: &'a NewJob,
@@ -109,7 +109,7 @@ impl Jobs {
         }
     }
 
-    /// What is known of a parent. `None` if it has finished since it was read, and is forgotten already.
+    /// Returns what we know about a parent, or `None` if it finished after the leader read it and is already forgotten.
     pub(super) fn parent(&self, job: JobId, read: ParentsRead<'_>) -> Option<Parent> {
         let as_read = read.and_then(|read| read.get(&job)).copied();
         if self.is_remote(job) {
@@ -124,7 +124,7 @@ impl Jobs {
         }
     }
 
-    /// Refuses a job that waits for a batch without jobs. `in_bulk` has the batches of earlier jobs in this request.
+    /// Refuses a job that waits for an unknown batch. `in_bulk` has the batches of earlier jobs in this request.
     pub(crate) fn refuse_unknown_batches(
         &self,
         queue: &Name,
@@ -145,7 +145,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Submits a job, unless another one has its unique key. Jobs that have finished are not waited for.
+    /// Submits a job, unless another job holds its unique key. The job does not wait for parents that have finished.
     pub(crate) fn add_or_join(
         &mut self,
         new: &NewJob,
@@ -178,7 +178,7 @@ impl Jobs {
         submitted
     }
 
-    /// Asks for the parents of a job that are in other groups, and tells it of batches that have finished.
+    /// Sends watches for a job's parents in other groups, and signals any of its batches that have already finished.
     pub(super) fn begin_to_wait(&mut self, id: JobId) {
         for condition in Vec::from_iter(self.live.of(id).conditions()) {
             match condition {

@@ -1,4 +1,4 @@
-//! Tick: time passed. Due jobs become available, leases that were not extended expire, as do idempotency keys, and schedules
+//! Tick: acts on the passing of time. Due jobs become available, leases and idempotency keys expire, and schedules
 //! submit their jobs.
 
 use raftdeck_state_machine::{At, Feature};
@@ -13,7 +13,7 @@ use crate::{
 pub(crate) struct Tick;
 
 impl JobOp for Tick {
-    /// How many changes were due.
+    /// The number of due changes that the tick made.
     type Reply = u32;
 
     fn describe(&self) -> String {
@@ -54,7 +54,7 @@ impl Jobs {
         moved
     }
 
-    /// As [`Jobs::tick`], but the queues take turns, so that a burst in one delays no other.
+    /// Like [`Jobs::tick`], but the queues take turns, so that a burst in one queue does not delay the others.
     fn tick_in_turn(&mut self, at: At) -> u32 {
         let mut moved = 0;
         loop {
@@ -73,7 +73,7 @@ impl Jobs {
         }
     }
 
-    /// Handles the times of schedules that have come, as many as one tick may after `moved` other changes.
+    /// Fires the schedules that are due, up to the tick's remaining budget after `moved` other changes.
     fn fire_all(&mut self, moved: u32, at: At, submitted: &mut Vec<JobId>) -> u32 {
         (0..self.moves_left(moved)).take_while(|_| self.fire_due(at, submitted)).count() as u32
     }

@@ -1,4 +1,4 @@
-//! Trim: deletes the oldest finished jobs of a group, which retention no longer keeps.
+//! Trim: enforces retention by deleting a group's oldest finished jobs.
 
 use std::collections::BTreeSet;
 
@@ -12,27 +12,27 @@ use crate::{
     state::Jobs,
 };
 
-/// Most jobs that one round deletes.
+/// Maximum number of jobs to delete in one round.
 pub const TRIM_MAX: u64 = 50_000;
 
-/// Most times that a group reports.
+/// Maximum number of finish times that a group samples.
 const SAMPLES_MAX: u64 = 1_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trim {
-    /// For a log with older members: jobs that finished before this log time are deleted, unless the settings of a replica give
-    /// their queue a rule of its own.
+    /// Used while some members run an older release. Jobs that finished before this log time are deleted, unless a
+    /// replica's settings have a separate rule for their queue.
     pub before_ms: u64,
     pub expiries: Vec<Expiry>,
 }
 
-/// Finished jobs that one rule of retention deletes. They are the same on every replica, whatever its settings are.
+/// The finished jobs that one retention rule deletes. Every replica deletes the same jobs, regardless of its settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expiry {
     pub queues: Queues,
-    /// The jobs up to this position in the order of finishing are deleted, ...
+    /// Deletes the jobs up to and including this `finish_seq`.
     pub through_seq: u64,
-    /// ... and those that finished before this log time.
+    /// Also deletes the jobs that finished before this log time.
     pub before_ms: u64,
 }
 
@@ -52,12 +52,12 @@ impl Footprint for Queues {
     }
 }
 
-/// The queues of a rule.
+/// The queues that a retention rule applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Queues {
     Only(Name),
     AllBut(BTreeSet<Name>),
-    /// Only the completed jobs of these.
+    /// Only the completed jobs in these queues.
     CompletedIn(Box<Queues>),
 }
 
@@ -71,11 +71,11 @@ impl Queues {
     }
 }
 
-/// The finished jobs that a group keeps.
+/// A group's report on the finished jobs that it retains.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     pub jobs: u64,
-    /// When the oldest of them finished: the first, and then each one that is [`Trim::stride`] later, up to the surplus.
+    /// The finish times of the oldest job and of one in every [`Trim::stride`] after it, up to the surplus.
     pub oldest_ms: Vec<u64>,
 }
 
@@ -84,17 +84,17 @@ impl Trim {
         Trim { before_ms, ..Trim::default() }
     }
 
-    /// The distance between two jobs whose times a group reports.
+    /// Returns the sampling interval for finish times, in jobs.
     pub fn stride(surplus: u64) -> u64 {
         surplus.div_ceil(SAMPLES_MAX).max(1)
     }
 
-    /// How many jobs the next round is to delete.
+    /// Returns how many jobs the next round should delete.
     pub fn surplus(groups: &[Kept], keep: u64) -> u64 {
         groups.iter().map(|group| group.jobs).sum::<u64>().saturating_sub(keep).min(TRIM_MAX)
     }
 
-    /// Chooses a time before which no more jobs have finished than are too many. The groups have reported for `asked` jobs.
+    /// Chooses a cutoff time that deletes no more than the surplus. Each group has sampled its oldest `asked` jobs.
     pub fn choose(groups: &[Kept], keep: u64, asked: u64) -> Option<Trim> {
         let surplus = Some(Trim::surplus(groups, keep).min(asked)).filter(|surplus| *surplus > 0)?;
         let mut times = Vec::from_iter(groups.iter().flat_map(|group| &group.oldest_ms).copied());
@@ -113,7 +113,7 @@ impl JobOp for Trim {
 
     fn apply(&self, jobs: &mut Jobs, at: At, _: &mut Vec<JobEvent>) {
         for expiry in &self.expiries {
-            // Jobs that finish from now on stay, whenever this is written.
+            // Cap the bounds, so that jobs that finish from now on are kept however late storage applies the deletion.
             jobs.expiries.push(Expiry {
                 queues: expiry.queues.clone(),
                 through_seq: expiry.through_seq.min(jobs.finish_seq),
@@ -123,7 +123,7 @@ impl JobOp for Trim {
         if self.before_ms == 0 {
             return;
         }
-        // No queue has an empty name. Storage takes it for the queues of the general rule.
+        // No real queue has an empty name. Storage treats it as "all queues without a rule of their own".
         let before_ms = self.before_ms.min(at.now_ms);
         jobs.deleted.push(FinishedJobs { queue: Some(Name::default()), state: None, before_ms });
     }

@@ -1,7 +1,7 @@
-//! Cron expressions: the times of day and the days that a schedule names.
+//! Parses and evaluates cron expressions.
 //!
-//! An expression is parsed once, before it is proposed. The log holds the parsed value, so a release with a richer syntax
-//! changes no schedule of an older one.
+//! An expression is parsed once, before it is proposed, and the log stores the parsed value. Extending the syntax in a
+//! later release therefore cannot change an existing schedule.
 
 use jiff::civil::Date;
 use raftdeck_types::{Subject, validation::Invalid};
@@ -10,22 +10,22 @@ use serde::{Deserialize, Serialize};
 const DAY_S: i64 = 24 * 60 * 60;
 const ALL_HOURS: u32 = (1 << 24) - 1;
 
-/// A parsed expression. Each field is a set of numbers: bit 5 of `minutes` is the minute 5.
+/// A parsed expression. Each field is a bit set: for example, bit 5 of `minutes` stands for minute 5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cron {
     seconds: u64,
     minutes: u64,
     hours: u32,
-    /// Bit 0 is the last day of a month.
+    /// Bit 0 stands for the last day of the month.
     days: u32,
     months: u16,
     /// Bit 0 is Sunday.
     weekdays: u8,
-    /// Both day and weekday are restricted: one of them is enough, as in every cron.
+    /// Set if both the day and the weekday are restricted. As in standard cron, matching either is then enough.
     either_day: bool,
 }
 
-/// The name of a field, its least and its greatest number, and words for its numbers, of which three letters are enough.
+/// Describes a cron field: its name, its range, and the names of its values, which may be shortened to three letters.
 struct Field {
     what: Subject,
     min: u32,
@@ -56,7 +56,7 @@ const MONTH: Field = Field {
         "december",
     ],
 };
-/// Sunday is 0 and 7.
+/// Both 0 and 7 mean Sunday.
 const WEEKDAY: Field = Field {
     what: Subject::DayOfWeek,
     min: 0,
@@ -65,7 +65,7 @@ const WEEKDAY: Field = Field {
 };
 
 impl Cron {
-    /// Parses six fields (second, minute, hour, day, month, weekday), five without the second, or a word such as `@daily`.
+    /// Parses six fields (second, minute, hour, day, month, weekday), five without the second, or a word like `@daily`.
     ///
     /// # Errors
     /// A field is malformed.
@@ -88,7 +88,7 @@ impl Cron {
             [_, _, _, _, _, command, ..] if command.starts_with(['/', '.', '~', '$']) => {
                 return Err(refuse("expected only the times of a crontab line; the handler is named apart"));
             }
-            // AWS writes minute, hour, day, month, weekday and year, with `?` for one of the two days.
+            // Catch the AWS format, which ends with a year and has `?` as the day or weekday. We would misread it.
             [_, _, day, month, weekday, year]
                 if (day == "?") != (weekday == "?") && month != "?" && may_be_year(year) =>
             {
@@ -114,19 +114,19 @@ impl Cron {
         })
     }
 
-    /// Whether a valid expression has a `?` outside of its two day fields, where other programs give it other meanings.
+    /// Returns whether a valid expression has a `?` outside the day fields. Other programs read that differently.
     pub fn has_unusual_question_mark(expression: &str) -> bool {
         let fields: Vec<&str> = expression.split_whitespace().collect();
         let [times @ .., _day, month, _weekday] = &fields[..] else { return false };
         times.iter().chain([month]).any(|field| field.contains('?'))
     }
 
-    /// Whether it names no hours, and so runs by the time that passes rather than at a time of day.
+    /// Returns whether the expression matches every hour, and thus follows elapsed time rather than a time of day.
     pub(super) fn is_hourly(&self) -> bool {
         self.hours == ALL_HOURS
     }
 
-    /// The first time from `from` on and before `until`, in local seconds since 1970.
+    /// Returns the first match in `from..until`, in local seconds since 1970.
     pub(super) fn first_in(&self, from: i64, until: i64) -> Option<i64> {
         let mut midnight = from.div_euclid(DAY_S) * DAY_S;
         let mut date = Date::new(1970, 1, 1).ok()?.checked_add(jiff::Span::new().days(midnight / DAY_S)).ok()?;
@@ -150,7 +150,7 @@ impl Cron {
         is_day && self.months & 1 << date.month() != 0
     }
 
-    /// The first time of a day from this second on.
+    /// Returns the first matching second of the day, starting at `from`.
     fn first_of_day(&self, from: i64) -> Option<i64> {
         let has = |set: u64, number: i64| set & 1 << number != 0;
         for hour in (from / 3600..24).filter(|hour| has(self.hours.into(), *hour)) {
@@ -171,7 +171,7 @@ fn may_be_year(field: &str) -> bool {
 }
 
 impl Field {
-    /// A list of `*`, numbers and ranges, each perhaps with a step.
+    /// Parses a comma-separated list of `*`, numbers and ranges, each with an optional step, into a bit set.
     fn parse(&self, text: &str) -> Result<u64, Invalid> {
         text.split(',').try_fold(0, |set, item| Ok(set | self.parse_item(item)?))
     }
@@ -188,7 +188,7 @@ impl Field {
             Some((first, last)) => match (self.number(first, item)?, self.number(last, item)?) {
                 (first @ 1.., 0) if self.what == WEEKDAY.what => (first, WEEKDAY.max),
                 (from, to) if from > to => {
-                    // Sunday is both ends of the week, and counts once.
+                    // Sunday is at both ends of the week, but must only count once.
                     let (min, max) = (self.min + u32::from(self.what == WEEKDAY.what), self.max);
                     let numbers =
                         (from..=max).chain(min..=to).step_by(stride as usize).map(|number| number.to_string());
@@ -237,7 +237,7 @@ impl Field {
 mod tests {
     use super::*;
 
-    /// The first times after a moment, all in UTC.
+    /// Returns the first three matches after the given time, in UTC.
     fn times(expression: &str, after: &str) -> Vec<String> {
         let cron = Cron::parse(expression).unwrap();
         let mut from = after.parse::<jiff::Timestamp>().unwrap().as_second();

@@ -1,4 +1,4 @@
-//! What a schedule may have beyond the formats of release 0.2.0, and how the state database keeps it.
+//! Schedule settings that were added after release 0.2.0, and their encoding in the state database.
 
 use std::num::NonZeroU64;
 
@@ -10,9 +10,9 @@ use crate::job::options::{self, JobOption};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extras {
-    /// Those of each of its jobs.
+    /// The options for each job that the schedule submits.
     pub options: Vec<JobOption>,
-    /// Instead of the cron expression: the times are this far apart, counted from the start or else from 1970.
+    /// A fixed interval that replaces the cron expression. It is counted from the start time, or else from 1970.
     pub every_s: Option<NonZeroU64>,
 }
 
@@ -38,13 +38,13 @@ impl Extras {
         options::validate(&self.options)
     }
 
-    /// Reads the end of a row. One without extras ends before it.
+    /// Reads the extras at the end of a row. They are missing if the schedule has none.
     fn read_last<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(Self::deserialize(deserializer).unwrap_or_default())
     }
 }
 
-/// The row of a schedule: its extras follow it, if it has any.
+/// A schedule as it is stored: the schedule itself, followed by its extras if it has any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Stored(pub(crate) Schedule);
 

@@ -1,14 +1,14 @@
-//! Schedules: jobs that are submitted at the times of a cron expression.
+//! Schedules, which submit jobs at the times given by a cron expression.
 //!
-//! A schedule fires when a tick comes to its next time. The same log entry submits the job, notes the time in the history
-//! and moves the schedule on, so that no change of leader can lose or repeat a time. A time that comes up to
-//! [`LATE_MS_MAX`] late is only late: electing a leader takes less. After a longer interruption it counts as missed, and the
-//! schedule says what to make up ([`CatchUp`]).
+//! A schedule fires when a tick reaches its next time. A single log entry submits the job, records the run in the
+//! history and advances the schedule, so a leader change can neither lose nor repeat a run. A run may be up to
+//! [`LATE_MS_MAX`] late, which is longer than a leader election. After a longer outage the run counts as missed, and
+//! the schedule's [`CatchUp`] policy decides whether to make up for it.
 //!
 //! # Invariants
 //!
-//! - A time of a schedule is in its history at most once, with the job that it submitted or the reason why there is none.
-//! - The rules of time zones are part of the log (`zone.rs`), so the next time of a schedule is the same on every node.
+//! - Each scheduled time appears in the history at most once, with its job or the reason why none was submitted.
+//! - Time zone rules are stored in the log (`zone.rs`), so every node computes the same next time.
 
 mod cron;
 mod extras;
@@ -33,25 +33,24 @@ pub use self::{
     zone::{ClockChange, Zone},
 };
 
-/// What a schedule does, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// The expression as it was given, to be shown.
+    /// The expression as the user entered it, for display.
     pub expression: String,
     pub cron: Cron,
     pub zone: Zone,
     pub clock_change: ClockChange,
-    /// What it submits. The run-at time is set when it fires.
+    /// The job to submit. Its run-at time is set when the schedule fires.
     pub job: NewJob,
     pub overlap: Overlap,
     pub catch_up: CatchUp,
-    /// Missed times that are longer ago are not made up.
+    /// Missed runs that are older than this are not made up.
     pub catch_up_ms: u64,
-    /// Each job waits for a part of this time, which follows from the schedule and its time.
+    /// Maximum jitter for each job. The actual delay is a hash of the schedule's name and the scheduled time.
     pub jitter_ms: u64,
     pub start_ms: Option<u64>,
     pub end_ms: Option<u64>,
-    /// Written after whatever holds the schedule, so that the formats of release 0.2.0 stay as they are.
+    /// Serialized separately, after the enclosing value, so that the formats of release 0.2.0 stay unchanged.
     #[serde(skip)]
     pub extras: Extras,
 }
@@ -59,10 +58,10 @@ pub struct Schedule {
 choice! {
     /// What a schedule does when its last job has not finished.
     Overlap, Overlap {
-        /// Leaves the time out.
+        /// Skips the run.
         #[default]
         Skip = "skip",
-        /// Submits the next job all the same.
+        /// Submits the next job anyway.
         Allow = "allow",
         /// Cancels the last job and submits the next.
         Cancel = "cancel",
@@ -70,28 +69,28 @@ choice! {
 }
 
 choice! {
-    /// Which missed times are made up.
+    /// Which missed runs are made up.
     CatchUp, CatchUp {
-        /// The last one, unless a newer one is due.
+        /// Only the last missed run, and only if no newer run is due.
         #[default]
         Last = "last",
         None = "none",
-        /// In turn, unless its jobs may overlap.
+        /// All missed runs. They run one after another, unless the schedule allows overlap.
         All = "all",
     }
 }
 
-/// Where a schedule is.
+/// The runtime state of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleState {
-    /// When it fires next. `None` while it is paused, and after its last time.
+    /// When the schedule fires next. `None` while it is paused, and after its last run.
     pub next_ms: Option<u64>,
-    /// Why it is paused, if it is; may be empty.
+    /// The reason for the pause, if the schedule is paused. May be empty.
     pub paused: Option<String>,
     pub last_job: Option<JobId>,
-    /// The length of its history.
+    /// The number of entries in the schedule's history.
     pub(crate) fires: u32,
-    /// The definition has changed since the last job was submitted. A row without this flag ends before it.
+    /// Whether the definition has changed since the last job was submitted. Omitted from the row if false.
     #[serde(skip_serializing_if = "std::ops::Not::not", deserialize_with = "read_last_flag")]
     pub(crate) is_last_job_outdated: bool,
 }
@@ -100,19 +99,19 @@ fn read_last_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D:
     Ok(bool::deserialize(deserializer).unwrap_or_default())
 }
 
-/// What came of a time of a schedule.
+/// The outcome of one scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fire {
     Submitted(JobId),
-    /// The last job had not finished.
+    /// Skipped, because the previous job had not finished.
     Overlapped,
-    /// Nothing could run then. It stands for all missed times up to the next one in the history.
+    /// The schedule could not fire in time. This entry covers all missed times up to the next entry in the history.
     Missed,
-    /// There were too many jobs.
+    /// Skipped, because there were too many jobs.
     Full,
-    /// Another job had its unique key.
+    /// Another job held the unique key.
     Duplicate,
-    /// The batch for which its job waits was unknown.
+    /// The batch that the job would wait for was unknown.
     Refused,
 }
 
@@ -156,7 +155,7 @@ impl Table for StateTable {
     }
 }
 
-/// The history. A key is the name of the schedule and the time, see [`fire_key`].
+/// The history of all schedules, keyed by schedule name and time. See [`fire_key`].
 #[derive(Clone, Debug)]
 pub(crate) struct FireTable;
 
@@ -171,15 +170,14 @@ impl Table for FireTable {
     }
 }
 
-/// The schedules and their history.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Schedules {
     pub(crate) table: Tracked<ScheduleTable>,
     pub(crate) states: Tracked<StateTable>,
     pub(crate) fires: Tracked<FireTable>,
-    /// By their next times.
+    /// The schedules, ordered by when they fire next.
     pub(crate) due: Set<(u64, Name)>,
-    /// The rules of their time zones, ready for use.
+    /// The parsed time zone of each schedule.
     zones: Map<Name, LoadedZone>,
 }
 
@@ -198,7 +196,7 @@ impl LoadedZone {
 }
 
 impl Footprint for LoadedZone {
-    /// A parsed transition has its civil times too.
+    /// Parsed rules are larger than the raw ones, because each transition also stores its civil times.
     fn heap_bytes(&self) -> u64 {
         3 * self.rule_bytes
     }
@@ -225,7 +223,7 @@ impl Schedule {
         Ok(())
     }
 
-    /// Its first time after a moment.
+    /// Returns the first scheduled time after `after_ms`.
     fn next_ms(&self, zone: &TimeZone, after_ms: u64) -> Option<u64> {
         let after_ms = after_ms.max(self.start_ms.unwrap_or(0).saturating_sub(1));
         let next_s = match self.extras.every_s {
@@ -250,7 +248,7 @@ impl ScheduleState {
 }
 
 impl Schedules {
-    /// Completes tables that have been loaded.
+    /// Rebuilds the indexes after the tables have been loaded.
     pub(crate) fn restore(&mut self) {
         for (name, schedule) in self.table.iter() {
             self.zones.insert(name.clone(), LoadedZone::of(&schedule.0));
@@ -270,7 +268,7 @@ impl Schedules {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
 
-    /// Adds a schedule, or replaces one. Its history stays.
+    /// Adds or replaces a schedule, keeping its history.
     pub(crate) fn set(&mut self, name: &Name, schedule: Schedule, now_ms: u64) {
         self.zones.insert(name.clone(), LoadedZone::of(&schedule));
         self.table.insert(name.clone(), Stored(schedule));
@@ -280,7 +278,7 @@ impl Schedules {
         self.plan(name, now_ms);
     }
 
-    /// Gives a schedule whose state is lost a new one. Its history stays.
+    /// Creates a paused state for a schedule whose state was lost, keeping its history.
     pub(crate) fn add_paused_state(&mut self, name: &Name, note: &str) {
         let fires = self.fires_of(name).count() as u32;
         self.states
@@ -305,21 +303,21 @@ impl Schedules {
         }
     }
 
-    /// The times of a schedule in `from_ms..=until_ms`.
+    /// Returns the scheduled times in `from_ms..=until_ms`.
     pub(crate) fn times(&self, name: &Name, from_ms: u64, until_ms: u64) -> impl Iterator<Item = u64> {
         let first = self.next_after(name, from_ms.saturating_sub(1));
         let times = std::iter::successors(first, |time_ms| self.next_after(name, *time_ms));
         times.take_while(move |time_ms| *time_ms <= until_ms)
     }
 
-    /// The history of a schedule, the earliest time first.
+    /// Returns a schedule's history, oldest first.
     pub(crate) fn fires_of(&self, name: &str) -> impl Iterator<Item = (&Name, &Fire)> {
         let start = format!("{name} ");
         let of_schedule = start.clone();
         self.fires.after(start.as_str()).take_while(move |(key, _)| key.starts_with(&of_schedule))
     }
 
-    /// What came of a time of a schedule, as far as its history goes back.
+    /// Returns the outcome of a scheduled time, if it is still in the history.
     pub(crate) fn fire_at(&self, name: &str, time_ms: u64) -> Option<&Fire> {
         self.fires.get(&fire_key(name, time_ms))
     }
@@ -328,15 +326,15 @@ impl Schedules {
         self.get(name)?.next_ms(&self.zones.get(name)?.zone, after_ms)
     }
 
-    /// Sets the first time after a moment as the next one.
+    /// Advances the schedule to its first time after `after_ms`. A paused schedule has no next time.
     pub(crate) fn plan(&mut self, name: &Name, after_ms: u64) {
         let is_paused = self.states.get(name).is_none_or(|state| state.paused.is_some());
         let next_ms = if is_paused { None } else { self.next_after(name, after_ms) };
         self.set_next(name, next_ms);
     }
 
-    /// After a replacement, keeps a time that is overdue if the new definition has that time too. Otherwise editing the payload of a
-    /// schedule would drop the runs that it has yet to make up.
+    /// Keeps an overdue time when a schedule is replaced, if the new definition also has that time. Otherwise, editing
+    /// a schedule's payload would drop the runs that it still has to make up.
     pub(crate) fn keep_next(&mut self, name: &Name, next_ms: u64, now_ms: u64) {
         if next_ms <= now_ms && self.next_after(name, next_ms.saturating_sub(1)) == Some(next_ms) {
             self.set_next(name, Some(next_ms));
@@ -352,12 +350,12 @@ impl Schedules {
     }
 }
 
-/// Sorted by time: the year 9999 has 15 digits.
+/// Builds a history key. The time is padded to 15 digits, enough for the year 9999, so that keys sort by time.
 pub(crate) fn fire_key(name: &str, time_ms: u64) -> Name {
     format!("{name} {time_ms:015}").into()
 }
 
-/// The time in a key of the history.
+/// Extracts the time from a history key.
 pub(crate) fn time_of(key: &str) -> u64 {
     key.rsplit(' ').next().and_then(|time_ms| time_ms.parse().ok()).unwrap_or(0)
 }

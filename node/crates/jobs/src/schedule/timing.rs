@@ -1,4 +1,4 @@
-//! The times of a schedule as people write them: a cron expression or an interval, perhaps after a time zone.
+//! Parses a schedule's timing as users write it: an optional time zone, then a cron expression or an interval.
 
 use std::num::NonZeroU64;
 
@@ -17,7 +17,7 @@ pub struct Timing<'a> {
     pub zone: Option<&'a str>,
     /// The text without the zone.
     pub expression: &'a str,
-    /// For an interval, every second.
+    /// For an interval, this is a placeholder that matches every second.
     pub cron: Cron,
     pub every_s: Option<NonZeroU64>,
 }

@@ -1,8 +1,8 @@
-//! From local times to moments: time zones, and the days on which clocks change.
+//! Converts local times to timestamps, handling time zones and clock changes.
 //!
-//! The rules of a time zone are part of the schedule: the node that received the request took them from the time zone
-//! database of its release. So all nodes, of whatever release, come to the same moments, also after the law of a country
-//! has changed. A schedule gets newer rules when it is set again.
+//! A schedule stores the rules of its time zone. The node that receives the request copies them from the time zone
+//! database of its release. All nodes therefore compute the same timestamps, even if they run different releases and a
+//! country has changed its rules in between. Setting the schedule again picks up newer rules.
 
 use bytes::Bytes;
 use jiff::{Timestamp, tz::TimeZone};
@@ -15,10 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::cron::Cron;
 use crate::{choice::choice, limits::ZONE_BYTES_MAX};
 
-/// A time that does not come within these seconds never comes: 29 February falls on each weekday once in 40 years.
+/// How far ahead we search for the next time. Even 29 February falls on each weekday within 40 years.
 const HORIZON_S: i64 = 50 * 366 * 24 * 60 * 60;
 
-/// A time zone by its name and its rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Zone {
     /// Such as `Europe/Berlin`; empty for UTC.
@@ -28,15 +27,15 @@ pub struct Zone {
 }
 
 choice! {
-    /// What happens when a clock change leaves out or repeats a time of day that a schedule names. A schedule that runs in
-    /// every hour ignores clock changes: it goes by the time that passes.
+    /// What happens when a clock change skips or repeats a scheduled time of day. A schedule that runs every hour
+    /// ignores this setting and follows elapsed time.
     ClockChange, ClockChange {
-        /// A time that is left out runs at the moment of the change, a repeated one runs the first time.
+        /// A skipped time runs at the moment of the change. A repeated time runs only the first time.
         #[default]
         Once = "once",
-        /// A time that is left out does not run, a repeated one runs the first time.
+        /// A skipped time does not run. A repeated time runs only the first time.
         Skip = "skip",
-        /// A time that is left out runs at the moment of the change, a repeated one runs both times.
+        /// A skipped time runs at the moment of the change. A repeated time runs both times.
         Twice = "twice",
     }
 }
@@ -54,7 +53,7 @@ impl Zone {
         })
     }
 
-    /// The zone for [`next`]. Rules that this release cannot read count as UTC: every replica of the release does the same.
+    /// Parses the rules for [`next`]. Unreadable rules fall back to UTC, consistently on all replicas of this release.
     pub(super) fn load(&self) -> TimeZone {
         match self.rules.is_empty() {
             true => TimeZone::UTC,
@@ -63,9 +62,9 @@ impl Zone {
     }
 }
 
-/// The first moment after `after_s` that the expression names, in unix seconds.
+/// Returns the first time after `after_s` that matches the expression, in Unix seconds.
 ///
-/// It goes from one clock change to the next. Between two, local time is the moment plus an offset.
+/// We search one interval between clock changes at a time. Within an interval, local time has a fixed offset from UTC.
 pub(super) fn next(cron: &Cron, zone: &TimeZone, change: ClockChange, after_s: i64) -> Option<i64> {
     let moment = |seconds: i64| Timestamp::from_second(seconds).ok();
     let offset_at = |seconds: i64| Some(i64::from(zone.to_offset(moment(seconds)?).seconds()));
@@ -75,7 +74,7 @@ pub(super) fn next(cron: &Cron, zone: &TimeZone, change: ClockChange, after_s: i
         let offset = offset_at(from)?;
         let mut local = from + offset;
         if !cron.is_hourly() && change != ClockChange::Twice {
-            // After a clock was set back, the times until then come again.
+            // If the clock was just set back, skip the local times that have already occurred.
             let began = zone.preceding(moment(from + 1)?).next().map(|change| change.timestamp().as_second());
             local = began.and_then(|began| Some(began + offset_at(began - 1)?)).map_or(local, |seen| local.max(seen));
         }
@@ -83,7 +82,7 @@ pub(super) fn next(cron: &Cron, zone: &TimeZone, change: ClockChange, after_s: i
         if let Some(found) = cron.first_in(local, until + offset) {
             return Some(found - offset);
         }
-        // If the clock is set forward now, the times between are left out.
+        // If the clock jumps forward at the end of the interval, check for a match among the skipped times.
         let left_out = until + offset..until + offset_at(until)?;
         let runs_late = !cron.is_hourly() && change != ClockChange::Skip && until < end;
         if runs_late && cron.first_in(left_out.start, left_out.end).is_some() {
@@ -120,7 +119,7 @@ mod tests {
         assert_eq!(run("30 2 * * *", ClockChange::Twice), late);
         let skipped = ["2026-03-28T01:30:00Z", "2026-03-30T00:30:00Z", "2026-03-31T00:30:00Z"];
         assert_eq!(run("30 2 * * *", ClockChange::Skip), skipped);
-        // 02:00 is left out, and runs with 03:00 as one.
+        // 02:00 is skipped, so its run is merged with the run at 03:00.
         let both = times("0 2,3 * * *", ClockChange::Once, "2026-03-28T12:00:00Z", 3);
         assert_eq!(both, ["2026-03-29T01:00:00Z", "2026-03-30T00:00:00Z", "2026-03-30T01:00:00Z"]);
     }
@@ -134,7 +133,7 @@ mod tests {
         assert_eq!(run("30 2 * * *", ClockChange::Skip), once);
         let twice = ["2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z", "2026-10-26T01:30:00Z"];
         assert_eq!(run("30 2 * * *", ClockChange::Twice), twice);
-        // Begun in the repeated hour, nothing of it runs again.
+        // A search that starts in the repeated hour does not run that hour's times again.
         assert_eq!(times("45 2 * * *", ClockChange::Once, "2026-10-25T01:10:00Z", 1), ["2026-10-26T01:45:00Z"]);
     }
 

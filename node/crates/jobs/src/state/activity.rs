@@ -1,6 +1,6 @@
-//! The last starts and failures of each handler, worker and schedule, from which problems are diagnosed.
+//! Recent starts and failures of each handler, worker and schedule, which the diagnosis uses to detect problems.
 //!
-//! Like the statistics that hold them, they are no part of the state. Followers keep them too, so they outlast a failover.
+//! Like all statistics, this is not part of the replicated state. Followers track it too, so it survives a failover.
 
 use std::collections::BTreeSet;
 
@@ -16,19 +16,19 @@ use crate::{
 
 const OUTCOMES_KEPT: u32 = 20;
 
-/// A worker that waits for jobs starts one within this time.
+/// An idle worker starts a new job within this time.
 pub(super) const NEW_MS: u64 = 2_000;
 
-/// Of the jobs of one queue and handler.
+/// Recent activity of one flow (queue and handler).
 #[derive(Clone, Debug, Default)]
 pub struct Activity {
     pub last_start: Option<WorkerEvent>,
     pub last_start_needed_labels: bool,
     pub last_completion_ms: u64,
-    /// The attempts that have failed or were snoozed since the last completion.
+    /// The number of failed or snoozed attempts since the last completion.
     pub setbacks_in_a_row: u64,
     pub last_setback: Option<Setback>,
-    /// The jobs that have completed since this replica began to count, and the run time of the last one.
+    /// The number of jobs completed since this replica started counting.
     pub completed: u64,
     pub last_run_ms: Option<u64>,
     pub losses: Losses,
@@ -41,7 +41,7 @@ pub struct WorkerEvent {
     pub at_ms: u64,
 }
 
-/// The discarded jobs of a schedule since its last completed one.
+/// Tracks a schedule's discarded jobs since its last completed job.
 #[derive(Clone, Copy, Debug)]
 pub struct LostRuns {
     pub first_ms: u64,
@@ -50,7 +50,7 @@ pub struct LostRuns {
 
 footprint!(flat: LostRuns);
 
-/// How the last attempts have ended.
+/// A sliding window over the outcomes of the last attempts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outcomes {
     /// A set bit is a failure, and the lowest bit is the newest attempt.
@@ -85,11 +85,11 @@ pub struct LastStart {
     /// How long the job had been available.
     pub(super) waited_ms: u64,
     pub(super) priority: u8,
-    /// As of the end of its registration.
+    /// The worker's presence at the time its registration expired.
     pub(super) presence: Presence,
 }
 
-/// What a worker has last said about itself.
+/// Whether a worker has registered, or has announced that it is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     Unregistered,
@@ -97,14 +97,14 @@ pub enum Presence {
     Left,
 }
 
-/// What is kept across queues and handlers.
+/// Activity that is not specific to one flow.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overall {
     /// The last start of each worker.
     pub(super) starts: Map<Name, LastStart>,
     /// The running jobs whose retry was submitted as a new job.
     pub(super) continued: BTreeSet<JobId>,
-    /// `None` for a schedule whose last finished job has completed.
+    /// The lost runs of each schedule. `None` if its last finished job completed.
     pub(super) schedules: Map<Name, Option<LostRuns>>,
 }
 
@@ -124,14 +124,14 @@ impl Overall {
             *last = start;
             return;
         }
-        // Names may be used only once. The workers that are alive enter again with their next job.
+        // Worker names may be single-use, so clear the map when it is full. Active workers return with their next job.
         if self.starts.len() >= 2 * WORKERS_MAX {
             self.starts = Map::default();
         }
         self.starts.insert(worker.clone(), start);
     }
 
-    /// If the job is a good run of a failing schedule, returns what that schedule has lost.
+    /// Records a finished job of a schedule. If the job ends a series of lost runs, returns that series.
     pub(super) fn finished(&mut self, job: &Job, now_ms: u64) -> Option<LostRuns> {
         let (name, _) = job.options.scheduled()?;
         let mut recovered = None;
@@ -172,7 +172,7 @@ impl Activity {
         let event = Series::of(job.id, Some(attempt.worker.clone()), self.completed, now_ms);
         let mut since_claim = job.history.iter().rev().take_while(|event| event.what != HistoryKind::Claimed);
         if since_claim.any(|event| event.what == HistoryKind::LeaseExpired) {
-            // The jobs that ran together count once: a dead machine is no fault of their handler.
+            // Count jobs that lost their leases together only once. A dead machine is not the handler's fault.
             if self.losses.workers.as_ref().is_some_and(|lost| lost.last_ms > attempt.at_ms) {
                 return;
             }

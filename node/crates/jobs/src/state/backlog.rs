@@ -1,4 +1,4 @@
-//! Reads the jobs that wait and those that run, in parts, for the diagnosis.
+//! Lets the diagnosis read the waiting and running jobs incrementally.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -14,22 +14,22 @@ use crate::{
     job::Job,
 };
 
-/// Names a lane of the claim order. The default comes before all lanes.
+/// Identifies a lane of the claim order. The default value sorts before all lanes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LaneId {
     route: Name,
     queue: Name,
 }
 
-/// The available jobs of one lane: they have the same queue, handler and labels.
+/// A summary of one lane: the available jobs with the same queue, handler and labels.
 #[derive(Clone, Copy, Debug)]
 pub struct Backlog<'a> {
     route: &'a str,
     pub queue: &'a str,
     pub jobs: u64,
-    /// Since when the oldest has waited.
+    /// The time since which the oldest job has waited.
     pub oldest_ms: u64,
-    /// Of the job that starts next.
+    /// The priority of the job that starts next.
     pub priority: u8,
 }
 
@@ -62,7 +62,7 @@ impl<'a> Backlog<'a> {
 }
 
 impl Jobs {
-    /// The backlogs of a flow: one for each set of labels.
+    /// Returns the backlogs of a flow, one for each set of labels.
     pub fn backlogs_of<'a>(&'a self, flow: &'a FlowId) -> impl Iterator<Item = Backlog<'a>> {
         let routes = self.ready.routes_of_queue_from(&flow.queue, &flow.handler);
         let backlogs = routes
@@ -78,7 +78,7 @@ impl Jobs {
         self.setbacks.flows_after(after)
     }
 
-    /// The backlogs of the lanes after this one. There may be millions.
+    /// Returns the backlogs of the lanes after the given one. There may be millions.
     pub fn backlogs_after<'a>(&'a self, after: &'a LaneId) -> impl Iterator<Item = Backlog<'a>> {
         self.ready.routes.range::<Name, _>((Included(&after.route), Unbounded)).flat_map(
             move |(route, Route { lanes, .. })| {
@@ -90,7 +90,7 @@ impl Jobs {
         )
     }
 
-    /// The running and retryable jobs with a greater id.
+    /// Returns the running and retryable jobs with an id greater than `id`.
     pub fn begun_after(&self, id: JobId) -> impl Iterator<Item = JobId> {
         self.begun.range((Excluded(id), Unbounded)).copied()
     }
@@ -99,12 +99,12 @@ impl Jobs {
         self.live.unpacked(id).filter(|job| job.state == JobState::Running)
     }
 
-    /// Whether the limits of a queue let no job start now.
+    /// Returns whether a queue's limits currently prevent any job from starting.
     pub fn is_at_limit(&self, queue: &str) -> bool {
         self.limited.is_full(queue)
     }
 
-    /// The number of available jobs that wait for others with the same key, by queue.
+    /// Returns the number of available jobs that are held back by their ordering key, by queue.
     pub fn held_by_keys(&self) -> impl Iterator<Item = (&Name, u64)> {
         self.lines.hidden_by_queue()
     }
@@ -117,7 +117,7 @@ impl Jobs {
         self.lines.of_queue(queue)
     }
 
-    /// The jobs that share the key of this one.
+    /// Returns the line of jobs that share this job's key.
     pub fn line_of(&self, job: &Job) -> Option<&Line> {
         self.lines.get(&job.line()?)
     }

@@ -1,4 +1,5 @@
-//! Keeps ticks at the pace of storage, which reads and writes the payload of each cold job that they change.
+//! Backpressure for ticks. Storage must read and rewrite the payload of each cold job that a tick changes, so we slow
+//! ticks down to what storage can handle.
 
 use std::sync::Arc;
 
@@ -13,9 +14,9 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Backpressure {
-    /// The payloads of the jobs that came due or got a signal in the current operation. The same on all replicas.
+    /// Payload bytes of the jobs that came due or got a signal in the current operation. The same on all replicas.
     of_operation: u64,
-    /// The cold jobs that ticks have changed: those that storage has not taken yet, and those that it is writing.
+    /// Bytes of cold jobs changed by ticks, which storage has not taken yet (`untaken`) or is writing (`unwritten`).
     untaken: u64,
     unwritten: u64,
 }
@@ -33,19 +34,19 @@ impl Backpressure {
         self.unwritten = 0;
     }
 
-    /// Whether the leader should propose no tick for jobs that are due.
+    /// Returns whether storage is so far behind that the leader should not propose ticks for due jobs.
     pub(crate) fn is_behind(&self) -> bool {
         self.untaken + self.unwritten >= TICK_BYTES_MAX
     }
 }
 
 impl Jobs {
-    /// How many changes an operation makes on its way that it has not caused.
+    /// Returns how many pending changes an operation may make on top of its own work.
     pub(crate) fn passing_moves(&self) -> u32 {
         if self.format.has(Feature::FairSteps) { PASSING_MOVES_MAX } else { self.bounds.tick_moves_max }
     }
 
-    /// How many changes of one kind an operation may make, after `moved` others.
+    /// Returns how many changes of one kind an operation may make, after it has made `moved` other changes.
     pub(crate) fn moves_left(&self, moved: u32) -> u32 {
         if self.format.has(Feature::FairSteps) {
             self.bounds.tick_moves_max.min(STEP_MOVES_MAX)
@@ -54,7 +55,7 @@ impl Jobs {
         }
     }
 
-    /// Whether the current operation may change another such job.
+    /// Returns whether the current operation may change another job that is due or signalled.
     pub(crate) fn tick_has_room(&self) -> bool {
         !self.format.has(Feature::LargeBacklog) || self.backpressure.of_operation < TICK_BYTES_MAX
     }

@@ -1,8 +1,9 @@
 //! Batches: named sets of jobs in one queue, for which other jobs can wait.
 //!
-//! A batch begins with its first job and has finished whenever none of its jobs is live. It needs no call that closes it, so it
-//! cannot get stuck: a client submits the jobs, and then the one that waits for them. A running job may add more jobs to its
-//! batch. A batch has failed if one of its jobs was cancelled or discarded, and has not been retried since.
+//! A batch starts with its first job, and counts as finished whenever none of its jobs is live. There is no call to
+//! close a batch, so it cannot get stuck open. A client simply submits the batch's jobs, and then the job that waits
+//! for them. A running job may add more jobs to its batch. A batch has failed if one of its jobs was cancelled or
+//! discarded and has not been retried since.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,6 @@ use crate::{
     limits::FINISHED_BATCHES_MAX,
 };
 
-/// The jobs of a batch, counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     pub live: u64,
@@ -30,7 +30,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// The batch as if it were one job.
+    /// Returns the batch's state as if it were a single parent job.
     pub(crate) fn as_parent(&self) -> Parent {
         match (self.live, self.failed) {
             (0, 0) => Parent::Finished(JobState::Completed),
@@ -46,7 +46,7 @@ pub(crate) struct BatchTable;
 impl Table for BatchTable {
     const NAME: &'static str = "batches";
     const IS_LARGE: bool = true;
-    /// A queue and a batch.
+    /// The queue and the batch name.
     type Key = Name;
     type Value = Batch;
 }
@@ -67,19 +67,19 @@ impl Job {
 }
 
 impl Batches {
-    /// The part of the memory that finished batches take.
+    /// Estimates the memory used by finished batches.
     pub(crate) fn finished_bytes(&self) -> u64 {
         self.table.heap_bytes() * self.finished.len() as u64 / self.table.len().max(1) as u64
             + self.finished.heap_bytes()
     }
 
-    /// Completes a table that has been loaded.
+    /// Rebuilds the index after the table has been loaded.
     pub(crate) fn restore(&mut self) {
         let finished = self.table.iter().filter(|(_, batch)| batch.live == 0);
         self.finished = finished.map(|(name, batch)| (batch.finish_seq, name.clone())).collect();
     }
 
-    /// Takes the numbers of the live jobs that were found. Each missing one has failed.
+    /// Replaces the live counts with those found by a salvage. Missing jobs count as failed.
     pub(crate) fn set_live(&mut self, found: &BTreeMap<Name, u64>) {
         for name in Vec::from_iter(self.table.iter().map(|(name, _)| name).chain(found.keys()).cloned()) {
             let batch = self.table.get(&name).copied().unwrap_or_default();
@@ -92,7 +92,7 @@ impl Batches {
         self.restore();
     }
 
-    /// Counts a job that is new, or that has failed and is about to be retried.
+    /// Counts a new job, or a failed job that is about to be retried.
     pub(crate) fn join(&mut self, job: &Job) {
         let Some(name) = job.scoped_batch() else { return };
         let mut batch = self.table.get(&name).copied().unwrap_or_default();
@@ -131,7 +131,7 @@ impl Jobs {
         self.signal_batch(name);
     }
 
-    /// Tells the jobs that wait for a batch, if it has finished.
+    /// Signals the jobs that wait for a batch, if the batch has finished.
     pub(crate) fn signal_batch(&mut self, name: Name) {
         if let Some(Parent::Finished(state)) = self.batches.table.get(&name).map(Batch::as_parent) {
             self.blocked.signal(&Condition::Batch(name), Some(state), self.next_id);

@@ -1,8 +1,13 @@
-//! A page of cold jobs with all that the indexes need of them, so that a start does not read their records.
+//! Blocks speed up startup. A block is a stored page of cold jobs plus the fields that the indexes need, so we can load
+//! it without reading the individual records.
 //!
-//! A block only repeats what the records say. It covers *all* live jobs with the ids of its page, and storage deletes it when one of these ids
-//! is written again. A page gets none if one of its jobs has options other than its owner, is neither available nor scheduled,
-//! has had a setback, was released, or has an owner and more than two events.
+//! A block only duplicates data from the records. It covers *all* live jobs in its page's id range, and storage deletes
+//! it when any of these ids is written again. A page gets no block if any of its jobs:
+//!
+//! - has options other than its owner,
+//! - is neither available nor scheduled,
+//! - has had a setback or was released, or
+//! - has an owner and more than two events.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -16,7 +21,7 @@ use super::{
 };
 use crate::job::Job;
 
-/// See the head of this file.
+/// A page of cold jobs with its summary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Block {
     pub(super) number: u64,
@@ -24,13 +29,13 @@ pub struct Block {
     pub(crate) summary: Summary,
 }
 
-/// The jobs of a page in short.
+/// The data that the indexes need about the jobs in a page.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) digest: u64,
     pub(super) payload_bytes: u64,
     pub(crate) kinds: Vec<Kind>,
-    /// The owners of the kinds that have one, by their places. A block of release 0.3.0 ends before this field.
+    /// The owner of each kind that has one, by index into `kinds`. Blocks from release 0.3.0 lack this field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "read_owners")]
     pub(crate) owners: BTreeMap<usize, Name>,
 }
@@ -39,21 +44,21 @@ fn read_owners<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<us
     Ok(BTreeMap::deserialize(deserializer).unwrap_or_default())
 }
 
-/// Jobs that share their indexes.
+/// A group of jobs that belong in the same indexes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Kind {
     pub(crate) queue: Name,
     pub(crate) handler: Name,
     pub(crate) priority: u8,
     pub(crate) state: JobState,
-    /// The place of each in the page, and its `run_at_ms`.
+    /// Each job's slot in the page, and its `run_at_ms`.
     pub(super) jobs: Vec<(u8, u64)>,
 }
 
 impl Summary {
-    /// Leaves out a job that is in further indexes.
+    /// Adds a job to the summary. A job that needs other indexes is skipped, so its page gets no block.
     pub(super) fn add(&mut self, job: &Job, digest: u64) {
-        // The ledger charges the jobs of a block as new ones.
+        // When a block is loaded, the ledger charges its jobs as new jobs, so they must not have a longer history.
         let is_plain = job.options.is_empty() || job.options.is_plain() && job.history_len() <= FREE_EVENTS;
         let has_run = job.setback().is_some() || job.released_at_ms().is_some();
         if !is_plain || has_run || !matches!(job.state, JobState::Available | JobState::Scheduled) {
@@ -85,33 +90,32 @@ impl Summary {
 }
 
 impl Block {
-    /// `None` unless the summary has all jobs of the page.
+    /// Returns `None` unless the summary covers all jobs in the page.
     pub(super) fn of(number: u64, page: &Page, mut summary: Summary) -> Option<Block> {
         summary.kinds.iter_mut().for_each(|kind| kind.jobs.sort_unstable());
         (summary.len() == page.len()).then(|| Block { number, page: page.clone(), summary })
     }
 
-    /// The ids that the block of this job covers.
+    /// Returns the id range of the block that would contain this job.
     pub fn ids_around(id: JobId) -> Range<u64> {
         id.0 / PLACES * PLACES..(id.0 / PLACES + 1) * PLACES
     }
 
-    /// The ids that it covers.
     pub fn ids(&self) -> Range<u64> {
         Block::ids_around(JobId(self.number * PLACES))
     }
 
-    /// The sum of the digests of its jobs.
+    /// Returns the sum of the digests of the block's jobs.
     pub fn digest(&self) -> u64 {
         self.summary.digest
     }
 
-    /// The `run_at_ms` and the id of each job of a kind.
+    /// Returns the `run_at_ms` and id of each job of a kind.
     pub(crate) fn jobs(&self, kind: &Kind) -> impl ExactSizeIterator<Item = (u64, JobId)> {
         kind.jobs.iter().map(|(place, run_at_ms)| (*run_at_ms, JobId(self.number * PLACES + u64::from(*place))))
     }
 
-    /// Its jobs, without their payloads.
+    /// Returns the block's jobs, without their payloads.
     pub fn heads(&self) -> impl Iterator<Item = Job> {
         (0..PLACES).filter_map(|place| Job::decode_head(&self.page.get(place)?).ok())
     }
@@ -120,7 +124,6 @@ impl Block {
         encode(self, 4096)
     }
 
-    /// Reads what [`Block::encode`] wrote.
     pub fn decode(bytes: &[u8]) -> Result<Block, DecodeError> {
         decode(bytes)
     }

@@ -1,10 +1,10 @@
-//! Blocked jobs: those that wait for other jobs to finish, or for events.
+//! Blocked jobs, which wait for other jobs to finish or for events.
 //!
-//! When a job finishes for which others wait, or an event happens, that is noted as a signal. The signal reaches a limited
-//! number of jobs in the same log entry and the others with the next ticks, because a million may wait for one. A job that
-//! is cancelled because of a signal may give a signal itself.
+//! When an awaited job finishes or an event is sent, we record a *signal*. A million jobs may wait for the same signal,
+//! so the same log entry only delivers it to a limited number of them, and later ticks do the rest. A job that a signal
+//! cancels may cause a signal of its own.
 //!
-//! Nothing here asks which queue a job is in: a signal from another Raft group arrives as an operation (`outbox.rs`).
+//! It does not matter here which queue a job is in. Signals from other Raft groups arrive as operations (`outbox.rs`).
 
 use std::{
     ops::Bound::{Excluded, Unbounded},
@@ -22,16 +22,16 @@ use crate::job::{
     options::Condition,
 };
 
-/// A condition that has come true.
+/// Records that a condition has been met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Signal {
-    /// How the job finished; `None` for an event, and for a job that its group does not know.
+    /// The parent's final state. `None` for an event, or if the parent's group does not know the job.
     state: Option<JobState>,
-    /// Only for jobs before this one: a later job waits for the next event.
+    /// The signal only applies to jobs with a smaller id. Later jobs wait for the next signal.
     before: JobId,
 }
 
-/// The key is [`Condition::key`].
+/// The pending signals, keyed by [`Condition::key`].
 #[derive(Clone, Debug)]
 pub(crate) struct SignalTable;
 
@@ -45,11 +45,11 @@ impl Table for SignalTable {
     }
 }
 
-/// The jobs that wait, and the signals that have not reached all of them.
+/// The blocked jobs, and the signals that have not been delivered to all of their jobs yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Blocked {
     pub(crate) waiting: Set<(Condition, JobId)>,
-    /// The jobs that a parent has cancelled, until the state database has them. Some may have been retried or deleted since.
+    /// Jobs that were cancelled by a parent and have not been written yet. Some may since have been retried or deleted.
     pub(crate) cancelled: Set<(Condition, JobId)>,
     pub(crate) signals: Tracked<SignalTable>,
 }
@@ -72,7 +72,7 @@ impl Blocked {
         }
     }
 
-    /// Notes that a job has finished, if others wait for it.
+    /// Records that a job has finished, and signals any jobs that wait for it.
     pub(crate) fn finished(&mut self, job: &Job, next_id: JobId) {
         if job.cancelled_by().is_some() {
             self.cancelled.extend(job.conditions().map(|condition| (condition, job.id)));
@@ -85,19 +85,19 @@ impl Blocked {
     pub(crate) fn signal(&mut self, condition: &Condition, state: Option<JobState>, before: JobId) {
         if self.waiting_for(condition, before).next().is_some() {
             let key = Name::from(condition.key());
-            // A late signal of another group must not replace one for more jobs.
+            // A late signal from another group must not replace a signal that covers more jobs.
             if self.signals.get(&key).is_none_or(|pending| pending.before <= before) {
                 self.signals.insert(key, Signal { state, before });
             }
         }
     }
 
-    /// Whether the signal of a condition has not reached all its jobs.
+    /// Returns whether a signal for this condition is still pending.
     pub(crate) fn is_signalled(&self, condition: &Condition) -> bool {
         self.signals.get(condition.key().as_str()).is_some()
     }
 
-    /// The signal after this one, or else the first.
+    /// Returns the signal after `last`, wrapping around to the first.
     fn next_signal(&self, last: &Name) -> Option<(Name, Signal)> {
         self.signals.after(last).chain(self.signals.iter()).next().map(|(key, signal)| (key.clone(), *signal))
     }
@@ -113,19 +113,20 @@ impl Blocked {
 }
 
 impl Jobs {
-    /// The blocked jobs that wait for a job, or for its batch.
+    /// Returns the blocked jobs that wait for a job or for its batch.
     pub fn dependents(&self, job: &Job) -> impl Iterator<Item = Arc<Job>> {
         let waiting =
             job.awaited_as().into_iter().flat_map(|condition| self.blocked.waiting_for(&condition, self.next_id));
         waiting.filter_map(|id| self.job(id))
     }
 
-    /// The blocked jobs that wait for a job, which may be in another group.
+    /// Returns the blocked jobs that wait for `parent`, which may be in another group.
     pub fn children(&self, parent: JobId) -> impl Iterator<Item = Arc<Job>> {
         self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).filter_map(|id| self.job(id))
     }
 
-    /// The first jobs in memory after `after` that wait for a condition, or waited for it when a parent cancelled them.
+    /// Returns in-memory jobs after `after` that depend on a condition: up to `limit` that still wait for it, then up
+    /// to `limit` that were waiting for it when a parent cancelled them.
     pub fn held_dependents(&self, condition: &Condition, after: JobId, limit: usize) -> Vec<JobId> {
         let later = (Excluded((condition.clone(), after)), Unbounded);
         let of = |index: &Set<(Condition, JobId)>| {
@@ -135,14 +136,14 @@ impl Jobs {
         [of(&self.blocked.waiting), of(&self.blocked.cancelled)].concat()
     }
 
-    /// An event happens. Returns how many jobs waited for it.
+    /// Signals an event, and returns the number of jobs that were waiting for it.
     pub(crate) fn happen(&mut self, event: &Name) -> usize {
         let event = Condition::Event(event.clone());
         self.blocked.signal(&event, None, self.next_id);
         self.blocked.waiting_for(&event, self.next_id).count()
     }
 
-    /// Lets signals reach at most `maximum` jobs. Returns how many it were.
+    /// Delivers pending signals to at most `maximum` jobs, and returns the number of deliveries.
     pub(crate) fn spread_signals(&mut self, maximum: u32, at: At, events: &mut Vec<JobEvent>) -> u32 {
         let (mut moved, mut unblocked, mut cancelled) = (0, Vec::new(), Vec::new());
         let mut last = Name::default();
@@ -162,6 +163,7 @@ impl Jobs {
                 _ => unblocked.push(job),
             }
             moved += 1;
+            // Let the signals take turns, so that one with many jobs does not delay the others.
             if self.format.has(Feature::FairSteps) {
                 if self.blocked.waiting_for(&condition, signal.before).next().is_none()
                     && self.blocked.signals.get(&key) == Some(&signal)

@@ -1,7 +1,7 @@
-//! The losses that an operator has lately dismissed, by deleting their jobs or by changing what their queue tolerates.
+//! Remembers which lost jobs an operator has recently dismissed, by deleting them or changing their queue's tolerance.
 //!
-//! A replica that has restarted has not counted the earlier losses, and needs this to end their problems. It is no part of the state.
-//! If a dismissal is forgotten, its problem only lasts longer.
+//! A replica that has restarted has no statistics on earlier losses, so it needs this to resolve the problems reported
+//! for them. It is not part of the replicated state. Forgetting a dismissal only makes its problem last longer.
 
 use std::collections::VecDeque;
 

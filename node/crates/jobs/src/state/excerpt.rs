@@ -1,6 +1,6 @@
-//! A copy of the jobs in memory for a range of ids, so that a search can look at them on another thread.
+//! A copy of the in-memory jobs in an id range, so that a search can scan them on another thread.
 //!
-//! Taking it costs the replica little: warm jobs are shared, and cold ones stay packed.
+//! Taking an excerpt is cheap for the replica, because warm jobs are shared and cold jobs stay packed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,16 +17,16 @@ use super::{
 };
 use crate::job::{FinishedJobs, Job};
 
-/// Maximum of the jobs that an excerpt takes from each table.
+/// Maximum number of jobs that an excerpt takes from each table.
 const JOBS_MAX: usize = 4096;
 
 #[derive(Clone, Debug)]
 pub struct Excerpt {
-    /// It has all jobs in memory with these ids that may be in one of the wanted states.
+    /// The id range covered. The excerpt has every in-memory job in this range that may be in a requested state.
     pub ids: Range<JobId>,
     /// Finished jobs that were deleted, although the state database or this excerpt may still have them.
     pub deleted: Vec<FinishedJobs>,
-    /// Jobs whose finished record in the state database is no longer true.
+    /// Jobs whose finished record in the state database is obsolete.
     pub withdrawn: BTreeSet<JobId>,
     warm: BTreeMap<JobId, Arc<Job>>,
     pages: BTreeMap<u64, Page>,
@@ -51,7 +51,7 @@ impl Jobs {
             finished.extend(self.finished.range(..before).rev().take(JOBS_MAX).map(|(_, job)| Arc::clone(job)));
             withdrawn.extend(self.withdrawn().range(..before).rev().take(JOBS_MAX));
         }
-        // The excerpt is complete down to the first place at which a table was cut.
+        // If we truncated any table, the excerpt is only complete down to the highest id at which that happened.
         let cuts = [
             live.get(JOBS_MAX - 1).map(|job| job.id),
             pages.get(JOBS_MAX / PLACES as usize - 1).map(|(number, _)| JobId(number * PLACES)),
@@ -70,7 +70,7 @@ impl Jobs {
 }
 
 impl Excerpt {
-    /// The ids of its jobs, the oldest first.
+    /// Returns the ids of the excerpt's jobs, oldest first.
     pub fn job_ids(&self) -> Vec<JobId> {
         let cold = self.pages.iter().flat_map(|(number, page)| {
             (0..PLACES).filter(|place| page.has(*place)).map(move |place| JobId(number * PLACES + place))
@@ -80,12 +80,12 @@ impl Excerpt {
         ids
     }
 
-    /// One of its jobs. The payload may be absent.
+    /// Returns a job from the excerpt. Its payload may be absent.
     pub fn job(&self, id: JobId) -> Option<Arc<Job>> {
         self.warm.get(&id).cloned().or_else(|| packed(self.pages.get(&(id.0 / PLACES))?, id))
     }
 
-    /// Whether the state database is known to have one of its jobs as it is.
+    /// Returns whether a job of the excerpt is cold, which means that its record in the state database is current.
     pub fn is_cold(&self, id: JobId) -> bool {
         !self.warm.contains_key(&id)
     }

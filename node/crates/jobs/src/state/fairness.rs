@@ -1,10 +1,11 @@
-//! Fairness between the keys of a queue: a key with a million jobs does not keep the others waiting.
+//! Fairness between the keys of a queue, so that a key with a million jobs does not starve the others.
 //!
-//! This is stride scheduling. A job with a weight gets a turn when it becomes available, one stride after the job before it
-//! with the same key. The stride is shorter the greater the weight is, and the queue hands out the job with the earliest turn.
-//! A key without waiting jobs continues from the latest turn that has started, so it cannot save up turns.
+//! We use stride scheduling. When a weighted job becomes available, it is assigned a *turn* one stride after the
+//! previous job with the same key. A greater weight means a shorter stride, and the queue hands out the job with the
+//! lowest turn. A key without waiting jobs continues from the latest turn that has started, so it cannot save up turns
+//! while idle.
 //!
-//! Each priority has turns of its own. Jobs without a weight come before those with one.
+//! Each priority has its own turns. Jobs without a weight run before weighted jobs.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,10 +15,10 @@ use raftdeck_types::{JobState, Name};
 use super::Jobs;
 use crate::job::{Job, options::JobOption};
 
-/// The stride of weight 1. Small weights divide it without a remainder.
+/// The stride for weight 1. It is evenly divisible by all small weights.
 const STRIDE: u64 = 720_720;
 
-/// The latest turn that has started in each queue, by priority, while the queue has live jobs.
+/// The latest turn that has started, by queue and priority. A queue's row is removed when it has no live jobs.
 #[derive(Clone, Debug)]
 pub(crate) struct TurnTable;
 
@@ -32,14 +33,14 @@ impl Table for TurnTable {
 }
 
 impl Job {
-    /// Its turn; 0 without a weight.
+    /// Returns the job's turn, or 0 if it has no weight.
     pub(crate) fn turn(&self) -> u64 {
         self.options.weight().map_or(0, |(_, turn)| turn)
     }
 }
 
 impl Jobs {
-    /// Gives a changed job its turn if it is available, and advances its queue if it runs.
+    /// Assigns a turn to a job that has become available, or advances the queue's turn if the job has started.
     pub(crate) fn update_turn(&mut self, job: &mut Arc<Job>) {
         if job.state.is_final() && !self.turns.is_empty() && self.queue_counts(&job.queue).live() == 0 {
             self.turns.remove(&job.queue);

@@ -1,4 +1,4 @@
-//! What happens when the time of a schedule has come, or a run is requested.
+//! Fires schedules, when their time has come or when a run is requested.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, Name};
@@ -15,16 +15,15 @@ use crate::{
     schedule::{CatchUp, Fire, Overlap, Schedules, fire_key},
 };
 
-/// The price of a time in a history, without the name of its schedule.
+/// The bytes charged for one history entry, excluding the schedule's name.
 const FIRE_BYTES: usize = 100;
 
-/// What starts a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trigger {
     Clock,
-    /// Its jobs may overlap.
+    /// The jobs of a backfill may overlap, regardless of the schedule's policy.
     Backfill,
-    /// Its job has neither jitter nor delay.
+    /// The job of a manual run has neither jitter nor a delay.
     Manual,
 }
 
@@ -34,16 +33,16 @@ pub(crate) enum RunPlan {
     Submit,
     SubmitAfter(JobId),
     CancelAndSubmit(JobId),
-    /// The new job takes the place of this one, and its unique key.
+    /// The new job replaces this job, and takes over its unique key.
     Supersede(JobId),
     /// The run is skipped, because this job has not finished.
     Overlapped(JobId),
-    /// The run is skipped, because the group or the share has too many jobs.
+    /// The run is skipped, because the group is full or the schedule's owner has reached their share.
     Full,
 }
 
 impl Jobs {
-    /// Handles the schedule that has been due for longest. Returns false if none is due, else adds the job that was submitted.
+    /// Fires the most overdue schedule, and adds its job (if any) to `submitted`. Returns false if no schedule is due.
     pub(crate) fn fire_due(&mut self, at: At, submitted: &mut Vec<JobId>) -> bool {
         let Some((due_ms, name)) = self.schedules.due.first().filter(|(due_ms, _)| *due_ms <= at.now_ms).cloned()
         else {
@@ -60,9 +59,10 @@ impl Jobs {
         true
     }
 
-    /// Returns the job of a replaced definition that the next run cancels, because it would block that run.
+    /// Returns the job that the next run will cancel: a stuck job from a replaced definition that would block the run.
     ///
-    /// Running beside that job is no alternative: its next attempt could overlap, and it keeps its unique and ordering keys.
+    /// We cannot simply run alongside that job, because its next attempt could overlap with ours, and because it holds
+    /// on to its unique and ordering keys.
     pub fn superseded_job(&self, name: &str) -> Option<JobId> {
         let (schedule, state) = self.schedule(name).filter(|(_, state)| state.is_last_job_outdated)?;
         let last = self.live.get(&state.last_job?)?;
@@ -71,14 +71,14 @@ impl Jobs {
         let runs_every_time = schedule.overlap == Overlap::Allow || schedule.catch_up == CatchUp::All;
         let is_stuck = match last.state {
             JobState::Retryable => true,
-            // Its backoff has just ended, or perhaps no worker serves the old queue or handler.
+            // Either the job's backoff has just ended, or there may be no worker for the old queue or handler.
             JobState::Available => last.attempt > 0 || !runs_every_time,
             _ => false,
         };
         (blocks && is_stuck).then_some(last.id)
     }
 
-    /// Decides about a run. Returns `None` if there is no such schedule.
+    /// Decides what a run should do. Returns `None` if there is no such schedule.
     pub(crate) fn plan_run(&self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<RunPlan> {
         let (schedule, state) = self.schedule(name)?;
         let is_short = self.queue_counts(&schedule.job.queue).live() < SHORT_QUEUE_JOBS;
@@ -87,7 +87,7 @@ impl Jobs {
         let superseded = self.superseded_job(name).filter(|job| {
             trigger != Trigger::Backfill && self.check_run(schedule, RunPlan::Supersede(*job), at).is_ok()
         });
-        // A superseded job makes room for its successor.
+        // Cancelling the superseded job frees room in the owner's share for its successor.
         let makes_room = superseded.and_then(|id| self.live.get(&id)).is_some_and(|job| job.options.owner() == owner);
         if is_full || owner.is_some_and(|owner| self.ledger.refusal(owner, (!makes_room).into()).is_some()) {
             return Some(RunPlan::Full);
@@ -97,7 +97,8 @@ impl Jobs {
         }
         let last = state.last_job.and_then(|last| self.live.get(&last));
         let last = last.as_deref().filter(|_| trigger != Trigger::Backfill && schedule.overlap != Overlap::Allow);
-        // The last job is in the way only because this time was missed, or because that job was made up or had to wait for one that was.
+        // While we catch up, runs queue behind each other instead of counting as overlaps. We are catching up if this
+        // run is late, or if the last job was itself a late run or had to wait for one.
         let is_made_up = |last: &Job| {
             let was_late =
                 last.options.scheduled().is_some_and(|(_, at_ms)| at_ms + LATE_MS_MAX < last.submitted_at_ms);
@@ -115,7 +116,7 @@ impl Jobs {
         })
     }
 
-    /// Submits the job of a schedule for one of its times, unless it must not overlap and would.
+    /// Runs a schedule for one of its times, and records the outcome in the history. Returns the new job, if any.
     pub(crate) fn fire(&mut self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<JobId> {
         let plan = self.plan_run(name, time_ms, trigger, at)?;
         let schedule = self.schedules.get(name)?;
@@ -133,7 +134,7 @@ impl Jobs {
             RunPlan::Overlapped(_) => Fire::Overlapped,
             RunPlan::Submit => self.submit_scheduled(name, time_ms, &job, options, at),
             RunPlan::SubmitAfter(last) => {
-                // A suspended job waits for an operator instead.
+                // A suspended job waits for an operator instead of for the last job.
                 let waits = !options.contains(&JobOption::Suspended);
                 options.extend(waits.then_some(JobOption::After { job: last, if_failed: IfFailed::Run }));
                 self.submit_scheduled(name, time_ms, &job, options, at)
@@ -181,7 +182,7 @@ impl Jobs {
         Fire::Submitted(submitted.id)
     }
 
-    /// Adds a time to the history, and drops the earliest ones beyond the limit.
+    /// Adds an entry to a schedule's history, and drops the oldest entries if the history exceeds a limit.
     fn note_fire(&mut self, name: &Name, time_ms: u64, fire: Fire) {
         let Schedules { states, fires, .. } = &mut self.schedules;
         let Some(state) = states.get_mut(name) else { return };
@@ -191,7 +192,7 @@ impl Jobs {
         let is_full = state.fires > self.bounds.fires_kept || fires.len() > self.bounds.fires_max && state.fires > 1;
         let payer = self.ledger.payer(Holding::Schedules, name).cloned();
         let is_beyond_share = payer.as_ref().is_some_and(|payer| self.ledger.has_long_histories(payer));
-        // More than one, so that a table beyond its limit becomes smaller.
+        // Drop up to two entries, so that a table over its limit shrinks.
         let dropped = if is_full || is_beyond_share { (state.fires - 1).min(2) } else { 0 };
         state.fires -= dropped;
         let data_bytes = state.fires as usize * (FIRE_BYTES + name.len());
@@ -205,7 +206,7 @@ impl Jobs {
 }
 
 impl Schedules {
-    /// The first moment from `due_ms` on whose times still run.
+    /// Applies the catch-up policy to an overdue schedule. Times from `due_ms` up to the returned time are missed.
     fn runs_from_ms(&self, name: &Name, due_ms: u64, now_ms: u64) -> u64 {
         let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
         let Some(schedule) = self.get(name).filter(|_| due_ms < on_time_ms) else { return due_ms };
@@ -221,8 +222,8 @@ impl Schedules {
         }
     }
 
-    /// The last time of a schedule before a moment. `first_ms` is one of its times; there may be millions since then, so it is
-    /// searched by halves.
+    /// Returns a schedule's last time before `before_ms`. `first_ms` must be one of its times. There may be millions of
+    /// times in between, so we use a binary search.
     fn last_before(&self, name: &Name, first_ms: u64, before_ms: u64) -> u64 {
         let (mut last_s, mut end_s) = (first_ms / 1000, before_ms.div_ceil(1000));
         while last_s + 1 < end_s {
@@ -236,7 +237,7 @@ impl Schedules {
     }
 }
 
-/// A part of the jitter that follows from schedule and time, so that it is the same on every replica.
+/// Returns the jitter for one run. It is a hash of the schedule's name and time, so every replica gets the same value.
 fn part(name: &str, time_ms: u64, jitter_ms: u64) -> u64 {
     xxh3_64(fire_key(name, time_ms).as_bytes()) % jitter_ms.saturating_add(1)
 }

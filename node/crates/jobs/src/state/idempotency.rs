@@ -1,11 +1,11 @@
-//! Idempotency keys: a submit that arrives twice makes one job.
+//! Idempotency keys, which ensure that a submit that arrives twice creates only one job.
 //!
-//! A client that got no answer submits again under the same key and gets the first answer. A key is kept for a day of
-//! steady time. When there are too many, the leader accepts no new ones, and no key is dropped before its time. Only the log
-//! decides when a key expires, so that all replicas agree on what is a duplicate. The same key with another request is an
-//! error of the client, and refused.
+//! A client that got no reply submits again with the same key, and receives the original reply. Reusing a key for a
+//! different request is a client error, and is refused.
 //!
-//! With TLS, each user has keys of its own, and at most half of all.
+//! A key is kept for one day of steady time. Expiry depends only on the log, so all replicas agree on what is a
+//! duplicate. When the table is full, the leader refuses new keys rather than evicting old ones early. With TLS, each
+//! user has a separate key space and may use at most half of the table.
 
 use raftdeck_state_machine::{Set, Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState, Name};
@@ -18,21 +18,21 @@ use super::{
 };
 use crate::limits::Bounds;
 
-/// So many keys take a part of a small memory budget. They are dropped soon after they expire, also without a submit.
+/// This many keys matter on a node with little memory, so ticks then drop expired keys without waiting for a submit.
 const MANY_KEYS: usize = 500;
 const DROP_TIMEOUT_MS: u64 = 60_000;
 
-/// The request that was submitted under a key, as a digest, and its answer.
+/// The digest of the request that was submitted with a key, and its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyEntry {
     /// The digest of the request, without its key.
     pub request_digest: u64,
     pub job: JobId,
-    /// The first state of the job.
+    /// The job's initial state.
     pub state: JobState,
-    /// The log entry of the submit.
+    /// The log index of the submit.
     pub index: u64,
-    /// In steady time.
+    /// When the key was first used, in steady time.
     pub at_ms: u64,
 }
 
@@ -52,15 +52,15 @@ impl Table for KeyTable {
     type Value = IdempotencyEntry;
 }
 
-/// Separates a user from its key. The key of a request has no control characters.
+/// Separates the user from the key. This is unambiguous, because keys in requests cannot contain control characters.
 const SEPARATOR: char = '\t';
 
-/// The key under which the key of a user is stored.
+/// Prefixes a key with its user, which is how the key is stored.
 pub(crate) fn of_user(user: &str, key: &str) -> String {
     format!("{user}{SEPARATOR}{key}")
 }
 
-/// The key as its client sent it.
+/// Strips the user, returning the key as the client sent it.
 pub(crate) fn without_user(key: &str) -> &str {
     key.split_once(SEPARATOR).map_or(key, |(_, key)| key)
 }
@@ -80,7 +80,7 @@ fn user_max(bounds: &Bounds) -> usize {
 }
 
 impl super::Jobs {
-    /// How many keys a user or the whole group has, and may have.
+    /// Returns the current and the maximum number of keys, for a user or for the whole group.
     pub fn idempotency_keys(&self, user: Option<&str>) -> (u64, u64) {
         match user {
             Some(user) => (self.usage(user).of(Holding::IdempotencyKeys).count, user_max(&self.bounds) as u64),
@@ -89,31 +89,30 @@ impl super::Jobs {
     }
 }
 
-/// The keys that are kept.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IdempotencyKeys {
     pub(crate) table: Tracked<KeyTable>,
-    /// The keys by age. Several may have led to one job, if it is unique.
+    /// The keys, oldest first. Several keys can refer to the same job if that job is unique.
     by_age: Set<(u64, JobId, Name)>,
 }
 
 footprint!(IdempotencyKeys { table, by_age });
 
 impl Jobs {
-    /// The entry of a key that has not expired at this log time.
+    /// Returns a key's entry, unless it has expired by log time `now_ms`.
     pub(crate) fn known_key(&self, key: &str, now_ms: u64) -> Option<&IdempotencyEntry> {
         self.keys.get(key, self.skipped.to_steady(now_ms), &self.bounds)
     }
 }
 
 impl IdempotencyKeys {
-    /// Completes a table that has been loaded.
+    /// Rebuilds the index and the users' counts after the table has been loaded.
     pub(crate) fn restore(&mut self, ledger: &mut Ledger) {
         self.by_age = self.table.iter().map(|(key, entry)| (entry.at_ms, entry.job, key.clone())).collect();
         self.table.iter().for_each(|(key, _)| count(key, 1, ledger));
     }
 
-    /// The entry of a key that has not expired.
+    /// Returns a key's entry, unless it has expired by steady time `now_ms`.
     pub(crate) fn get(&self, key: &str, now_ms: u64, bounds: &Bounds) -> Option<&IdempotencyEntry> {
         self.table.get(key).filter(|entry| entry.expires_at_ms(bounds) > now_ms)
     }
@@ -129,7 +128,7 @@ impl IdempotencyKeys {
         self.table.insert(key.into(), entry);
     }
 
-    /// Why a submit with this key is refused, if there is no room for another one.
+    /// Returns the limit that a submit with this key would exceed, if the key is new and there is no room for it.
     pub(crate) fn refusal(&self, key: &str, bounds: &Bounds, ledger: &Ledger) -> Option<Limit> {
         let of_user = user_of(key).map(|user| (user, ledger.usage(user).of(Holding::IdempotencyKeys).count as usize));
         let (user, kept, limit) = match of_user {
@@ -140,7 +139,8 @@ impl IdempotencyKeys {
         is_refused.then_some(Limit::IdempotencyKeys { user, kept, limit })
     }
 
-    /// When a tick should drop expired keys. Submits do that, too, but are refused while the keys take all room or memory.
+    /// Returns when a tick should drop expired keys. Submits normally do that, but they are refused while the keys fill
+    /// the table or the memory.
     pub(crate) fn due_ms(&self, bounds: &Bounds, ledger: &Ledger) -> Option<u64> {
         let is_full = self.table.len() >= bounds.keys_max;
         let may_fill_quota = !ledger.accounts.is_empty() && self.table.len() >= user_max(bounds);
@@ -149,7 +149,7 @@ impl IdempotencyKeys {
         self.table.get(oldest).map(|entry| entry.expires_at_ms(bounds) + if is_full { 0 } else { DROP_TIMEOUT_MS })
     }
 
-    /// Drops expired keys, the oldest first. A limited number, because a day may end with millions.
+    /// Drops up to `maximum` expired keys, oldest first. We need a limit because millions may expire at once.
     pub(crate) fn drop_expired(&mut self, now_ms: u64, maximum: u32, bounds: &Bounds, ledger: &mut Ledger) {
         for _ in 0..maximum {
             let Some((_, _, oldest)) = self.by_age.first() else { return };
@@ -160,7 +160,7 @@ impl IdempotencyKeys {
         }
     }
 
-    /// Drops keys of a user before their time. Returns how many it were.
+    /// Drops up to `maximum` of a user's keys, even if they have not expired. Returns the number dropped.
     pub(crate) fn drop_of(&mut self, user: &str, maximum: usize, ledger: &mut Ledger) -> usize {
         let keys = self.table.after(of_user(user, "").as_str()).map(|(key, _)| key);
         let keys = Vec::from_iter(keys.take_while(|key| user_of(key) == Some(user)).take(maximum).cloned());

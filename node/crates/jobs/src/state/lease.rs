@@ -1,7 +1,7 @@
-//! Checks of leases: a worker can change a job only with the token of the job's present lease.
+//! Lease checks: a worker can only change a job with the token of the job's current lease.
 //!
-//! [`Jobs::check`] decides for heartbeat, ack and fail: the live token is accepted, an exact repeat of the accepted ack
-//! or fail gets the first answer again, and every other token is refused with the current state of the job.
+//! Heartbeat, ack and fail all use [`Jobs::check`]. The current token is accepted. An exact repeat of an accepted ack
+//! or fail gets the original reply. Any other token is refused, and the refusal reports the job's current state.
 
 use std::fmt;
 
@@ -14,7 +14,6 @@ use crate::job::{
     event::JobSpan,
 };
 
-/// A job under the token of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     pub job: JobId,
@@ -22,33 +21,33 @@ pub struct Lease {
     pub token: LeaseToken,
 }
 
-/// An attempt that has ended.
+/// The outcome of ending an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settled {
-    /// The state that followed.
+    /// The job's resulting state.
     pub state: JobState,
-    /// The same ack or fail had been accepted before; nothing changed.
+    /// True if the same ack or fail had already been accepted, so nothing changed.
     pub repeated: bool,
 }
 
 /// Why a heartbeat, ack or fail was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LeaseRefusal {
-    /// The token is not the one that holds the job.
+    /// The token is not the job's current token.
     #[error("stale lease: job {job} {standing}{}", .standing.not(*.token))]
     StaleLease { job: JobId, token: LeaseToken, standing: Standing },
     #[error("there is no job {job}")]
     UnknownJob { job: JobId },
 }
 
-/// The state of a job, for the holder of a stale lease.
+/// The state of a job, as reported to the holder of a stale lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
     Leased(LeaseToken),
     NotLeased(JobState),
-    /// This very lease was settled by another ack or fail, and the job got this state.
+    /// A different ack or fail with the same token has already ended the lease, and left the job in this state.
     SettledOtherwise(JobState),
-    /// So long ago that only the state database has the state.
+    /// The job finished so long ago that only the state database knows its state.
     FinishedLongAgo,
 }
 
@@ -72,7 +71,6 @@ impl fmt::Display for Standing {
     }
 }
 
-/// The result of checking a token.
 pub(crate) enum Check {
     /// The job is leased under this token.
     Live,
@@ -95,7 +93,7 @@ impl Jobs {
         }
     }
 
-    /// The refusal of a lease that does not hold its job.
+    /// Builds the refusal for a lease that is not the job's current lease.
     pub(crate) fn stale(&self, Lease { job, token }: Lease) -> LeaseRefusal {
         let standing = match (self.live.get(&job), self.recents.get(job)) {
             (Some(held), _) => match &held.lease {
@@ -111,7 +109,7 @@ impl Jobs {
 }
 
 impl Settlement {
-    /// The answer to a further ack or fail under a settled lease: the first answer, if it says the same.
+    /// Answers another ack or fail for a settled lease. An exact repeat gets the original reply. Others are refused.
     pub(crate) fn repeat(self, lease: Lease, outcome: Outcome, digest: u64) -> Result<Settled, LeaseRefusal> {
         if (self.outcome, self.digest) == (outcome, digest) {
             return Ok(Settled { state: self.state, repeated: true });
@@ -121,7 +119,7 @@ impl Settlement {
     }
 }
 
-/// The jobs that a batch of acks or failures settled, without repeats and refusals.
+/// Returns the jobs that a batch of acks or failures has settled, ignoring repeats and refusals.
 pub(crate) fn settled_span(
     jobs: impl Iterator<Item = JobId>,
     settled: &[Result<Settled, LeaseRefusal>],

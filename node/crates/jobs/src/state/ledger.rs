@@ -1,7 +1,8 @@
-//! What each user holds.
+//! Accounts for the memory that each user holds.
 //!
-//! A user is charged fixed prices, which are a little above the real memory. They are the same on all replicas, whichever jobs
-//! each keeps warm, so `apply` can enforce a share. Another price is therefore another log format.
+//! Users are charged fixed prices in bytes, slightly above the real memory use. The prices do not depend on which jobs
+//! a replica keeps warm, so all replicas agree on a user's total and `apply` can enforce shares. For the same reason,
+//! changing a price requires a new log format.
 
 use std::collections::BTreeMap;
 
@@ -16,19 +17,19 @@ use crate::{
     limits::{HISTORY_MAX, LOG_LINE_BYTES_MAX, RESULT_BYTES_MAX},
 };
 
-/// The price of a job includes so many events of its history.
+/// The number of history events that are included in a job's base price.
 pub(super) const FREE_EVENTS: usize = 2;
 const EVENT_BYTES: usize = 32;
-/// An event of a waiting job, which is packed.
+/// The price of an event of a waiting job. It is lower because such jobs are packed.
 const COLD_EVENT_BYTES: usize = 20;
 
-/// The prices of options, without their names. Most have an entry in an index.
+/// The prices of options, excluding their names. Most options have an entry in an index.
 const OPTION_BYTES: usize = 160;
 const ORDERING_KEY_BYTES: usize = 320;
 const PROGRESS_BYTES: usize = 1200;
 const STEP_BYTES: usize = 100;
 
-/// A kind of thing that a user holds. New kinds are added at the end: the place of a kind is its number in the table.
+/// A kind of resource that a user holds. Add new kinds at the end, because the table encodes them by position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Holding {
     Jobs,
@@ -42,9 +43,9 @@ pub enum Holding {
     Schedules,
     Leases,
     Workers,
-    /// Reserved for the events that a job may still get, because a failure or a snooze cannot be refused.
+    /// Reserved for a job's future history events, because we cannot refuse a failure or a snooze.
     HistoryRoom,
-    /// Reserved for the result of each parent for which jobs wait, because an ack cannot be refused.
+    /// Reserved for the result of each parent that the user's jobs wait for, because we cannot refuse an ack.
     ResultRoom,
     /// One for each schedule that has fired.
     ScheduleHistories,
@@ -89,7 +90,7 @@ impl Holding {
         }
     }
 
-    /// The price of one with so many bytes of names or data. Each index has its own copy of a name.
+    /// Returns the price of one item with `data_bytes` of names or data. Each index has its own copy of a name.
     pub(super) fn price(self, data_bytes: usize) -> u64 {
         let (fixed, copies) = match self {
             Self::Jobs => (64, 1),
@@ -115,7 +116,6 @@ pub struct Amount {
     pub bytes: u64,
 }
 
-/// What one user holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage([Amount; Holding::ALL.len()]);
 
@@ -130,7 +130,7 @@ impl Usage {
         self.0.iter().map(|amount| amount.bytes).sum()
     }
 
-    /// Only what takes memory now.
+    /// Returns the usage without reservations, i.e. only the memory that is in use now.
     pub(super) fn without_reserved(mut self) -> Usage {
         self.0[Holding::HistoryRoom as usize] = Amount::default();
         self.0[Holding::ResultRoom as usize] = Amount::default();
@@ -138,7 +138,7 @@ impl Usage {
     }
 }
 
-/// The payer of something whose own record names no user.
+/// Records who pays for an item whose own record does not name a user.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Charge {
     user: Name,
@@ -152,7 +152,7 @@ pub(crate) struct ChargeTable;
 impl Table for ChargeTable {
     const NAME: &'static str = "charges";
     const IS_LARGE: bool = true;
-    /// The digest of the kind and the name of the thing.
+    /// The digest of the item's kind and name.
     type Key = u64;
     type Value = Charge;
 
@@ -167,7 +167,7 @@ pub(crate) struct Ledger {
     pub(crate) charges: Tracked<ChargeTable>,
     /// The users that hold anything.
     pub(super) accounts: Map<Name, Usage>,
-    /// How many jobs a user has in a queue, for a handler or waiting for a parent, by the digest of these names.
+    /// Reference counts of a user's jobs per queue, handler or awaited parent, keyed by a digest of these names.
     uses: BTreeMap<u64, u64>,
     /// The user of the operation that is being applied.
     pub(crate) caller: Option<Name>,
@@ -175,13 +175,13 @@ pub(crate) struct Ledger {
 
 footprint!(Ledger { shares, charges, accounts, uses, caller });
 
-/// See `ops/owner.rs`.
+/// Returns the user in a worker's name, see `ops/owner.rs`.
 pub fn user_of_worker(worker: &str) -> Option<&str> {
     worker.split_once('/').map(|(user, _)| user)
 }
 
 impl Ledger {
-    /// Completes tables that have been loaded.
+    /// Rebuilds the accounts from the charges after they have been loaded.
     pub(crate) fn restore(&mut self) {
         let charges = std::mem::take(&mut self.charges);
         charges.iter().for_each(|(_, charge)| self.count(&charge.user, charge.holding, charge.data_bytes, 1));
@@ -192,7 +192,7 @@ impl Ledger {
         self.accounts.get(user).copied().unwrap_or_default()
     }
 
-    /// Counts things that come, or go if `change` is negative.
+    /// Adds `change` items to a user's account, or removes them if `change` is negative.
     pub(crate) fn count(&mut self, user: &str, holding: Holding, data_bytes: usize, change: i64) {
         let mut usage = self.accounts.or_default(user.into());
         let amount = &mut usage.0[holding as usize];
@@ -204,7 +204,7 @@ impl Ledger {
         }
     }
 
-    /// Counts a live job for its owner, and its lease for the user of its worker.
+    /// Charges a live job to its owner, and its lease to the worker's user. A negative `change` refunds them.
     pub(crate) fn count_job(&mut self, job: &Job, change: i64) {
         if let Some(user) = job.lease.as_ref().and_then(|lease| user_of_worker(&lease.worker)) {
             let data_bytes = 2 * EVENT_BYTES * job.history_len() + LOG_LINE_BYTES_MAX * job.log().len();
@@ -221,7 +221,7 @@ impl Ledger {
         }
     }
 
-    /// Counts jobs that are alike. The first in a queue or for a handler also pays for that.
+    /// Charges or refunds identical jobs. A user's first job in a queue or for a handler also pays for that.
     pub(crate) fn count_jobs(
         &mut self,
         owner: &str,
@@ -241,7 +241,7 @@ impl Ledger {
         }
     }
 
-    /// Returns whether these jobs are the first or the last that use a thing.
+    /// Updates a reference count, and returns whether it changed from or to zero.
     fn count_use(&mut self, key: u64, change: i64) -> bool {
         let jobs = self.uses.entry(key).or_default();
         let was_unused = *jobs == 0;
@@ -257,7 +257,7 @@ impl Ledger {
         self.uses.contains_key(&parent_key(user, parent))
     }
 
-    /// Charges a user for a thing, instead of whoever has paid for it so far.
+    /// Charges a user for an item, and refunds whoever paid for it before.
     pub(crate) fn charge(&mut self, user: Option<&Name>, holding: Holding, name: &impl Serialize, data_bytes: usize) {
         self.refund(holding, name);
         if let Some(user) = user {
@@ -278,7 +278,7 @@ impl Ledger {
         }
     }
 
-    /// The bytes of data for which a thing is charged, if this user pays for it.
+    /// Returns the data bytes that an item is charged for, if this user pays for it.
     pub(crate) fn paid_bytes(&self, user: &str, holding: Holding, name: &Name) -> Option<usize> {
         let charge = self.charges.get(&digest(&(holding, name)))?;
         (charge.user.as_str() == user).then_some(charge.data_bytes)

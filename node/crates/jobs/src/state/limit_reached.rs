@@ -1,10 +1,10 @@
-//! The limits at which a leader refuses an operation for now.
+//! The limits that make the leader refuse an operation temporarily.
 
 use raftdeck_types::{Name, size};
 
 use crate::state::ledger::{Holding, Usage};
 
-/// A limit that is reached, with its value and the offered one.
+/// A limit that has been reached, with the current or requested amount and the maximum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Limit {
     #[error("{live} jobs are not finished, the limit is {limit}")]

@@ -1,6 +1,8 @@
-//! Brings new limits to the ordering keys of a queue in steps, by name, because there may be millions.
+//! Applies changed limits to a queue's ordering keys. There may be millions of keys, so we *sweep* over them in name
+//! order, a bounded step at a time.
 //!
-//! A key that the sweep has not reached keeps its earlier limits. Those are persisted, so a node that restarts opens the same jobs.
+//! A key keeps its old limits until the sweep reaches it. The old limits are persisted, so that a node that restarts
+//! opens the same jobs as the other nodes.
 
 use std::collections::BTreeSet;
 
@@ -20,17 +22,17 @@ impl Table for SweepTable {
     const NAME: &'static str = "limit_sweeps";
     /// The queue.
     type Key = Name;
-    /// Each with the limits of the lines after that name, in order. There are several if the limits change during a sweep.
+    /// Sorted pairs of a name and the limits of the lines after it. There are several if limits change during a sweep.
     type Value = Vec<(Name, QueueLimits)>;
 }
 
-/// The limits that a line still has, if the sweep has not reached it.
+/// Returns a line's old limits, if the sweep has not reached the line yet.
 fn earlier_limits(ranges: &[(Name, QueueLimits)], line: &Name) -> Option<QueueLimits> {
     ranges.iter().rfind(|(after, _)| after < line).map(|(_, limits)| *limits)
 }
 
 impl Limited {
-    /// The limits that hold for one line of a queue.
+    /// Returns the limits that currently apply to one line of a queue.
     pub(super) fn of_line(&self, queue: &Name, line: &Name) -> QueueLimits {
         let earlier = self.sweeps.get(queue).and_then(|ranges| earlier_limits(ranges, line));
         earlier.or_else(|| self.of(queue)).unwrap_or_default()
@@ -38,7 +40,7 @@ impl Limited {
 }
 
 impl Jobs {
-    /// Takes the first step, unless the change of the limits concerns no key.
+    /// Starts a sweep and takes its first step, unless the new limits make no difference to any key.
     pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits) {
         let now = self.queue_limits(queue);
         let has_rate = before.rate_per_key.or(now.rate_per_key).is_some();
@@ -52,7 +54,7 @@ impl Jobs {
         self.sweep(queue, ranges, maximum);
     }
 
-    /// Divides one step among the queues that are being swept.
+    /// Advances the ongoing sweeps, dividing one step's budget among them.
     pub(crate) fn continue_sweeps(&mut self) {
         let maximum = self.moves_left(0) as usize;
         let sweeps = self.limited.sweeps.iter().take(maximum);
@@ -69,6 +71,7 @@ impl Jobs {
         let rate = self.queue_limits(queue).rate_per_key;
         let earlier_rate = |line| earlier_limits(&ranges, line).and_then(|limits| limits.rate_per_key);
         let restarts = Vec::from_iter(lines.iter().map(|line| self.restarts_rate(earlier_rate(line), rate)));
+        // A full step means that more lines may follow, so remember where to resume. Otherwise the sweep is done.
         match lines.last().filter(|_| lines.len() == maximum) {
             Some(last) => {
                 ranges.drain(..ranges.partition_point(|(after, _)| after <= last) - 1);
@@ -86,7 +89,7 @@ impl Jobs {
         }
     }
 
-    /// The next keys of a queue that have jobs or recent starts.
+    /// Returns the queue's next lines that have jobs or recent starts.
     fn lines_to_sweep(&self, queue: &Name, after: &Name, maximum: usize) -> Vec<Name> {
         let prefix = scoped(queue, "");
         let is_own = |line: &&Name| line.starts_with(prefix.as_str());

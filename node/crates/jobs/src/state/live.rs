@@ -1,8 +1,9 @@
-//! The live jobs. A backlog is *cold*: its records are packed, and its payloads and long texts are only in the state database.
+//! Stores the live jobs. A job is either *warm* (fully in memory) or *cold*. A cold job's record is packed, and its
+//! payload and long texts are only in the state database. Most of a large backlog is cold.
 //!
-//! No operation reads a payload, so nothing that replicas agree on depends on which jobs are cold, and each decides that by itself. A job
-//! becomes cold only when the state database has it. Whoever needs the payload then takes it from there: the node that answers a claim,
-//! and storage when it writes the record again.
+//! No operation reads a payload, so each replica can decide on its own which jobs are cold without affecting the
+//! replicated state. A job only becomes cold after it has been written. The payload is read back from the database when
+//! the node answers a claim, and when storage rewrites the record.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,27 +16,27 @@ use super::{
 };
 use crate::job::Job;
 
-/// A longer record is not packed, because each change of a page moves its bytes.
+/// Longer records are not packed, because every change to a page moves the page's bytes.
 const PACKED_BYTES_MAX: usize = 2048;
 
-/// About the memory of a draft.
+/// The approximate memory use of one entry in `drafts`.
 const DRAFT_BYTES: u64 = 1500;
 
-/// A page gets no block if one of its jobs is neither cold nor finished after so many writes.
+/// We give up on a page's block if one of its jobs is still neither cold nor finished after this many writes.
 const DRAFT_WRITES_MAX: u32 = 40;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Live {
     unpacked: BTreeMap<JobId, Unpacked>,
     pages: BTreeMap<u64, Page>,
-    /// The pages that are being filled: their jobs so far, and the writes since their last id was given out.
+    /// Pages that may become blocks: the summary so far, and the number of writes since the last id was assigned.
     drafts: BTreeMap<u64, (Summary, u32)>,
     packed_count: usize,
-    /// The sum of the digests of all jobs that have one.
+    /// The sum of the digests of all jobs, except those with changes that storage has not taken yet.
     digest: u64,
-    /// Of all payloads, wherever they are.
+    /// The total size of all payloads, in memory or not.
     payload_bytes: u64,
-    /// The memory of `unpacked`, and of `pages`.
+    /// The memory used by `unpacked` (`warm_bytes`) and by `pages` (`cold_bytes`).
     warm_bytes: u64,
     cold_bytes: u64,
 }
@@ -43,7 +44,7 @@ pub(crate) struct Live {
 #[derive(Clone, Debug)]
 struct Unpacked {
     job: Arc<Job>,
-    /// 0 until storage has taken the last change.
+    /// The job's digest, or 0 until storage has taken its last change.
     digest: u64,
 }
 
@@ -73,17 +74,17 @@ impl Live {
         unpacked.or_else(|| packed(self.pages.get(&(id.0 / PLACES))?, *id))
     }
 
-    /// A job that must be live.
+    /// Returns a job, and panics if it is not live.
     pub(crate) fn of(&self, id: JobId) -> Arc<Job> {
         self.get(&id).unwrap_or_else(|| panic!("job {id} must be live"))
     }
 
-    /// A job that is not packed, as one with a lease never is.
+    /// Returns a job if it is not packed. Running jobs are never packed.
     pub(crate) fn unpacked(&self, id: JobId) -> Option<&Job> {
         self.unpacked.get(&id).map(|own| &*own.job)
     }
 
-    /// The jobs with a smaller id, the newest first.
+    /// Returns the jobs with an id below `id`, newest first.
     pub(crate) fn before(&self, id: JobId) -> impl Iterator<Item = Arc<Job>> {
         let pages = self.pages.range(..=id.0 / PLACES).rev();
         let cold = pages.flat_map(move |(number, page)| {
@@ -93,17 +94,17 @@ impl Live {
         newest_first(self.warm_before(id), cold)
     }
 
-    /// As [`Live::before`], only the jobs that are not packed.
+    /// Like [`Live::before`], but only returns unpacked jobs.
     pub(super) fn warm_before(&self, id: JobId) -> impl Iterator<Item = Arc<Job>> {
         self.unpacked.range(..id).rev().map(|(_, own)| Arc::clone(&own.job))
     }
 
-    /// Copies of the pages that may have jobs with a smaller id, each with its number, the newest first.
+    /// Returns numbered copies of the pages that may contain jobs with an id below `id`, newest first.
     pub(super) fn pages_before(&self, id: JobId) -> impl Iterator<Item = (u64, Page)> {
         self.pages.range(..id.0.div_ceil(PLACES)).rev().map(|(number, page)| (*number, page.clone()))
     }
 
-    /// Adds a job. `digest` is 0 if it has changed since storage took it.
+    /// Adds a job. `digest` is 0 if the job has changed since storage last took it.
     pub(crate) fn insert(&mut self, job: Arc<Job>, digest: u64) {
         self.digest = self.digest.wrapping_add(digest);
         self.payload_bytes += job.payload_bytes() as u64;
@@ -111,10 +112,10 @@ impl Live {
         self.unpacked.insert(job.id, Unpacked { job, digest });
     }
 
-    /// Adds a job that the state database has, without its payload.
+    /// Adds a job that is already in the state database, and evicts its payload.
     pub(crate) fn insert_cold(&mut self, mut job: Job, digest: u64) {
         job.leave_payload();
-        // The diagnosis reads the note of the present attempt.
+        // Keep the notes of a running job, because the diagnosis reads the note of the current attempt.
         if job.lease.is_none() {
             job.leave_notes();
         }
@@ -158,7 +159,7 @@ impl Live {
         Some(Unpacked { digest: job.digest(), job })
     }
 
-    /// Storage takes a changed job, if it is live, with its digest.
+    /// Hashes a changed job, and returns it with its digest for storage to write. Returns `None` if it is not live.
     pub(crate) fn take_changed(&mut self, id: JobId) -> Option<(Arc<Job>, u64)> {
         let own = self.unpacked.get_mut(&id)?;
         own.digest = own.job.digest();
@@ -166,7 +167,7 @@ impl Live {
         Some((Arc::clone(&own.job), own.digest))
     }
 
-    /// Makes a job cold, if it is still as it was written.
+    /// Makes a job cold, unless it has changed since it was written.
     pub(crate) fn cool(&mut self, written: &Arc<Job>) {
         let own = self.unpacked.get(&written.id).filter(|own| own.digest != 0 && Arc::ptr_eq(&own.job, written));
         if let Some(digest) = own.map(|own| own.digest) {
@@ -178,7 +179,7 @@ impl Live {
         }
     }
 
-    /// Storage takes the pages that will get no further job, and whose live jobs it has as they are.
+    /// Returns new blocks to write. A page qualifies once all its ids are assigned and all its live jobs are cold.
     pub(crate) fn take_blocks(&mut self, next_id: JobId) -> Vec<Block> {
         let is_settled =
             |number: u64| self.unpacked.range(JobId(number * PLACES)..JobId((number + 1) * PLACES)).next().is_none();
@@ -202,7 +203,7 @@ impl Live {
         self.digest
     }
 
-    /// For a check, which keeps no job.
+    /// Sets the digest directly, for a consistency check that does not load the jobs.
     pub(crate) fn set_digest(&mut self, digest: u64) {
         self.digest = digest;
     }
@@ -216,7 +217,7 @@ impl Live {
     }
 }
 
-/// Merges two lists that have the newest job first.
+/// Merges two lists of jobs that are both sorted newest first.
 pub(super) fn newest_first(
     one: impl Iterator<Item = Arc<Job>>,
     other: impl Iterator<Item = Arc<Job>>,

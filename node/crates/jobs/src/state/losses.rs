@@ -1,4 +1,4 @@
-//! Series of attempts and jobs that have ended without completing, with what they have in common. They are no part of the state.
+//! Tracks series of failed attempts and discarded jobs for the diagnosis. This is not part of the replicated state.
 
 use raftdeck_types::{JobId, Name};
 
@@ -7,39 +7,40 @@ use crate::{
     limits::WHOLE_PPM,
 };
 
-/// What handlers may discard on purpose, unless their queue says otherwise.
+/// The fraction of jobs that handlers may discard on purpose, unless the queue sets its own tolerance.
 const ON_PURPOSE_PPM: u32 = 100_000;
 
-/// A queue that tolerates some discards has too many once they are as unlikely as five in a row are at a tolerance of 10 %. This is the
-/// logarithm of those odds.
+/// The threshold at which discards exceed a queue's tolerance, as a log-likelihood ratio. It corresponds to five
+/// discards in a row at a tolerance of 10 %.
 const LOG_ODDS_MAX: f64 = 11.5;
 
-/// Completions need to make up for at most this many discards, so that a long outage does not linger.
+/// Caps the number of discards that completions must make up for, so that a long outage is not reported forever.
 const EXCESS_MAX: f64 = 20.0;
 
-/// Workers that are lost further apart have nothing to do with each other.
+/// Workers that are lost further apart than this are considered unrelated.
 const LOST_WORKERS_APART_MS: u64 = 300_000;
 
-/// A series has a pace from this length on.
+/// The number of events from which we trust a series' mean interval.
 const PACED_FROM: u64 = 5;
 
-/// A series ends with a pause of so many of its mean intervals, within these bounds.
+/// A series ends after a pause of this many mean intervals, clamped to the bounds below.
 const PAUSE_INTERVALS: u64 = 10;
 const PAUSE_MS_MIN: u64 = 20_000;
 const PAUSE_MS_MAX: u64 = 900_000;
 
-/// The maximum of workers with a series, for each queue and handler.
+/// Maximum number of failing workers to track for each flow.
 const SUSPECTS_MAX: usize = 6;
 
+/// A series of related events, such as failures or discards, in one flow.
 #[derive(Clone, Debug)]
 pub struct Series {
     pub first_ms: u64,
     pub last_ms: u64,
     pub count: u64,
     pub last_job: JobId,
-    /// The worker of the last one.
+    /// The worker of the last event.
     pub worker: Option<Name>,
-    /// The jobs of the same queue and handler that had completed at the first event, and at the last.
+    /// The flow's count of completed jobs at the first and at the last event.
     completed: [u64; 2],
 }
 
@@ -69,8 +70,8 @@ impl Series {
         now_ms.saturating_sub(self.last_ms) >= pause_ms
     }
 
-    /// Whether jobs complete again and the series has ended. If every job failed, a few completions are enough to show that.
-    /// `completed` counts all jobs of the flow so far.
+    /// Returns whether the series has ended and jobs are completing again. After a total outage, a few completions are
+    /// enough to show that. `completed` is the flow's current count of completed jobs.
     pub fn is_over(&self, completed: u64, now_ms: u64) -> bool {
         let completed_since = completed - self.completed[1];
         let was_outage = self.count >= PACED_FROM && self.completed_meanwhile() == 0;
@@ -87,22 +88,23 @@ impl Series {
     }
 }
 
-/// A time in which a larger share of the jobs was discarded than the queue tolerates. It ends when completions have made up for that.
+/// A period in which a queue has discarded a larger fraction of jobs than it tolerates. The period ends once enough
+/// jobs have completed to make up for the excess.
 #[derive(Clone, Debug)]
 pub struct Discards {
     pub series: Series,
-    /// That of the last one.
+    /// The reason for the last discard.
     pub reason: DiscardReason,
-    /// Whether they have been too many for the tolerance. Without a tolerance, one is too many.
+    /// Whether the discards have significantly exceeded the tolerance. With no tolerance, a single discard does.
     is_excessive: bool,
     tolerated_share: f64,
-    /// The discarded jobs less the tolerated ones.
+    /// The number of discarded jobs minus the number tolerated.
     excess: f64,
     in_a_row: u64,
-    /// All of them were runs of schedules, in a queue that declares no tolerance.
+    /// Whether all discarded jobs came from schedules, in a queue without a tolerance.
     are_scheduled: bool,
-    /// The oldest and the newest of the jobs, each until it is deleted or completes after a retry. An operator who has dealt with both
-    /// has probably dealt with all of them.
+    /// The oldest and the newest discarded job. Each is cleared when it is deleted, or completes after a retry. An
+    /// operator who has dealt with both has probably dealt with all of them.
     unhandled: [Option<JobId>; 2],
 }
 
@@ -127,15 +129,14 @@ impl Discards {
     }
 }
 
-/// Of one queue and handler.
 #[derive(Clone, Debug, Default)]
 pub struct Losses {
-    /// The leases that have expired. Those that were held at the same time count once.
+    /// The series of expired leases. Leases that were held at the same time count once.
     pub workers: Option<Series>,
     discards: Option<Discards>,
-    /// In a queue without a setting, what handlers discard on purpose is judged apart.
+    /// Deliberate (non-retryable) discards. They are tracked separately if the queue sets no tolerance.
     on_purpose: Option<Discards>,
-    /// The failed attempts of each worker since it last completed one.
+    /// For each worker, its failed attempts since its last completed job.
     suspects: [Option<Series>; SUSPECTS_MAX],
 }
 
@@ -144,7 +145,7 @@ impl Losses {
         self.suspects.iter().flatten()
     }
 
-    /// The discards that the queue does not tolerate.
+    /// Returns the discards that exceed the queue's tolerance.
     pub fn excessive_discards(&self) -> impl Iterator<Item = &Discards> {
         self.discards().filter(|discards| discards.is_excessive)
     }
@@ -158,7 +159,7 @@ impl Losses {
         self.on_purpose = None;
     }
 
-    /// Some jobs were deleted, or have completed.
+    /// Marks jobs as handled because they were deleted or have completed. Forgets discards that are fully handled.
     pub(super) fn dismiss(&mut self, is_handled: impl Fn(JobId) -> bool) {
         for slot in [&mut self.discards, &mut self.on_purpose] {
             let Some(discards) = slot else { continue };
@@ -169,7 +170,8 @@ impl Losses {
         }
     }
 
-    /// A schedule has had a good run after this discarded one. That ends its problem, even if it now has another handler or queue.
+    /// Forgets a schedule's discards, which ended with `last_lost`, after a successful run. This also works if the
+    /// schedule has since moved to another handler or queue.
     pub(super) fn schedule_recovered(&mut self, last_lost: JobId) {
         for slot in [&mut self.discards, &mut self.on_purpose] {
             slot.take_if(|discards| discards.are_scheduled && discards.series.last_job == last_lost);

@@ -1,4 +1,4 @@
-//! The memory of the job service, as the leader needs it to admit requests.
+//! Measures the job service's memory, which the leader uses for admission control.
 
 use raftdeck_state_machine::{Feature, Footprint as _, footprint};
 use raftdeck_types::{JobState, size};
@@ -41,17 +41,17 @@ footprint!(
 );
 
 impl Jobs {
-    /// All memory except [`Jobs::bounded_bytes`]. So a new table counts here, unless it is listed there.
+    /// Returns all memory except [`Jobs::bounded_bytes`]. A new table is counted here unless it is listed there.
     pub fn live_bytes(&self) -> u64 {
         let bytes = self.heap_bytes() - self.bounded_bytes();
         if self.format.has(Feature::LargeBacklog) {
             return bytes;
         }
-        // A member of an older release has no cold jobs.
+        // Members on an older release keep all jobs warm, so estimate the memory that they need.
         bytes - self.live.heap_bytes() + self.live.payload_bytes() + self.live.len() as u64 * JOB_BYTES
     }
 
-    /// The memory of what is kept about the past up to a bound, and of what waits only for its write.
+    /// Returns the memory of bounded tables about past activity, and of data that is only waiting to be written.
     pub fn bounded_bytes(&self) -> u64 {
         let unwritten = self.finished.heap_bytes() + self.changed.heap_bytes() + self.withdrawals.heap_bytes();
         unwritten
@@ -67,7 +67,7 @@ impl Jobs {
             + self.rotations.heap_bytes()
     }
 
-    /// If a worker's operation takes more memory, about how much those of its kind hold already.
+    /// For a claim or a growing registration, estimates the memory that running jobs or registrations already use.
     pub fn held_by_workers(&self, op: &Op) -> Option<u64> {
         match op {
             Op::Claim(_) => Some(self.counts.total.get(JobState::Running) * JOB_BYTES),
@@ -76,7 +76,7 @@ impl Jobs {
         }
     }
 
-    /// Names the user that holds the most. Unless that is a good part of all, it names the largest table instead.
+    /// Describes the user who holds the most memory, or the largest table if no user holds at least 5 %.
     pub fn largest_holder(&self) -> Option<String> {
         let in_use = self.ledger.accounts.iter().map(|(user, usage)| (user, usage.without_reserved()));
         let largest = in_use.max_by_key(|(_, usage)| usage.bytes());

@@ -1,6 +1,8 @@
-//! The state of the service: jobs, the indexes over them, and the only way in which a job changes.
+//! The state of the job service: the jobs and their indexes. Live jobs are only modified through [`Jobs::change`],
+//! which keeps the indexes consistent.
 //!
-//! Each other file here is one rule, such as uniqueness or fairness: its table, which [`Jobs`] holds, and the methods that keep it.
+//! Most other files in this directory implement one feature, such as uniqueness or fairness. Each defines the feature's
+//! table, which [`Jobs`] holds, and the methods that maintain it.
 
 pub(crate) mod activity;
 pub(crate) mod backlog;
@@ -75,9 +77,9 @@ use crate::{
 pub struct Jobs {
     pub(crate) bounds: Bounds,
     pub(crate) next_id: JobId,
-    /// Jobs finished so far.
+    /// The number of jobs that have finished so far.
     pub(crate) finish_seq: u64,
-    /// Leases, attempts, registrations and idempotency keys run by steady time.
+    /// Converts between log time and steady time. Leases, timeouts, registrations and idempotency keys use steady time.
     pub(crate) skipped: Skipped,
     pub(crate) format: LogFormat,
     pub(crate) token_offset: u64,
@@ -87,7 +89,7 @@ pub struct Jobs {
     pub(crate) live: Live,
     /// Finished jobs that the state database may not have yet.
     pub(crate) finished: Map<JobId, Arc<Job>>,
-    /// Sum of the digests of all finished jobs except those in `changed`; it includes those that have left memory.
+    /// The sum of the digests of all finished jobs, including evicted jobs but excluding those in `changed`.
     pub(crate) finished_digest: u64,
 
     pub(crate) ready: Ready,
@@ -97,7 +99,7 @@ pub struct Jobs {
     pub(crate) paused: Paused,
     pub(crate) recents: Recents,
     pub(crate) schedules: Schedules,
-    /// Running and retryable jobs: lists find them among millions that wait.
+    /// The running and retryable jobs, so that listings can find them among millions of waiting jobs.
     begun: BTreeSet<JobId>,
     pub(crate) setbacks: Setbacks,
     pub(crate) withdrawals: Withdrawals,
@@ -119,7 +121,7 @@ pub struct Jobs {
     pub(crate) changed: BTreeSet<JobId>,
     /// See [`Jobs::deleted`].
     pub(crate) deleted: Vec<FinishedJobs>,
-    /// Since the last [`Jobs::take_changed`].
+    /// The retention deletions since the last [`Jobs::take_changed`].
     pub(crate) expiries: Vec<Expiry>,
 }
 
@@ -172,7 +174,7 @@ impl Jobs {
         }
     }
 
-    /// Changes a live job.
+    /// Edits a live job. The job is removed from all indexes before the edit, and added back afterwards.
     pub(crate) fn change(&mut self, id: JobId, at: At, edit: impl FnOnce(&mut Job)) -> Arc<Job> {
         let mut job = self.take(id);
         let while_running_ms = self.setbacks.find(id);
@@ -195,7 +197,7 @@ impl Jobs {
         job
     }
 
-    /// A new job that is the retry of a running one has been due for as long as that one.
+    /// If a new job is the retry of a running job, carries over the time since which that job has been due.
     pub(crate) fn link_retry(&mut self, job: &Job, at: At) {
         let Some(id) = job.options.retry_of() else { return };
         let earlier = self.running(id).filter(|earlier| earlier.flow() == job.flow());
@@ -232,6 +234,7 @@ impl Jobs {
         self.note_change(&job);
         self.update_turn(&mut job);
         if job.state.is_final() {
+            // The job has finished. Assign its sequence number, and notify everything that waits for it.
             self.finish_seq += 1;
             let record = Arc::make_mut(&mut job);
             record.end.finish_seq = Some(self.finish_seq);
@@ -290,7 +293,7 @@ impl Jobs {
         }
     }
 
-    /// A job changed: others with its key, or in its queue, may start now, or no longer.
+    /// Recomputes which jobs can start in a job's line and queue, after the job has changed.
     pub(crate) fn refresh(&mut self, job: &Job) {
         if let Some(line) = job.line() {
             self.refresh_line(&job.queue, &line);
@@ -298,24 +301,24 @@ impl Jobs {
         self.refresh_room(&job.queue);
     }
 
-    /// Whether a queue gives jobs now.
+    /// Returns whether jobs can currently be claimed from a queue.
     pub(crate) fn is_open(&self, queue: &str) -> bool {
         !self.paused.has(queue) && !self.limited.is_full(queue)
     }
 
-    /// How many jobs can start now: those that are available, without those of paused queues, those behind others of their
-    /// key, and those beyond the limits of their queue.
+    /// Returns how many jobs can start now. These are the available jobs, except those held back by a pause, an
+    /// ordering key or a queue limit.
     pub fn claimable_count(&self) -> u64 {
         let total = self.counts.total.get(JobState::Available);
         total - self.lines.hidden_total - self.paused.held_total - self.limited.withheld_total
     }
 
-    /// A job that is in memory: live, or finished and perhaps not persisted yet. Its payload may be absent.
+    /// Returns a job if it is in memory, i.e. live or finished but not yet evicted. Its payload may be absent.
     pub fn job(&self, id: JobId) -> Option<Arc<Job>> {
         self.live.get(&id).or_else(|| self.finished.get(&id).cloned())
     }
 
-    /// A copy of a job for a client: the times of its lease are in log time.
+    /// Returns a copy of a job for a client, with the lease times converted from steady time to log time.
     pub fn shown(&self, job: &Job) -> Job {
         let mut job = job.clone();
         if let Some(lease) = &mut job.lease {
@@ -325,12 +328,12 @@ impl Jobs {
         job
     }
 
-    /// The live jobs, by id. For tests: there may be millions.
+    /// Returns all live jobs in id order. Only meant for tests, since there may be millions.
     pub fn live(&self) -> impl Iterator<Item = Arc<Job>> + use<> {
         Vec::from_iter(self.live.before(JobId(u64::MAX))).into_iter().rev()
     }
 
-    /// The jobs in memory with a smaller id that may be in one of these states, the newest first. Without states, all of them.
+    /// Returns the in-memory jobs below `id` that may be in one of `states` (any state if empty), newest first.
     pub fn held_before(&self, id: JobId, states: &[JobState]) -> impl Iterator<Item = Arc<Job>> {
         let wants = |is: fn(JobState) -> bool| states.is_empty() || states.iter().any(|state| is(*state));
         let all = wants(|state| !state.is_final() && !has_begun(state)).then(|| self.live.before(id));
@@ -350,33 +353,31 @@ impl Jobs {
         self.live.len()
     }
 
-    /// The size of the payloads of live jobs.
     pub fn live_payload_bytes(&self) -> u64 {
         self.live.payload_bytes()
     }
 
-    /// The queues that have jobs or had some not long ago, by name. There may be millions: only a few may be looked at between
-    /// two log entries, see [`Jobs::queues_after`].
+    /// Returns the queues that have jobs or recently had some, in name order. There may be millions, so callers should
+    /// only visit a few between two log entries and resume with [`Jobs::queues_after`].
     pub fn queues(&self) -> impl Iterator<Item = (&str, &QueueCounts)> {
         self.queues_after("")
     }
 
-    /// As [`Jobs::queues`], those with a greater name.
+    /// Like [`Jobs::queues`], but starts after the given name.
     pub fn queues_after(&self, name: &str) -> impl Iterator<Item = (&str, &QueueCounts)> {
         self.counts.after(name)
     }
 
-    /// The number of [`Jobs::queues`].
+    /// Returns the number of [`Jobs::queues`].
     pub fn queue_count(&self) -> usize {
         self.counts.known()
     }
 
-    /// The jobs of a queue by state.
     pub fn queue_counts(&self, queue: &str) -> QueueCounts {
         self.counts.queues.get(queue).copied().unwrap_or_default()
     }
 
-    /// The jobs of all queues by state; of finished states, how many ever were.
+    /// Returns the job counts of all queues by state. The counts of finished states are cumulative.
     pub fn total_counts(&self) -> QueueCounts {
         self.counts.total
     }
@@ -385,60 +386,59 @@ impl Jobs {
         self.paused.has(queue)
     }
 
-    /// The queues that are paused, by name; some may never have had a job.
+    /// Returns the paused queues in name order. Some may never have had a job.
     pub fn paused_queues(&self) -> impl Iterator<Item = &str> {
         self.paused.queues.iter().map(|(queue, ())| queue.as_str())
     }
 
-    /// A schedule, and where it is.
     pub fn schedule(&self, name: &str) -> Option<(&Schedule, &ScheduleState)> {
         self.schedules.get(name).zip(self.schedules.states.get(name))
     }
 
-    /// The schedules with a greater name, by name.
+    /// Returns the schedules after the given name, in name order.
     pub fn schedules_after(&self, name: &str) -> impl Iterator<Item = (&str, &Schedule, &ScheduleState)> {
         let all = self.schedules.table.after(name).zip(self.schedules.states.after(name));
         all.map(|((name, schedule), (_, state))| (name.as_str(), &schedule.0, state))
     }
 
-    /// The next times of a schedule; none while it is paused.
+    /// Returns a schedule's upcoming times, or nothing while it is paused.
     pub fn upcoming_ms<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = u64> {
         let next_ms = self.schedules.states.get(name).and_then(|state| state.next_ms);
         std::iter::successors(next_ms, |time_ms| self.schedules.next_after(name, *time_ms))
     }
 
-    /// The times in the history of a schedule, the earliest first.
+    /// Returns a schedule's history, oldest first.
     pub fn schedule_history(&self, name: &str) -> impl Iterator<Item = (u64, Fire)> {
         self.schedules.fires_of(name).map(|(key, fire)| (schedule::time_of(key), *fire))
     }
 
-    /// The limits of a queue; the default if it has none.
+    /// Returns a queue's limits, or the default if it has none.
     pub fn queue_limits(&self, queue: &str) -> QueueLimits {
         self.limited.of(queue).unwrap_or_default()
     }
 
-    /// The queues with limits, by name.
+    /// Returns the queues that have limits, in name order.
     pub fn limited_queues(&self) -> impl Iterator<Item = (&str, QueueLimits)> {
         self.limited.table.iter().map(|(queue, stored)| (queue.as_str(), stored.limits()))
     }
 
-    /// The jobs with keys: each line with its queue and its key, by name. There may be millions.
+    /// Returns the line of each ordering key with its queue and key, in name order. There may be millions.
     pub fn lines(&self) -> impl Iterator<Item = (&str, &str, &Line)> {
         self.lines.iter()
     }
 
-    /// The fencing token of a claim in the entry at this index.
+    /// Returns the fencing token for a claim in the log entry at `index`.
     pub fn token_at(&self, index: u64) -> LeaseToken {
         LeaseToken(index.wrapping_add(self.token_offset))
     }
 
-    /// Whether a job with this id was ever submitted.
+    /// Returns whether a job with this id was ever submitted.
     pub fn was_made(&self, id: JobId) -> bool {
         id >= JobId(1) && id < self.next_id
     }
 }
 
-/// Whether a job in this state has had an attempt and may have another.
+/// Returns whether a job in this state is running or waiting for its next attempt.
 fn has_begun(state: JobState) -> bool {
     matches!(state, JobState::Running | JobState::Retryable)
 }

@@ -1,9 +1,12 @@
-//! Commands between Raft groups. They let a job wait for a job of another group.
+//! Messages between Raft groups, which let a job wait for a parent in another group.
 //!
-//! The log entry that causes a command also puts it into the outbox. Each leader sends what it finds there, until the receiver
-//! has committed it and the sender has recorded that (`ops/deliver.rs`). So a command may arrive twice, or late. It takes effect
-//! once, because it names the last job that it is for, and that job waits again only if it is retried. For this case, the retry of a
-//! parent takes back the answers that are not confirmed. `outbox_sender.rs` decides what is sent when.
+//! The log entry that causes a message also adds it to the outbox. The leader keeps sending the message until the
+//! receiver has committed it and the sender has recorded that (`ops/deliver.rs`). `leader/outbox_sender.rs` decides
+//! what to send when.
+//!
+//! A message may therefore arrive late or twice. It still takes effect only once, because it names the last child that
+//! it applies to, and a child only waits again if it is retried. To cover retries, retrying a parent withdraws any
+//! answers about it that have not been confirmed yet.
 
 use raftdeck_state_machine::{Table, Tracked, footprint};
 use raftdeck_types::{JobId, JobState, Name};
@@ -12,14 +15,14 @@ use serde::{Deserialize, Serialize};
 use super::Jobs;
 use crate::job::options::Condition;
 
-/// A command for another group.
+/// A message for another group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
     pub kind: MessageKind,
     pub parent: JobId,
-    /// Stands for all jobs of its group, up to this one, that wait for the parent.
+    /// The message applies to all jobs in the child's group, up to this id, that wait for the parent.
     pub child: JobId,
-    /// How the parent has finished, if that is known. For a watch, the receiving leader looks into its state database.
+    /// The parent's final state, if known. For a watch, the receiving leader fills this in from its state database.
     pub state: Option<JobState>,
 }
 
@@ -27,12 +30,11 @@ pub struct Message {
 pub enum MessageKind {
     /// Asks the parent's group to answer when the parent has finished.
     Watch,
-    /// That answer.
+    /// The answer to a watch: the parent has finished.
     Finished,
 }
 
 impl Message {
-    /// The group that receives it.
     pub fn to(&self) -> u64 {
         match self.kind {
             MessageKind::Watch => self.parent.group(),
@@ -45,7 +47,7 @@ impl Message {
     }
 }
 
-/// The commands to send, by receiver and parent.
+/// The messages to send, keyed by receiver and parent.
 #[derive(Clone, Debug)]
 pub(crate) struct OutboxTable;
 
@@ -55,7 +57,7 @@ impl Table for OutboxTable {
     type Value = Message;
 }
 
-/// For each live job that other groups watch, the last child in each of them.
+/// For each live job that other groups watch, the highest child id in each of those groups.
 #[derive(Clone, Debug)]
 pub(crate) struct WatchedTable;
 
@@ -83,7 +85,7 @@ impl Outbox {
         self.send(Message { kind: MessageKind::Watch, parent, child, state: None });
     }
 
-    /// Answers the groups that watch a job. Returns whether there are any.
+    /// Queues an answer for each group that watches a finished job. Returns whether there were any.
     pub(crate) fn finished(&mut self, parent: JobId, state: JobState) -> bool {
         let Some(children) = self.watched.get(&parent.0).cloned() else { return false };
         self.watched.remove(&parent.0);
@@ -93,20 +95,20 @@ impl Outbox {
         true
     }
 
-    /// Whether some group has still to learn how a job has finished.
+    /// Returns whether the outbox still has an answer about this parent.
     pub(crate) fn has_answer(&self, parent: JobId) -> bool {
         self.answers(parent).next().is_some()
     }
 
     fn answers(&self, parent: JobId) -> impl Iterator<Item = Message> {
-        // The keys of a receiver sort before its number followed by "!".
+        // Skip from one receiver to the next. All keys of a receiver sort before its number followed by "!".
         let receiver_after = |key: &str| self.messages.after(key).next().map(|(_, message)| message.to());
         let receivers = std::iter::successors(receiver_after(""), move |to| receiver_after(&format!("{to}!")));
         let messages = receivers.filter_map(move |to| self.messages.get(format!("{to} {parent}").as_str()).copied());
         messages.filter(|message| message.kind == MessageKind::Finished)
     }
 
-    /// Turns the answers about a job that is live again into watches.
+    /// Turns the unconfirmed answers about a retried job back into watches.
     pub(crate) fn take_back(&mut self, parent: JobId) {
         for answer in Vec::from_iter(self.answers(parent)) {
             self.messages.remove(&answer.key());
@@ -129,19 +131,19 @@ impl Outbox {
         }
     }
 
-    /// Whether a command is a watch that this group has recorded already.
+    /// Returns whether a message is a watch that this group has already recorded.
     pub(crate) fn has_watch(&self, watch: &Message) -> bool {
         let covers = |known: &JobId| known.group() == watch.child.group() && *known >= watch.child;
         watch.kind == MessageKind::Watch
             && self.watched.get(&watch.parent.0).is_some_and(|known| known.iter().any(covers))
     }
 
-    /// How the parent of a watch has ended, if an answer to the same group is still in the outbox.
+    /// Returns the parent's final state, if the outbox still has an answer for the group that sent this watch.
     pub(crate) fn unsent_answer(&self, watch: &Message) -> Option<JobState> {
         self.messages.get(&Message { kind: MessageKind::Finished, ..*watch }.key())?.state
     }
 
-    /// Removes a command, unless one for more jobs has replaced it.
+    /// Removes a delivered message, unless it has been replaced by one that covers more jobs.
     pub(crate) fn delivered(&mut self, message: &Message) {
         if self.messages.get(&message.key()) == Some(message) {
             self.messages.remove(&message.key());
@@ -154,24 +156,24 @@ impl Jobs {
         self.outbox.messages.is_empty() && self.outbox.events.is_empty()
     }
 
-    /// The commands that wait to be sent to a group.
+    /// Returns the messages that are waiting to be sent to a group.
     pub fn outbox(&self, group: u64) -> impl Iterator<Item = Message> {
         let from = self.outbox.messages.after(format!("{group} ").as_str());
         from.map(|(_, message)| *message).take_while(move |message| message.to() == group)
     }
 
-    /// The other groups in which jobs wait for a live job.
+    /// Returns the other groups that have jobs waiting for this live job.
     pub fn watchers(&self, parent: JobId) -> impl Iterator<Item = u64> {
         self.outbox.watched.get(&parent.0).into_iter().flatten().map(|child| child.group())
     }
 
-    /// The watch for a parent in another group, if jobs wait for it.
+    /// Builds the watch for a parent in another group, if any jobs wait for it.
     pub fn watch(&self, parent: JobId) -> Option<Message> {
         let child = self.blocked.waiting_for(&Condition::Finished(parent), self.next_id).next_back()?;
         Some(Message { kind: MessageKind::Watch, parent, child, state: None })
     }
 
-    /// The watches for the parents in a group that come after a job.
+    /// Builds the watches for all awaited parents in a group, starting after the parent `after`.
     pub(crate) fn watches(&self, group: u64, after: JobId) -> impl Iterator<Item = Message> {
         let next = move |after: JobId| match self
             .blocked
@@ -185,12 +187,13 @@ impl Jobs {
         std::iter::successors(next(after.max(JobId(group * JobId::PER_GROUP - 1))), move |watch| next(watch.parent))
     }
 
-    /// Whether a job belongs to another group. Group 1 has jobs only if it is the only group.
+    /// Returns whether a job belongs to another group. Group 1 only has jobs if it is the only group.
     pub fn is_remote(&self, job: JobId) -> bool {
         self.next_id.group() != 1 && job.group() != self.next_id.group()
     }
 
-    /// Asks again for all parents in other groups. A backup copies one group after the other, so a command may be in neither copy.
+    /// Resends the watches for all remote parents. A backup copies the groups one after another, so a message that was
+    /// in flight may be missing from both copies.
     pub(crate) fn watch_parents_again(&mut self) {
         for (condition, child) in self.blocked.waiting.iter() {
             match condition {
@@ -204,7 +207,7 @@ impl Jobs {
         let Message { kind, parent, child, state } = message;
         match kind {
             MessageKind::Watch if self.live.contains_key(&parent) => self.outbox.add_watcher(parent, child),
-            // It has completed since the leader read it. The leader reads its result, and proposes the watch again.
+            // The parent completed after the lookup. The leader will read its result and propose the watch again.
             MessageKind::Watch if state != Some(JobState::Completed) && self.lacks_result(parent) => {}
             MessageKind::Watch => {
                 let state = self.recents.get(parent).map(|recent| recent.state).or(state);
@@ -221,7 +224,7 @@ impl Jobs {
 pub struct LateEvent {
     pub to: u64,
     pub event: Name,
-    /// When it happened last.
+    /// When the event was last sent.
     pub at_ms: u64,
 }
 

@@ -1,28 +1,29 @@
-//! The packed records of up to 64 jobs with consecutive ids.
+//! A page holds the packed records of up to 64 jobs with consecutive ids.
 //!
-//! Neighbours mostly differ only in their ids, their times and the digests of their payloads. So a page keeps the first record that it got
-//! as its *model*, and of each record the bytes that differ from it. `block` stores pages as they are, so their bytes are a stored format.
+//! Neighbouring jobs mostly differ only in their ids, times and payload digests. A page therefore keeps the first
+//! record that it receives as its *model*, and stores each record as the bytes that differ from the model. `block.rs`
+//! writes pages to disk unchanged, so this layout is a storage format.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The places of a page.
+/// The number of slots ("places") in a page.
 pub(super) const PLACES: u64 = u64::BITS as u64;
 
-/// The memory of a page without its bytes.
+/// The memory overhead of a page, excluding its bytes.
 const EMPTY_BYTES: u64 = 96;
 
-/// The bytes of a record that share a mask.
+/// Records are compared in groups of this many bytes, with a one-byte mask for each group.
 const GROUP: usize = u8::BITS as usize;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "(u64, Bytes)", into = "(u64, Bytes)")]
 pub(super) struct Page {
-    /// A bit for each place.
+    /// A bitmap of the occupied slots.
     present: u64,
-    /// The model, then the differences by place; each behind two bytes with its length.
+    /// The model, followed by each record's difference in slot order. Each part has a two-byte length prefix.
     bytes: Vec<u8>,
 }
 
@@ -55,12 +56,13 @@ impl Page {
         if self.is_empty() { 0 } else { EMPTY_BYTES + self.bytes.len() as u64 }
     }
 
-    /// The end of the part that begins here.
+    /// Returns the end offset of the part that begins at `start`.
     fn end(&self, start: usize) -> usize {
         start + 2 + usize::from(u16::from_le_bytes([self.bytes[start], self.bytes[start + 1]]))
     }
 
-    /// Where the difference for a place is or would be, with its length.
+    /// Returns the byte range of a slot's part, including its length prefix. For a free slot, this is the empty range
+    /// where the part would go.
     fn part(&self, place: u64) -> Range<usize> {
         let start = (0..=(self.present & ((1 << place) - 1)).count_ones()).fold(0, |start, _| self.end(start));
         start..if self.has(place) { self.end(start) } else { start }
@@ -74,7 +76,7 @@ impl Page {
         self.has(place).then(|| restore(&self.bytes[self.part(place)][2..], self.model()))
     }
 
-    /// Adds a record of 1 to 50,000 bytes at a free place.
+    /// Inserts a record of 1 to 50,000 bytes into a free slot.
     pub(super) fn insert(&mut self, place: u64, record: &[u8]) {
         if self.is_empty() {
             self.bytes = [&(record.len() as u16).to_le_bytes(), record].concat();
@@ -82,7 +84,7 @@ impl Page {
         let (part, end) = (difference(record, self.model()), self.bytes.len());
         let (at, bytes) = (if self.present < 1 << place { end } else { self.part(place).start }, 2 + part.len());
         if end + bytes > self.bytes.capacity() {
-            // Room for up to sixteen records, because neighbours mostly come together.
+            // Reserve room for up to sixteen records, because neighbours usually arrive together.
             let records = self.present.count_ones().clamp(1, 16).min(self.present.count_zeros());
             self.bytes.reserve_exact(bytes * records as usize);
         }
@@ -101,7 +103,8 @@ impl Page {
     }
 }
 
-/// For each group a mask and the bytes that it marks, then how many bytes the last group lacks.
+/// Encodes a record relative to the model. Each group becomes a mask followed by the bytes that differ. The final byte
+/// says how many bytes the last group is short of a full group.
 fn difference(record: &[u8], model: &[u8]) -> Vec<u8> {
     let mut part = Vec::with_capacity(record.len() + record.len() / GROUP + 2);
     for (number, group) in record.chunks(GROUP).enumerate() {
@@ -149,7 +152,7 @@ mod tests {
         let (mut page, mut records) = (Page::default(), BTreeMap::new());
         for step in 0..5_000_u64 {
             let draw = |stream: u64| digest(&(step, stream));
-            // With few places, the page is often empty and takes another model.
+            // Using few slots often empties the page, which then takes a new model.
             let place = PLACES - 1 - draw(0) % if step < 2_500 { 2 } else { PLACES };
             if records.remove(&place).is_some() {
                 page.remove(place);

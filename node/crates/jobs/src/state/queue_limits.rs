@@ -1,11 +1,11 @@
-//! Limits of queues: how many jobs run at a time, how many start in a period, and how many may wait.
+//! Queue limits: how many jobs may run concurrently, start per period, and wait.
 //!
-//! All of them are exact, however many workers there are: one log decides which worker gets a job. The running count
-//! follows from the jobs themselves, so no slot can leak. Only the starts of the last period need a table, from which
-//! ticks remove those that no longer count.
+//! All limits are exact regardless of the number of workers, because a single log decides which worker gets each job.
+//! The running count is derived from the jobs themselves, so slots cannot leak. Only rate limits need a table, which
+//! holds the starts of the last period. Ticks remove the starts that no longer count.
 //!
-//! Invariant: how many jobs a queue or a key may start follows from what is persisted, not from the moment at which it was last
-//! calculated. Otherwise, a node that restarted would give out other jobs than the others.
+//! Invariant: the number of jobs that a queue or key may start depends only on persisted state, and not on when it was
+//! last computed. Otherwise a node that restarted would hand out different jobs than the other nodes.
 
 use raftdeck_state_machine::{Feature, Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
@@ -17,46 +17,49 @@ use serde::{Deserialize, Serialize};
 use super::{Jobs, ledger::Holding, limit_sweep::SweepTable};
 use crate::limits::{MANY_JOBS, RATE_JOBS_MAX, RATE_MS_MAX, RATE_MS_MIN, WHOLE_PPM};
 
-/// Starts are counted in this many parts of a period, and forgotten by a tick for each. A start counts until the end of its
-/// part has left the period, so the limit holds for any period and is used to 95 % at least.
+/// A rate's period is divided into this many buckets, and a tick expires one bucket at a time. A start counts until the
+/// end of its bucket has left the period. The limit thus holds for any window, and at least 95 % of it can be used.
 const PARTS: u64 = 20;
 
-/// The limits of a queue; `None` is no limit.
+/// The limits of a queue. `None` means unlimited, unless noted otherwise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueLimits {
-    /// Jobs that run at a time.
+    /// Maximum number of running jobs.
     pub running: Option<u32>,
-    /// Jobs that start in a period.
+    /// Maximum rate at which jobs start.
     pub rate: Option<Rate>,
-    /// Jobs with the same key that run at a time; 1 if it is not set.
+    /// Maximum number of running jobs with the same key. Defaults to 1.
     pub running_per_key: Option<u32>,
-    /// Jobs with the same key that start in a period.
+    /// Maximum rate at which jobs with the same key start.
     pub rate_per_key: Option<Rate>,
-    /// Jobs that wait: beyond them, submits are refused.
+    /// Maximum number of waiting jobs. Further submits are refused.
     pub waiting: Option<u32>,
-    /// How long a due job may stay unfinished before that is a problem; 0 is no limit, and `None` the default. It changes no job.
+    /// How long a due job may stay unfinished before the diagnosis reports a problem. 0 means unlimited, and `None`
+    /// uses the default. This does not affect the jobs.
     #[serde(skip)]
     pub max_wait_ms: Option<u64>,
-    /// How many of a million jobs may be discarded before that is a problem; `None` is the default. It changes no job.
+    /// How many jobs per million may be discarded before the diagnosis reports a problem. `None` uses the default. This
+    /// does not affect the jobs.
     #[serde(skip)]
     pub max_discarded_ppm: Option<u32>,
 }
 
-/// At most this many in any period of this length.
+/// A rate limit: at most `jobs` starts in any window of `period_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
     pub jobs: u32,
     pub period_ms: u64,
 }
 
-/// The starts of the last period, in a queue or of a key.
+/// The starts in the last period, for a queue or a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Starts {
-    /// Until when they count, and how many they are.
+    /// For each bucket, when it expires and its number of starts.
     parts: Vec<(u64, u32)>,
 }
 
-/// The row of a queue. It ends after the last setting that is set, so without the newer ones it has the form of earlier releases.
+/// A queue's limits as they are stored. Trailing unset fields are omitted, so a row without the newer settings is
+/// encoded as in earlier releases.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) struct StoredLimits {
     limits: QueueLimits,
@@ -115,7 +118,7 @@ pub(crate) struct StartTable;
 
 impl Table for StartTable {
     const NAME: &'static str = "starts";
-    /// A queue, or a queue and a key.
+    /// The *scope*: a queue, or a queue and a key.
     type Key = Name;
     type Value = Starts;
 
@@ -128,17 +131,17 @@ impl Table for StartTable {
     }
 }
 
-/// The limits of all queues, and how far they are used.
+/// The limits of all queues, and their current usage.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Limited {
     pub(crate) table: Tracked<LimitTable>,
     pub(crate) starts: Tracked<StartTable>,
     pub(crate) sweeps: Tracked<SweepTable>,
-    /// When the next starts of each scope no longer count.
+    /// When the oldest bucket of each scope expires.
     due: Set<(u64, Name)>,
-    /// How many jobs each queue of the table gives now.
+    /// How many more jobs each limited queue may start now.
     rooms: Map<Name, u64>,
-    /// Available jobs that their queue does not give now, by queue.
+    /// The number of available jobs that each queue's limits hold back.
     withheld: Map<Name, u64>,
     pub(crate) withheld_total: u64,
 }
@@ -186,7 +189,7 @@ impl Starts {
 }
 
 impl Limited {
-    /// Completes tables that have been loaded.
+    /// Rebuilds the index after the tables have been loaded.
     pub(crate) fn restore(&mut self) {
         self.due = self.starts.iter().filter_map(|(scope, starts)| Some((starts.due_ms()?, scope.clone()))).collect();
     }
@@ -195,23 +198,23 @@ impl Limited {
         if self.table.is_empty() { None } else { self.table.get(queue).map(StoredLimits::limits) }
     }
 
-    /// How many jobs a queue gives now; `None` for all.
+    /// Returns how many more jobs a queue may start now, or `None` if unlimited.
     pub(crate) fn room(&self, queue: &str) -> Option<u64> {
         self.rooms.get(queue).copied()
     }
 
-    /// Whether a queue gives no job now.
+    /// Returns whether a queue's limits currently prevent any job from starting.
     pub(crate) fn is_full(&self, queue: &str) -> bool {
         !self.rooms.is_empty() && self.rooms.get(queue) == Some(&0)
     }
 
-    /// How many more may start now in a queue or of a key.
+    /// Returns how many more starts the rate allows now for a queue or key.
     fn rate_left(&self, scope: &str, rate: Option<Rate>) -> u32 {
         let Some(rate) = rate else { return u32::MAX };
         rate.jobs.saturating_sub(self.starts.get(scope).map_or(0, Starts::count))
     }
 
-    /// A job starts in a queue or of a key.
+    /// Counts a start against the rate of a queue or key.
     fn started(&mut self, scope: Name, rate: Rate, now_ms: u64) {
         let mut starts = self.starts.get(&scope).cloned().unwrap_or_default();
         starts.add(rate, now_ms);
@@ -235,7 +238,7 @@ impl Limited {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
 
-    /// Forgets starts that no longer count. Returns the scope, if there is one that is due.
+    /// Removes the expired starts of the next scope that is due, and returns that scope.
     fn forget_starts(&mut self, now_ms: u64) -> Option<Name> {
         let (_, scope) = self.due.first().filter(|(due_ms, _)| *due_ms <= now_ms)?.clone();
         let mut starts = self.starts.get(&scope).cloned().unwrap_or_default();
@@ -254,7 +257,7 @@ impl Limited {
         }
     }
 
-    /// Notes how many of its `available` jobs a queue gives now; `None` for all.
+    /// Records how many jobs a queue may start now (`None` if unlimited), and how many `available` jobs must wait.
     fn set_room(&mut self, queue: &Name, available: u64, room: Option<u64>) {
         match room {
             Some(room) => drop(self.rooms.insert(queue.clone(), room)),
@@ -270,7 +273,7 @@ impl Limited {
 }
 
 impl Jobs {
-    /// How many jobs a queue may start now; `None` for all.
+    /// Computes how many more jobs a queue may start now, or `None` if unlimited.
     fn room(&self, queue: &Name) -> Option<u64> {
         let limits = self.limited.of(queue)?;
         let running = self.queue_counts(queue).get(JobState::Running);
@@ -294,7 +297,8 @@ impl Jobs {
         }
     }
 
-    /// Lets queues and keys start more jobs when earlier starts no longer count. Returns how many it were, at most `maximum`.
+    /// Expires old starts, so that rate-limited queues and keys can start more jobs. Handles at most `maximum` scopes,
+    /// and returns how many it handled.
     pub(crate) fn reopen(&mut self, maximum: u32, now_ms: u64) -> u32 {
         let mut moved = 0;
         while moved < maximum
@@ -313,7 +317,7 @@ impl Jobs {
         moved
     }
 
-    /// Opens the lines of all queues, after a restart.
+    /// Recomputes which lines and queues are open, after a restart.
     pub(crate) fn reopen_all(&mut self) {
         let limited: Vec<Name> =
             self.limited_queues().map(|(queue, _)| queue).chain(self.paused_queues()).map(Name::from).collect();
@@ -323,7 +327,7 @@ impl Jobs {
         limited.iter().for_each(|queue| self.refresh_room(queue));
     }
 
-    /// Sets the limits of a queue; none for the default.
+    /// Sets a queue's limits. The default value removes them.
     pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits) {
         let before = self.queue_limits(queue);
         self.limited.set(queue, limits);
@@ -337,25 +341,26 @@ impl Jobs {
         self.refresh_room(queue);
     }
 
-    /// Whether a change of limits forgets the starts that were counted against a rate. Older log formats always forget them.
+    /// Returns whether a change of limits resets the starts counted against a rate. In older log formats it always
+    /// does.
     pub(super) fn restarts_rate(&self, before: Option<Rate>, now: Option<Rate>) -> bool {
         before != now || !self.format.has(Feature::NarrowChanges)
     }
 
-    /// Something in a queue changed: finds out how many of its jobs can start.
+    /// Recomputes how many of a queue's jobs can start, after something in the queue has changed.
     pub(crate) fn refresh_room(&mut self, queue: &Name) {
         let is_paused = self.is_paused(queue);
         let is_limited = self.limited.of(queue).is_some();
         if is_paused || is_limited {
             let available = self.queue_counts(queue).get(JobState::Available) - self.lines.hidden(queue);
             self.paused.set_held(queue, if is_paused { available } else { 0 });
-            // The jobs of a paused queue are left out by themselves.
+            // A paused queue's jobs are already counted as held, so don't also count them as withheld.
             self.limited.set_room(queue, available, self.room(queue).filter(|_| !is_paused));
         }
         self.ready.set_open(queue, self.is_open(queue));
     }
 
-    /// Opens the line of a key as far as its limits allow.
+    /// Opens as many jobs in a key's line as its limits allow.
     pub(crate) fn refresh_line(&mut self, queue: &Name, scope: &Name) {
         let limits = self.limited.of_line(queue, scope);
         let starts = self.limited.rate_left(scope, limits.rate_per_key);
@@ -365,7 +370,7 @@ impl Jobs {
         });
     }
 
-    /// How many available jobs of a queue wait because of its own limits, not those of a key.
+    /// Returns how many available jobs are held back by the queue's own limits, as opposed to per-key limits.
     pub fn withheld(&self, queue: &str) -> u64 {
         self.limited.withheld.get(queue).copied().unwrap_or(0)
     }

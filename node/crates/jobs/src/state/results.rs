@@ -1,7 +1,7 @@
-//! The results of completed jobs for which other jobs wait, or have waited.
+//! Keeps the results of completed parents for their children.
 //!
-//! A finished job leaves memory, may be deleted, and may be in another group. So its result is kept here, once for all its children,
-//! until the last of them has finished and the other groups have got it.
+//! A finished job is evicted from memory, may be deleted, and may belong to another group. We therefore keep one copy
+//! of its result here for all its children, until the last child has finished and all other groups have received it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,23 +32,23 @@ impl Table for ResultTable {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Results {
     pub(crate) table: Tracked<ResultTable>,
-    /// Each finished parent with each of its live children.
+    /// Pairs of a finished parent and one of its live children.
     readers: BTreeSet<(JobId, JobId)>,
 }
 
 footprint!(Results { table, readers });
 
-/// A parent as the worker of its child gets it.
+/// A finished parent, as it is sent to the child's worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishedParent {
     pub id: JobId,
-    /// `None` if it was deleted before that could be read.
+    /// `None` if the parent was deleted before its state could be read.
     pub state: Option<JobState>,
-    /// `None` unless it completed, and beyond [`PARENT_RESULTS_BYTES_MAX`].
+    /// `None` if the parent did not complete, or the result is withheld or beyond [`PARENT_RESULTS_BYTES_MAX`].
     pub result: Option<Bytes>,
 }
 
-/// What a leader has read of parents. One whose group did not answer is missing.
+/// The states and results of parents that the leader has looked up. A parent is missing if its group did not answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parents {
     pub states: BTreeMap<JobId, Parent>,
@@ -56,7 +56,7 @@ pub struct Parents {
 }
 
 impl Parents {
-    /// Adds other readings. Results are left out if they would not fit into a log entry.
+    /// Merges in other lookups. Results that would not fit into a log entry are omitted.
     pub fn extend(&mut self, readings: impl IntoIterator<Item = Parents>) {
         let mut bytes: usize = self.results.values().map(Bytes::len).sum();
         for Parents { states, results } in readings {
@@ -94,7 +94,7 @@ impl Results {
         self.table.get(&parent.0)
     }
 
-    /// The parents of a job that is claimed.
+    /// Returns the parents of a job that is being claimed.
     pub(crate) fn parents_of(&self, child: &Job) -> Vec<FinishedParent> {
         let mut room = PARENT_RESULTS_BYTES_MAX;
         let parent = |(id, state)| {
@@ -103,13 +103,12 @@ impl Results {
             room -= result.as_ref().map_or(0, Bytes::len);
             FinishedParent { id, state, result }
         };
-        // The job of a schedule waits only for its turn.
+        // A schedule's job only has a parent in order to wait for the previous run, so don't report that parent.
         child.options.finished_parents().filter(|_| child.options.scheduled().is_none()).map(parent).collect()
     }
 }
 
 impl Jobs {
-    /// The jobs whose results are kept.
     pub fn kept_results(&self) -> impl Iterator<Item = JobId> {
         self.results.table.iter().map(|(parent, _)| JobId(*parent))
     }
@@ -120,7 +119,7 @@ impl Jobs {
             let reader = self.children(parent).next().or_else(|| self.job(self.results.first_reader(parent)?));
             let owner = reader.as_ref().and_then(|reader| reader.options.owner());
             self.ledger.charge(owner, Holding::Results, &parent, result.len());
-            // A copy: the original may share its memory with a whole log entry.
+            // Copy the result, because the original may keep a whole log entry's buffer alive.
             self.results.table.insert(parent.0, Bytes::copy_from_slice(result));
         }
     }
@@ -139,13 +138,13 @@ impl Jobs {
             || self.outbox.has_answer(parent)
     }
 
-    /// A parent of this group that has completed since it was read. The leader must read its result.
+    /// Finds a parent in this group that completed after the leader looked it up. The leader must then read its result.
     pub(crate) fn outdated_parent(&self, read: &Parents) -> Option<JobId> {
         let unfinished = read.states.iter().filter(|(_, read)| **read != Parent::Finished(JobState::Completed));
         unfinished.map(|(job, _)| *job).find(|job| self.lacks_result(*job))
     }
 
-    /// Whether a job has completed lately, and only the state database has its result.
+    /// Returns whether a job has recently completed and its result is not kept here.
     pub(super) fn lacks_result(&self, job: JobId) -> bool {
         let has_completed = self.recents.get(job).is_some_and(|recent| recent.state == JobState::Completed);
         self.format.has(Feature::ParentResults) && has_completed && self.results.get(job).is_none()

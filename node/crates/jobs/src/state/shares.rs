@@ -1,6 +1,6 @@
-//! Shares: how much one user may hold in a group, and which requests are refused beyond that.
+//! Shares (per-user quotas): how much a user may hold in a group, and which requests are refused beyond that.
 //!
-//! A user at its share must still be able to finish its jobs. So what workers need has allowances of its own.
+//! A user who has reached their share must still be able to finish their jobs, so workers get separate allowances.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -15,20 +15,20 @@ use super::{
 };
 use crate::{ChangeSchedule, JobOption, NewJob, Op, Retry, ScheduleChange, Unique, Until};
 
-/// Leases, registrations and steps may each take one part in so many beyond a share.
+/// Leases, registrations and steps may each exceed a share by 1/`ALLOWANCE` of the share.
 const ALLOWANCE: u64 = 4;
 
-/// The histories of a user's schedules get one part in so many of its share.
+/// A user's schedule histories may use 1/`HISTORIES_PART` of the user's share.
 const HISTORIES_PART: u64 = 4;
 
-/// How many kinds of holdings a refusal names.
+/// Maximum number of resource kinds that a refusal lists.
 const NAMED_MAX: usize = 3;
 
-/// What a user may hold; `None` is no limit.
+/// What a user may hold. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     pub memory_bytes: Option<u64>,
-    /// Unfinished jobs.
+    /// Maximum number of unfinished jobs.
     pub jobs: Option<u64>,
 }
 
@@ -42,7 +42,7 @@ impl Table for ShareTable {
 }
 
 impl Usage {
-    /// Such as `user shop holds 9.1 MB of memory (idempotency keys: 35000, jobs: 12)`.
+    /// Formats the usage, e.g. `user shop holds 9.1 MB of memory (idempotency keys: 35000, jobs: 12)`.
     pub(super) fn describe(&self, user: &str) -> String {
         let mut held = Vec::from_iter(Holding::ALL.into_iter().filter(|holding| self.of(*holding).count > 0));
         held.sort_by_key(|holding| Reverse(self.of(*holding).bytes));
@@ -52,7 +52,7 @@ impl Usage {
 }
 
 impl Ledger {
-    /// Why a user may add no data with so many new jobs.
+    /// Returns the limit that prevents a user from adding more data, including `new_jobs` jobs.
     pub(crate) fn refusal(&self, user: &str, new_jobs: u64) -> Option<Limit> {
         let limit = self.shares.get(user)?.jobs.unwrap_or(u64::MAX);
         let jobs = self.usage(user).of(Holding::Jobs).count + new_jobs;
@@ -62,13 +62,13 @@ impl Ledger {
         self.memory_refusal(user, |_, _| true)
     }
 
-    /// Whether the histories of a user's schedules must become shorter, so that they leave room for its jobs.
+    /// Returns whether a user's schedule histories must be trimmed to leave room for the user's jobs.
     pub(super) fn has_long_histories(&self, user: &str) -> bool {
         let share = self.shares.get(user).and_then(|share| share.memory_bytes);
         share.is_some_and(|share| self.usage(user).of(Holding::ScheduleHistories).bytes > share / HISTORIES_PART)
     }
 
-    /// Refuses a user that is at its share of memory, if `is_spent` says the same of its allowance.
+    /// Refuses a user who has reached their memory share, provided that `is_spent` says the allowance is used up too.
     fn memory_refusal(&self, user: &str, is_spent: impl Fn(&Usage, u64) -> bool) -> Option<Limit> {
         let share = self.shares.get(user)?.memory_bytes?;
         let usage = self.usage(user);
@@ -86,13 +86,13 @@ impl Jobs {
         self.ledger.usage(user)
     }
 
-    /// The users that have a share or hold anything.
+    /// Returns the users who have a share or hold anything.
     pub fn holders(&self) -> BTreeSet<&Name> {
         let with_share = self.ledger.shares.iter().map(|(user, _)| user);
         with_share.chain(self.ledger.accounts.iter().map(|(user, _)| user)).collect()
     }
 
-    /// Why an operation is beyond the share of the user that would pay for it.
+    /// Returns the limit that an operation would exceed in the share of the user who would pay for it.
     pub(crate) fn share_refusal(&self, op: &Op, user: Option<&str>) -> Option<Limit> {
         if self.ledger.shares.is_empty() {
             return None;
@@ -128,7 +128,7 @@ impl Jobs {
         }
     }
 
-    /// Why the share of a user has no room for a submit or a schedule. A submit that is only repeated needs none.
+    /// Returns the limit that a submit or schedule would exceed in a user's share. Repeated submits are always allowed.
     pub(crate) fn refusal_for(&self, user: &str, op: &Op) -> Option<Limit> {
         self.ledger.shares.get(user)?;
         if let Op::SetSchedule(set) = op {
@@ -138,7 +138,8 @@ impl Jobs {
         self.ledger.refusal(user, new_jobs).filter(|_| new_jobs > 0).or_else(|| self.results_refusal(user, op))
     }
 
-    /// One bulk can name parents with gigabytes of results, so the room for those may not cross the share.
+    /// Checks that the space reserved for parent results fits into the share. Unlike other data, it must not overshoot,
+    /// because one bulk can name parents with gigabytes of results.
     fn results_refusal(&self, user: &str, op: &Op) -> Option<Limit> {
         let share = self.share(user).memory_bytes?;
         let new = op.jobs_with_options().filter(|(job, _)| !self.is_repeated(job));
@@ -154,7 +155,7 @@ impl Jobs {
         job.idempotency_key.as_deref().is_some_and(|key| self.keys.table.get(key).is_some())
     }
 
-    /// Keys outlive their jobs by up to a day. So those of a user without a share get only half of the memory `limit`.
+    /// Limits the keys of a user without a share to half of the memory `limit`. Keys can outlive their jobs by a day.
     pub(crate) fn default_share_refusal(&self, user: &str, op: &Op, limit: u64) -> Option<Limit> {
         op.new_jobs().next()?;
         let usage = self.usage(user).without_reserved();

@@ -1,7 +1,7 @@
-//! What happened to jobs lately, by queue and handler: how many ended, how long they waited, and how long they ran.
+//! Recent job statistics by queue and handler: how many attempts ended, how long jobs waited, and how long they ran.
 //!
-//! The statistics follow from the entries that this replica applied. They are no part of the state: no reply depends on them, and
-//! after a restart they begin again. A job costs two look-ups by name.
+//! Each replica computes these from the entries that it applies. They are not part of the replicated state: no reply
+//! depends on them, and they are reset on restart. The cost per job is two lookups by name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,34 +19,35 @@ use crate::{
     job::{FinishedJobs, Job},
 };
 
-/// The statistics are of the present minute and the one before.
+/// The statistics cover the current and the previous minute.
 const MINUTE_MS: u64 = 60_000;
 
-/// The shortest time that the statistics cover, so that the first job does not give a huge rate.
+/// The minimum time span that the statistics cover, so that the first job does not produce a huge rate.
 const SPAN_MIN_MS: u64 = 1_000;
 
-/// Most pairs of a queue and a handler that are measured at a time.
+/// Maximum number of flows (pairs of a queue and a handler) to measure at a time.
 const FLOWS_MAX: usize = 1_000;
 
-/// Milliseconds, with four buckets for each doubling. Those from a few days on share the last.
+/// A histogram of milliseconds with four buckets per doubling. Durations above a few days share the last bucket.
 type Durations = Histogram<2, 112>;
 
 /// What happened to the jobs of one queue and handler.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HandlerStatistics {
     pub handler: Name,
-    /// Since when, in log time: the beginning of the last minute, or when this replica began to measure if that is later.
+    /// The start of the measured period, in log time: the start of the previous minute, or when this replica began
+    /// measuring if that is later.
     pub since_ms: u64,
     pub completed: u64,
     /// Attempts that failed, timed out or lost their lease.
     pub failed: u64,
-    /// The same two since the start of the process, or since the handler was used again after a long time.
+    /// The totals of `completed` and `failed` since the process started, or since the flow was last evicted.
     pub ever: [u64; 2],
-    /// How long jobs were available before a worker claimed them: the median, and what 99 of 100 stayed below.
+    /// How long jobs were available before a worker claimed them, as the median and the 99th percentile.
     pub wait_ms: [u64; 2],
-    /// How long attempts ran.
+    /// How long attempts ran, as the median and the 99th percentile.
     pub run_ms: [u64; 2],
-    /// Since when the oldest available job waits.
+    /// The time since which the oldest available job has waited.
     pub waiting_since_ms: Option<u64>,
 }
 
@@ -55,22 +56,22 @@ pub(crate) struct Statistics {
     /// By queue, then by handler.
     flows: BTreeMap<Name, BTreeMap<Name, Box<Flow>>>,
     count: usize,
-    /// The minute in which flows that ended were last removed.
+    /// The minute in which we last evicted inactive flows.
     swept: u64,
     /// When the first job was measured.
     begun_ms: Option<u64>,
-    /// It has a small, fixed bound, and is left out of the footprint.
+    /// Excluded from the memory footprint, because it has a small fixed bound.
     dismissals: Dismissals,
     pub(super) overall: Overall,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Flow {
-    /// The number of the present minute.
+    /// The current minute, counted from the Unix epoch.
     minute: u64,
     present: Minute,
     before: Minute,
-    /// The attempts of all minutes before the present one that were completed, and those that failed.
+    /// The totals of completed and failed attempts before the current minute.
     earlier: [u64; 2],
     activity: Activity,
 }
@@ -83,7 +84,7 @@ struct Minute {
     run: Durations,
 }
 
-/// The median, and what 99 of 100 stay below: the middle of their buckets.
+/// Returns the median and the 99th percentile of two histograms combined, using the midpoints of their buckets.
 fn percentiles([one, other]: [&Durations; 2]) -> [u64; 2] {
     let both = one.with(other);
     [50, 99].map(|percent| both.percentile(percent).map_or(0, |bucket| bucket.start.midpoint(bucket.end - 1)))
@@ -120,7 +121,7 @@ impl Footprint for Statistics {
 }
 
 impl Statistics {
-    /// A live job changed. `attempt` is the start of the one that was running before.
+    /// Records a change to a live job. If the job was running before the change, `attempt` is that attempt's start.
     pub(crate) fn changed(&mut self, job: &Job, attempt: Option<&WorkerEvent>, limits: &Limited, at: At) {
         match (attempt, &job.lease) {
             (None, Some(lease)) => self.started(job, &lease.worker, at),
@@ -133,7 +134,7 @@ impl Statistics {
         if job.state == JobState::Cancelled
             && let Some(flow) = self.flows.get_mut(&job.queue).and_then(|flows| flows.get_mut(&job.handler))
         {
-            // An operator has given up the job that ends its workers.
+            // If an operator cancels the job that kept killing its workers, that problem is resolved.
             flow.activity.losses.workers.take_if(|lost| lost.last_job == job.id);
         }
         if job.state == JobState::Discarded
@@ -165,7 +166,7 @@ impl Statistics {
         let activity = &mut flow.activity;
         let is_done = job.state == JobState::Completed && !is_continued;
         match job.state {
-            // An attempt that was given back or snoozed is in no rate.
+            // Released and snoozed attempts count as neither completed nor failed.
             JobState::Available => return,
             JobState::Scheduled => {
                 activity.setbacks_in_a_row += 1;
@@ -182,7 +183,7 @@ impl Statistics {
         if is_done { minute.completed += 1 } else { minute.failed += 1 }
     }
 
-    /// These jobs were deleted, so their loss needs no more attention.
+    /// Dismisses the losses of jobs that were deleted, since they need no more attention.
     pub(crate) fn dismiss(&mut self, deleted: &BTreeSet<JobId>) {
         for job in deleted {
             self.dismissals.add_job(*job);
@@ -192,7 +193,7 @@ impl Statistics {
         }
     }
 
-    /// As [`Statistics::dismiss`], for a set of finished jobs.
+    /// Like [`Statistics::dismiss`], for a set of finished jobs.
     pub(crate) fn dismiss_all(&mut self, deleted: &FinishedJobs) {
         if deleted.state.is_some_and(|state| state != JobState::Discarded) {
             return;
@@ -208,12 +209,12 @@ impl Statistics {
         }
     }
 
-    /// A queue tolerates another share of discards from now on.
+    /// Dismisses all of a queue's losses, because its tolerance for discards has changed.
     pub(crate) fn dismiss_queue(&mut self, queue: &Name) {
         self.dismiss_all(&FinishedJobs { queue: Some(queue.clone()), state: None, before_ms: u64::MAX });
     }
 
-    /// The flow of a queue and handler; `None` if too many others are measured.
+    /// Returns a job's flow, creating it if necessary. Returns `None` if we already measure too many flows.
     fn flow(&mut self, job: &Job, at: At) -> Option<&mut Flow> {
         let is_known = self.flows.get(&job.queue).is_some_and(|handlers| handlers.contains_key(&job.handler));
         if !is_known {
@@ -228,7 +229,7 @@ impl Statistics {
         Some(self.flows.get_mut(&job.queue)?.get_mut(&job.handler)?)
     }
 
-    /// Removes flows that have ended, if there are too many, at most once a minute.
+    /// Evicts inactive flows if the table is full. Runs at most once a minute.
     fn make_room(&mut self, now_ms: u64) {
         let minute = now_ms / MINUTE_MS;
         if self.count < FLOWS_MAX || self.swept == minute {
@@ -248,7 +249,7 @@ impl Jobs {
         Some(&self.statistics.flows.get(queue)?.get(handler)?.activity)
     }
 
-    /// Whether this replica has seen any job of a queue start.
+    /// Returns whether this replica has seen any job of a queue start.
     pub fn has_activity(&self, queue: &str) -> bool {
         self.statistics
             .flows
@@ -256,7 +257,7 @@ impl Jobs {
             .is_some_and(|flows| flows.values().any(|flow| flow.activity.last_start.is_some()))
     }
 
-    /// Whether a job that was lost at that time has lately been deleted, or its queue tolerates another share of discards now.
+    /// Returns whether a job lost at `lost_ms` was recently deleted, or its queue's tolerance has changed.
     pub fn is_dismissed(&self, queue: &str, job: JobId, lost_ms: u64) -> bool {
         self.statistics.dismissals.cover(queue, job, lost_ms)
     }
@@ -269,17 +270,17 @@ impl Jobs {
         })
     }
 
-    /// Whether the last finished job of a schedule is known to have completed.
+    /// Returns whether a schedule's last finished job is known to have completed.
     pub fn has_schedule_completed(&self, name: &str) -> bool {
         self.statistics.overall.schedules.get(name).is_some_and(Option::is_none)
     }
 
-    /// By schedule. Some of these may have been removed since.
+    /// Returns the lost runs of each schedule. Some of the schedules may since have been removed.
     pub fn lost_runs(&self) -> impl Iterator<Item = (&str, LostRuns)> {
         self.statistics.overall.schedules.iter().filter_map(|(name, lost)| Some((name.as_str(), (*lost)?)))
     }
 
-    /// What happened to the jobs of a queue in this minute and the one before, by handler. At most `limit` handlers.
+    /// Returns a queue's statistics for the current and the previous minute, for at most `limit` handlers.
     pub fn statistics(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerStatistics> {
         let mut found: BTreeMap<&str, HandlerStatistics> = BTreeMap::new();
         let now_minute = now_ms / MINUTE_MS;
@@ -303,7 +304,7 @@ impl Jobs {
         }
         for (handler, since_ms) in self.ready.oldest(queue).take(limit) {
             let statistics = found.entry(handler).or_insert_with(|| {
-                // A counter that fell to 0 and came back would count all earlier attempts again.
+                // Keep the totals. If a counter fell to 0 and came back, earlier attempts would count twice.
                 let ended = self.statistics.flows.get(queue).and_then(|flows| flows.get(handler));
                 let ever = ended.map(|flow| flow.ever()).unwrap_or_default();
                 HandlerStatistics { handler: handler.into(), ever, ..Default::default() }

@@ -1,4 +1,5 @@
-//! The tables of workers, handlers and schedules have a limit of rows. A user with a share gets half of those that others leave.
+//! Shares of the worker, handler and schedule tables, which have a maximum number of rows. A user with a share may use
+//! half of the rows that other users have left free.
 
 use super::{
     Jobs,
@@ -10,11 +11,11 @@ use crate::{
     limits::{HANDLERS_MAX, WORKERS_MAX},
 };
 
-/// Up to so many rows of a user, only the limit of the table applies.
+/// A user may always have this many rows, as long as the table is not full.
 const ROWS_MIN: usize = 100;
 
 impl Jobs {
-    /// Why an operation would leave too little of a table to other users.
+    /// Returns the limit if an operation would leave too few rows of a table for other users.
     pub(super) fn table_refusal(&self, op: &Op, user: Option<&str>) -> Option<Limit> {
         match op {
             Op::Register(register) => {

@@ -1,8 +1,9 @@
-//! Unique jobs: while a job has a key, another submit under this key to the same queue makes no second job.
+//! Unique jobs: while a job holds a key, another submit with that key to the same queue does not create a second job.
 //!
-//! This is not the idempotency of a submit (`keys.rs`), which lets a client send the same request twice. Here two requests
-//! mean the same work: to rebuild an index, to sync a customer. A job has its key until it starts, until it finishes, or for
-//! some time. The first two follow from the jobs themselves; only keys for some time need a table.
+//! This differs from idempotency keys (`idempotency.rs`), which let a client send the same request twice. Here, two
+//! separate requests ask for the same work, such as rebuilding an index or syncing a customer. A job holds its key
+//! until it starts, until it finishes, or for a fixed period. The first two cases are derived from the jobs themselves,
+//! so only periods need a table.
 
 use raftdeck_state_machine::{At, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{JobId, JobState, Name, scoped};
@@ -21,7 +22,7 @@ use crate::job::{
 
 const DROP_TIMEOUT_MS: u64 = 5_000;
 
-/// A key that a job has for some time.
+/// A unique key that is held for a fixed period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Period {
     until_ms: u64,
@@ -42,20 +43,20 @@ impl Table for PeriodTable {
     }
 }
 
-/// The keys that jobs have.
+/// The unique keys that are currently held.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Uniques {
-    /// By queue and key; from the live jobs.
+    /// The keys that live jobs hold because of their state, scoped by queue.
     held: Set<(Name, JobId)>,
     pub(crate) periods: Tracked<PeriodTable>,
-    /// The periods by their ends.
+    /// The periods, ordered by end time.
     ends: Set<(u64, Name)>,
 }
 
 footprint!(Uniques { held, periods, ends });
 
 impl Job {
-    /// The key that it has because of its state.
+    /// Returns the key that the job holds because of its state, as opposed to a period.
     fn unique_key(&self) -> Option<Name> {
         let unique = self.options.unique()?;
         let has = match unique.until {
@@ -66,14 +67,14 @@ impl Job {
         has.then(|| scoped(&self.queue, &unique.key))
     }
 
-    /// Whether its work can still be replaced.
+    /// Returns whether the job has yet to start, so that its work can still be replaced.
     fn waits_for_start(&self) -> bool {
         self.attempt == 0 && !self.state.is_final() && self.state != JobState::Running
     }
 }
 
 impl Uniques {
-    /// Completes a table that has been loaded.
+    /// Rebuilds the index after the table has been loaded.
     pub(crate) fn restore(&mut self) {
         self.ends = self.periods.iter().map(|(key, period)| (period.until_ms, key.clone())).collect();
     }
@@ -88,7 +89,7 @@ impl Uniques {
         }
     }
 
-    /// Drops periods that are over, the earliest first.
+    /// Drops up to `maximum` periods that have ended, oldest first.
     pub(crate) fn drop_ended(&mut self, now_ms: u64, maximum: u32, ledger: &mut Ledger) {
         for _ in 0..maximum {
             let Some((_, key)) = self.ends.first().filter(|(until_ms, _)| *until_ms <= now_ms).cloned() else { return };
@@ -103,12 +104,12 @@ impl Uniques {
         }
     }
 
-    /// When a tick should drop periods. It comes a little late, so that it finds many.
+    /// Returns when a tick should drop ended periods. We wait a little, so that one tick can drop many.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROP_TIMEOUT_MS))
     }
 
-    /// Keeps the key of a new job, if it has it for some time.
+    /// Records a new job's key, if the job holds it for a fixed period.
     pub(crate) fn keep(&mut self, queue: &Name, unique: &Unique, first: Submitted, now_ms: u64, ledger: &mut Ledger) {
         if let Until::Time { period_ms } = unique.until {
             let (key, until_ms) = (scoped(queue, &unique.key), now_ms.saturating_add(period_ms));
@@ -123,7 +124,7 @@ impl Uniques {
 }
 
 impl Jobs {
-    /// The job that has a key.
+    /// Returns the job that holds a key.
     pub(crate) fn holder(&self, queue: &Name, unique: &Unique, now_ms: u64) -> Option<Submitted> {
         let key = scoped(queue, &unique.key);
         let held = self.uniques.held.range((key.clone(), JobId(0))..).next().filter(|(held, _)| *held == key);
@@ -138,7 +139,7 @@ impl Jobs {
         }
     }
 
-    /// Frees the key that a live job has for some time.
+    /// Ends the period of a live job's key early.
     pub(crate) fn end_period_of(&mut self, job: JobId) {
         let key = self.live.get(&job).and_then(|live| Some(scoped(&live.queue, &live.options.unique()?.key)));
         if let Some(key) = key
@@ -148,12 +149,11 @@ impl Jobs {
         }
     }
 
-    /// Whether the work of a job can still be replaced.
     pub(crate) fn is_replaceable(&self, job: JobId) -> bool {
         self.live.get(&job).is_some_and(|live| live.waits_for_start())
     }
 
-    /// Answers a submit whose key another job has.
+    /// Handles a submit whose key is held by another job. Replaces that job's work if `if_exists` asks for it.
     pub(crate) fn join(
         &mut self,
         holder: Submitted,

@@ -1,8 +1,8 @@
-//! Finished jobs whose records leave the state: they went back to their queue, or were deleted by id.
+//! Withdraws the records of finished jobs that were requeued or deleted by id.
 //!
-//! The sums of all jobs that ever finished keep them, as they keep those that are too old (`node/crates/replica/src/storage/jobs/deletion.rs`). The
-//! record may be in the state database, on its way there, or only in memory; which of them differs from replica to replica, and
-//! no reply depends on it.
+//! A withdrawn job still counts towards the sums over all jobs that ever finished, like a job deleted by retention
+//! (`node/crates/replica/src/storage/jobs/deletion.rs`). Its record may be in the state database, on its way there, or
+//! only in memory. That differs between replicas, so no reply may depend on it.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +15,19 @@ use super::Jobs;
 /// The changes that storage must make for withdrawn records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Withdrawn {
-    /// Their records are deleted before others are written, because the same job may have finished again. The record of a job
-    /// that finished and was deleted between two writes is still that of a live job.
+    /// The jobs whose records must be deleted. Storage does this before writing other records, because the same job may
+    /// have finished again. If a job finished and was deleted between two writes, its stored record is still a live
+    /// one.
     pub jobs: BTreeSet<JobId>,
-    /// How many finished records were never handed out. Storage only counts them.
+    /// The number of finished records that were withdrawn before storage took them. Storage only has to count these.
     pub unwritten: u64,
-    /// The sum of the digests of these.
+    /// The sum of the digests of the unwritten records.
     pub unwritten_digest: u64,
 }
 
 footprint!(Withdrawn { jobs }, fixed { unwritten, unwritten_digest });
 
-/// Numbers about finished jobs that [`Meta`](crate::persist::Meta) does not have, because its format cannot grow.
+/// Counters for finished jobs. They are not in [`Meta`](crate::persist::Meta), because its format cannot be extended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FinishedNumbers {
     /// How often a finished job went back to its queue.
@@ -43,7 +44,7 @@ impl Table for FinishedNumbersTable {
     type Key = u64;
     type Value = FinishedNumbers;
 
-    /// 0, so that the state hash is that of releases without this table.
+    /// Excluded from the state hash, so that the hash matches releases without this table.
     fn digest(_: &u64, _: &FinishedNumbers) -> u64 {
         0
     }
@@ -97,7 +98,7 @@ impl Jobs {
         hidden.insert(id);
     }
 
-    /// Jobs whose finished record is no longer true, although the state database may still have it.
+    /// Returns the jobs whose finished record is obsolete but may still be in the state database.
     pub fn withdrawn(&self) -> &BTreeSet<JobId> {
         &self.withdrawals.hidden
     }

@@ -1,9 +1,10 @@
-//! The workers that have registered: their handlers, their labels, and whether they take jobs.
+//! The registered workers: their handlers, their labels, and whether they take jobs.
 //!
-//! A worker need not register. It then gets no jobs that need labels, and its handlers must be in the cluster file.
+//! Registration is optional. An unregistered worker gets no jobs that need labels, and its handlers must be listed in
+//! the cluster file.
 //!
-//! A label may have a capacity: the worker runs at most so many jobs that need it. What is in use follows from the leases, so
-//! no capacity can leak.
+//! A label may have a capacity, which limits how many jobs with that label the worker runs at once. The usage is
+//! derived from the leases, so capacity cannot leak.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +20,16 @@ use super::{
 };
 use crate::{job::Job, limits::WORKER_TTL_MS};
 
-/// A registered worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Worker {
     pub handlers: Vec<Name>,
-    /// Each with its capacity; 0 is no limit.
+    /// The worker's labels, each with its capacity. A capacity of 0 means unlimited.
     pub labels: BTreeMap<Name, u32>,
-    /// An operator has asked it to take no new jobs.
+    /// An operator has asked the worker to take no new jobs.
     pub quiet: bool,
-    /// It is shutting down, and takes no new jobs.
+    /// The worker is shutting down, and takes no new jobs.
     pub stopping: bool,
-    /// When it registered last, in steady time.
+    /// When the worker last registered, in steady time.
     pub seen_ms: u64,
 }
 
@@ -47,7 +47,7 @@ impl Table for WorkerTable {
     }
 }
 
-/// When each handler was registered last. A handler outlives its workers, so that submits continue while they restart.
+/// When each handler was last registered. A handler outlives its workers, so that submits work while they restart.
 #[derive(Clone, Debug)]
 pub(crate) struct HandlerTable;
 
@@ -63,13 +63,13 @@ pub(crate) struct Workers {
     pub(crate) handlers: Tracked<HandlerTable>,
     /// The workers by the time of their last registration.
     by_age: Set<(u64, Name)>,
-    /// Numbers of running jobs. The key is a worker for its total, or `scoped(worker, label)`.
+    /// Counts of running jobs, keyed by worker for its total, and by `scoped(worker, label)` for each label.
     running: Map<Name, u32>,
 }
 
 footprint!(Workers { table, handlers, by_age, running });
 
-/// What a registration is charged for its lists.
+/// Returns the bytes that a registration is charged for its handlers and labels.
 pub(crate) fn list_bytes(handlers: &[Name], labels: &BTreeMap<Name, u32>) -> usize {
     const NAME_BYTES: usize = 40;
     handlers.iter().chain(labels.keys()).map(|name| NAME_BYTES + name.len()).sum()
@@ -88,7 +88,7 @@ impl Worker {
 }
 
 impl Workers {
-    /// Counts a job if it runs: `change` is 1 when it enters the indexes, and -1 when it leaves them.
+    /// Updates the counts for a running job. `change` is 1 when the job enters the indexes, and -1 when it leaves them.
     pub(crate) fn count(&mut self, job: &Job, change: i32) {
         let Some(lease) = &job.lease else { return };
         for name in job.options.needs().map(|label| scoped(&lease.worker, label)).chain([lease.worker.clone()]) {
@@ -99,13 +99,13 @@ impl Workers {
         }
     }
 
-    /// Whether a worker may start a job that needs these labels.
+    /// Returns whether a worker may start a job that needs these labels.
     pub(crate) fn can_run<'a>(&self, name: &str, mut needs: impl Iterator<Item = &'a str>) -> bool {
         let takes_jobs = self.table.get(name).is_none_or(|worker| !worker.quiet && !worker.stopping);
         takes_jobs && needs.all(|label| self.free(name, label) > 0)
     }
 
-    /// How many more jobs that need a label a worker may start.
+    /// Returns a worker's remaining capacity for a label.
     pub(crate) fn free(&self, name: &str, label: &str) -> u32 {
         match self.table.get(name).and_then(|worker| worker.labels.get(label)) {
             None => 0,
@@ -114,7 +114,7 @@ impl Workers {
         }
     }
 
-    /// Completes a table that has been loaded.
+    /// Rebuilds the index and the users' charges after the table has been loaded.
     pub(crate) fn restore(&mut self, ledger: &mut Ledger) {
         self.table.iter().for_each(|(name, worker)| worker.count(name, 1, ledger));
         self.by_age = self.table.iter().map(|(name, worker)| (worker.seen_ms, name.clone())).collect();
@@ -130,7 +130,7 @@ impl Workers {
         self.table.insert(name, worker);
     }
 
-    /// When the oldest registration ends.
+    /// Returns when the oldest registration expires.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         self.by_age.first().map(|(seen_ms, _)| seen_ms.saturating_add(WORKER_TTL_MS))
     }
@@ -150,20 +150,21 @@ impl Workers {
 }
 
 impl Jobs {
-    /// The registered workers by name, each with the number of its running jobs.
+    /// Returns the registered workers in name order, each with its number of running jobs.
     pub fn workers(&self) -> impl Iterator<Item = (&str, &Worker, u32)> {
         let running = |name| self.workers.running.get(name).copied().unwrap_or(0);
         self.workers.table.iter().map(move |(name, worker)| (name.as_str(), worker, running(name)))
     }
 
-    /// Whether a worker, registered or not, runs a job or has started one since a time.
+    /// Returns whether a worker, registered or not, is running a job or has started one since `since_ms`.
     pub fn has_worked_since(&self, worker: &str, since_ms: u64) -> bool {
         self.workers.running.contains_key(worker)
             || self.statistics.overall.starts.get(worker).is_some_and(|start| start.at_ms > since_ms)
     }
 
-    /// Whether the last job that a worker has started since a time was new, and not more urgent than this priority. The worker would
-    /// have preferred an older job of this priority from any of its queues.
+    /// Returns whether a worker is keeping up with its queues at this priority. That is the case if its last job
+    /// started after `since_ms`, had barely waited, and was no more urgent than `priority`. The worker would have taken
+    /// an older job of this priority first, had any of its queues contained one.
     pub fn has_kept_up_since(&self, worker: &str, priority: u8, since_ms: u64) -> bool {
         let start = self.statistics.overall.starts.get(worker);
         start.is_some_and(|start| start.at_ms > since_ms && start.waited_ms < NEW_MS && start.priority >= priority)
@@ -173,7 +174,7 @@ impl Jobs {
         self.statistics.overall.starts.get(worker)
     }
 
-    /// The workers that run a job or have started one since a time. A name may come twice.
+    /// Returns the workers that are running a job or have started one since `since_ms`. A name may appear twice.
     pub fn workers_at_work(&self, since_ms: u64) -> impl Iterator<Item = &Name> {
         let recent = self.statistics.overall.starts.iter().filter(move |(_, start)| start.at_ms > since_ms);
         self.workers.running.iter().map(|(name, _)| name).chain(recent.map(|(name, _)| name))
@@ -188,7 +189,7 @@ impl Jobs {
         self.workers.table.get(worker).is_some_and(|worker| worker.quiet)
     }
 
-    /// The handlers that workers have registered, by name.
+    /// Returns the handlers that workers have registered, in name order.
     pub fn handlers(&self) -> impl Iterator<Item = &str> {
         self.workers.handlers.iter().map(|(name, _)| name.as_str())
     }

@@ -1,4 +1,4 @@
-//! A compressed payload is small in the log and in memory, and otherwise the same as a plain one.
+//! A compressed payload is small in the log and in memory, but otherwise behaves like a plain one.
 
 use proptest::prelude::*;
 use raftdeck_state_machine::{LogFormat, Operation as _};
@@ -43,7 +43,7 @@ proptest! {
 
         let [mut one, mut other] = [TestLog::new(), TestLog::new()];
         prop_assert_eq!(one.apply(plain.clone()), other.apply(logged.clone()));
-        // Each now gets the same idempotency keys in the other form.
+        // Swap the forms, so that each machine sees the same idempotency keys with the other kind of payload.
         prop_assert_eq!(one.apply(logged), other.apply(plain));
         prop_assert_eq!(one.claim_from(&[], &["h"], 9), other.claim_from(&[], &["h"], 9));
         prop_assert_eq!(one.machine.state_hash(), other.machine.state_hash());

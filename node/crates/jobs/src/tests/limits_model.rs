@@ -1,4 +1,4 @@
-//! The part of the reference model that knows limits and keys. It counts everything anew for each question.
+//! The part of the reference model that covers limits and ordering keys. It recounts everything for every check.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::{
 #[derive(Default)]
 pub(crate) struct LimitsModel {
     queues: BTreeMap<Name, QueueLimits>,
-    /// The moments until which the starts of a queue, or of a queue and a key, count.
+    /// For each queue, or queue and key, the times at which its recent starts stop counting.
     starts: BTreeMap<String, Vec<u64>>,
     /// The latest turn that has started in each queue and priority.
     turns: BTreeMap<(Name, u8), u64>,
@@ -89,12 +89,12 @@ impl Model {
         }
     }
 
-    /// Whether the limits allow a job that is available to start.
+    /// Returns whether the limits allow an available job to start.
     pub(super) fn may_start(&self, row: &ModelJob) -> bool {
         self.room(&row.new.queue) > 0 && self.is_in_front(row)
     }
 
-    /// How many available jobs of a queue the limits allow to start.
+    /// Returns how many of a queue's available jobs the limits allow to start.
     pub(super) fn can_start(&self, queue: &Name) -> u64 {
         let starts =
             |row: &&ModelJob| row.new.queue == *queue && row.state == JobState::Available && self.is_in_front(row);

@@ -1,4 +1,4 @@
-//! Tests of single rules, and a comparison of the whole machine with a reference model.
+//! Tests of individual rules, and a comparison of the whole machine with a reference model.
 
 mod bounds;
 mod compressed;
@@ -49,14 +49,14 @@ impl TestLog {
         Self { machine: Machine::new(), stamp_ms: 1000 }
     }
 
-    /// A log whose members all know format 4.
+    /// Returns a log whose members all support format 4.
     pub(crate) fn of_format_4() -> Self {
         let mut log = Self::new();
         log.upgrade();
         log
     }
 
-    /// A log of the newest format, whose steps make at most so many changes.
+    /// Returns a log with the newest format, in which each step makes at most `moves` changes.
     pub(crate) fn with_steps_of(moves: u32) -> Self {
         let mut log = Self { machine: newest_machine(moves), stamp_ms: 1000 };
         log.upgrade();
@@ -235,7 +235,7 @@ impl TestLog {
     }
 }
 
-/// The operation that raises the format belongs to the replica, so this loads the row that it writes.
+/// Returns a machine with the newest log format. Only a replica can raise the format, so we load the row directly.
 pub(crate) fn newest_machine(moves: u32) -> Machine {
     let mut machine = TestLog::with_bounds(|bounds| bounds.tick_moves_max = moves).machine;
     let table = machine.tables().into_iter().find(|table| table.schema().table == "log_format").unwrap();
@@ -280,7 +280,7 @@ pub(crate) fn in_queue(queue: &str) -> NewJob {
     NewJob { queue: queue.into(), ..job() }
 }
 
-/// The text of a refused request.
+/// Returns the error message of a refused request.
 pub(crate) fn message(result: Result<(), crate::Invalid>) -> String {
     result.expect_err("refused").to_string()
 }

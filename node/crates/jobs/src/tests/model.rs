@@ -1,5 +1,5 @@
-//! The reference model: a second, simple implementation of the rules. Jobs, keys and calls are plain lists without indexes,
-//! counters or digests, and nothing is ever removed from memory.
+//! The reference model: a second, simple implementation of the rules. Jobs, keys and calls are plain lists without
+//! indexes, counters or digests, and nothing is ever evicted from memory.
 
 use super::{limits_model::LimitsModel, options_model::Options, schedule_model::Planned, *};
 use crate::{Name, Standing, job::backoff};
@@ -10,7 +10,7 @@ pub(crate) struct Model {
     pub(super) now_ms: u64,
     index: u64,
     finished: u64,
-    /// The last purge.
+    /// The log index of the last purge.
     deleted_at: u64,
     pub(crate) jobs: Vec<ModelJob>,
     keys: Vec<Key>,
@@ -179,7 +179,7 @@ impl Model {
         answer
     }
 
-    /// A claimed job as its worker would get it now, if the lease still holds.
+    /// Returns a claimed job as its worker would receive it now, if the lease is still valid.
     fn renewed_claim(&mut self, job: ClaimedJob) -> Option<ClaimedJob> {
         let row = self.row(job.id)?;
         let lease = row.lease.as_ref().filter(|lease| lease.token == job.token)?;
@@ -270,7 +270,7 @@ impl Model {
             Op::Delete(_) | Op::SetShare(_) | Op::Free(_) | Op::BulkStep(_) => {
                 unreachable!("not among the random operations")
             }
-            // A purge deletes records in storage, and outdates what was read before.
+            // A purge deletes records in storage, and invalidates earlier reads.
             Op::Purge(Purge { older_than_ms, .. }) => {
                 self.deleted_at = index;
                 Reply::Purged { before_ms: self.now_ms.saturating_sub(*older_than_ms) }
@@ -385,7 +385,6 @@ impl Model {
         Ok(answer)
     }
 
-    /// Adds a job.
     pub(super) fn add(&mut self, new: &NewJob, mut options: Vec<JobOption>) -> (JobId, JobState) {
         let run_at_ms = new.run_at_ms.unwrap_or(0).max(self.now_ms) + new.delay_ms;
         let state = if run_at_ms <= self.now_ms { JobState::Available } else { JobState::Scheduled };
@@ -592,7 +591,7 @@ impl Model {
         self.state_changed(job)
     }
 
-    /// Does what follows from the new state of a job, and returns that state.
+    /// Applies the consequences of a job's new state, and returns that state.
     pub(super) fn state_changed(&mut self, job: JobId) -> JobState {
         self.update_turn(job);
         let next = self.finished + 1;
@@ -628,7 +627,7 @@ impl Model {
     }
 }
 
-/// What the client asked for.
+/// Returns the operation as the client requested it.
 fn request(op: &Op) -> Op {
     if let Op::Retry(retry) = op { Op::Retry(Retry::of(retry.job)) } else { op.clone() }
 }

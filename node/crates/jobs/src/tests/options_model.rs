@@ -1,4 +1,4 @@
-//! The part of the reference model that knows unique jobs and jobs that wait for others.
+//! The part of the reference model that covers unique jobs and dependencies.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use super::{
 
 #[derive(Clone, Default)]
 pub(crate) struct Options {
-    /// Keys that jobs have for some time: the last one counts.
+    /// Unique keys that are held for a fixed period. The last entry for a key wins.
     periods: Vec<(Name, Name, u64, Submitted)>,
-    /// What has happened and has not reached all jobs: how a job finished, and the jobs that it may reach.
+    /// Pending signals, each with the parent's final state and the id bound of the jobs that it applies to.
     pub(crate) signals: BTreeMap<String, (Option<JobState>, JobId)>,
-    /// Jobs that existed before the present submit.
+    /// The number of jobs that existed before the current submit.
     pub(super) known_jobs: usize,
 }
 
@@ -21,7 +21,7 @@ fn unique(options: &[JobOption]) -> Option<&Unique> {
     options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None })
 }
 
-/// What an option waits for, in words.
+/// Describes what an option waits for.
 fn condition(queue: &str, option: &JobOption) -> Option<String> {
     match option {
         JobOption::AfterBatch { batch, .. } => Some(format!("batch {batch} of queue {queue}")),
@@ -31,7 +31,7 @@ fn condition(queue: &str, option: &JobOption) -> Option<String> {
     }
 }
 
-/// Whether a job with this option must not run after another one that finished in this state.
+/// Returns whether this option forbids running after a parent that finished in the given state.
 fn forbids(option: &JobOption, state: JobState) -> bool {
     let (JobOption::After { if_failed, .. } | JobOption::AfterBatch { if_failed, .. }) = option else { return false };
     *if_failed == if state == JobState::Completed { IfFailed::Only } else { IfFailed::Cancel }
@@ -59,7 +59,7 @@ impl ModelJob {
 }
 
 impl Model {
-    /// Answers with the job that has the unique key, if there is one, and replaces its work.
+    /// Returns the job that holds the unique key, if any, and replaces its work if requested.
     pub(super) fn join_other(
         &mut self,
         index: u64,
@@ -112,7 +112,7 @@ impl Model {
         }
     }
 
-    /// The options of a new job, without jobs that have finished.
+    /// Returns a new job's options, without the parents that have already finished.
     pub(super) fn open_options(&self, queue: &Name, options: &[JobOption]) -> Result<Vec<JobOption>, SubmitRefusal> {
         let mut open = Vec::new();
         for option in options {

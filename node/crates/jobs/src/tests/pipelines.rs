@@ -41,7 +41,7 @@ impl TestLog {
         reply
     }
 
-    /// A parent that was discarded, and the child that this has cancelled.
+    /// Returns a discarded parent, and the child that was cancelled as a result.
     fn failed_pipeline(&mut self, options: &[JobOption]) -> (JobId, JobId) {
         let parent = self.running(job());
         let child = self.submit_with(job(), [&[after(parent.job)], options].concat()).unwrap().id;
@@ -182,7 +182,7 @@ fn a_job_gets_no_result_that_its_sender_may_not_read() {
     assert_eq!(log.claim_from(&[], &["h"], 9)[0].parents, [completed(open, "open"), withheld]);
 }
 
-/// Group 2 with a running job, and the watch of a job of group 3 for it.
+/// Returns group 2 with a running job, and a watch for that job from group 3.
 fn watched_parent() -> (TestLog, Lease, OutboxBatch) {
     let mut log = TestLog::new();
     log.machine = Machine::with_id_offset(2 * JobId::PER_GROUP);

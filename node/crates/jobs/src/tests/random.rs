@@ -1,6 +1,6 @@
-//! Random logs, applied by the reference model and by two machines. One machine never persists anything. The other persists its
-//! changes from time to time, removes finished jobs from memory, and sometimes crashes, is restored from its tables and applies
-//! the rest of the log again. All three must give the same replies.
+//! Applies random logs to the reference model and to two machines, and checks that all three give the same replies. One
+//! machine never persists anything. The other periodically persists its changes and evicts finished jobs. It also
+//! sometimes crashes, and is then restored from its tables and replays the rest of the log.
 //!
 //! A log has about 45 operations: `PROPTEST_CASES=30000 cargo test -p raftdeck-jobs agree` runs more than a million.
 
@@ -18,7 +18,7 @@ use crate::{
     state::{dependencies::Signal, queue_limits::Starts, unique::Period},
 };
 
-/// Small limits, which are reached often.
+/// Small limits, so that the tests often reach them.
 const BOUNDS: Bounds = Bounds {
     keys_max: 1000,
     key_ttl_ms: 20_000,
@@ -44,10 +44,10 @@ fn machine() -> Machine {
 #[derive(Clone, Debug)]
 struct Step {
     passes_ms: u64,
-    /// The stamp is this much earlier, as with a new leader whose clock is slow.
+    /// The entry's timestamp is this much earlier, as if a new leader had a slow clock.
     behind_ms: u64,
     action: Action,
-    /// Makes it a call of a session: which one, counted back from the latest, and how its number follows the last one.
+    /// Sends the call in a session: the session (counted back from the latest), and a choice of sequence number.
     call: Option<(usize, u64)>,
     /// Further calls for the same entry, if they may be combined.
     beside: Vec<(Action, Option<(usize, u64)>)>,
@@ -74,7 +74,7 @@ enum Action {
     Op(Op),
     Cancel(u64),
     Retry(u64),
-    /// A retry of a finished job: of the record that is read now, or of one that was read earlier, counted back.
+    /// Retries a finished job, using a fresh record or an earlier reading (counted back from the latest).
     Requeue(Option<usize>, u64),
     Pause(&'static str, bool),
     Purge(u64),
@@ -290,7 +290,7 @@ struct Bench {
     /// All sessions, each with its last call number.
     sessions: Vec<SessionCall>,
     finals: BTreeMap<JobId, Job>,
-    /// Finished jobs as they were read once.
+    /// Earlier readings of finished jobs.
     readings: Vec<Requeue>,
 }
 
@@ -352,7 +352,7 @@ impl Bench {
             let place = self.sessions.len().checked_sub(back + 1);
             let mut never = SessionCall { session: SessionId(0), seq: 1 };
             let call = place.map_or(&mut never, |place| &mut self.sessions[place]);
-            // Usually the next number; sometimes the last one again with another request, or a later one.
+            // Usually use the next number. Sometimes reuse the last one with a different request, or skip ahead.
             call.seq += [1, 1, 0, 3][further as usize];
             *call
         });
@@ -556,7 +556,7 @@ impl Bench {
         }
     }
 
-    /// Persists everything and checks that the state hash follows from the tables alone.
+    /// Persists everything, and checks that the state hash can be derived from the tables alone.
     fn check_tables(&mut self) {
         self.take();
         self.persist();

@@ -1,5 +1,5 @@
-//! The part of the reference model that knows schedules. All of them run every so many seconds, so that their times follow from a
-//! division.
+//! The part of the reference model that covers schedules. Every schedule here has a fixed interval in seconds, so we
+//! can compute its times with a division.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ impl Planned {
         self.next_ms = if self.paused.is_some() { None } else { self.next_after(after_ms) };
     }
 
-    /// From when on its times still run, if the first is at `due_ms`.
+    /// Returns the earliest time that still runs, if the schedule has been due since `due_ms`.
     fn runs_from_ms(&self, due_ms: u64, now_ms: u64) -> u64 {
         let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
         if due_ms >= on_time_ms {

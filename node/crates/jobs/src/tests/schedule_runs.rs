@@ -1,4 +1,4 @@
-//! Trying a schedule by hand, and correcting it.
+//! Running a schedule manually, and replacing a failing schedule.
 
 use raftdeck_state_machine::LogFormat;
 
@@ -30,7 +30,7 @@ fn fail_next_job(log: &mut TestLog) {
     log.fail_with(lease, Some(HOUR_MS), false).unwrap();
 }
 
-/// Returns the log with job 1 of the schedule in its backoff.
+/// Returns a log in which the schedule's first job is waiting out its backoff.
 fn failing(mut log: TestLog, schedule: &Schedule) -> TestLog {
     set(&mut log, schedule, "wrong");
     next_time(&mut log);
@@ -155,7 +155,7 @@ fn a_job_that_runs_during_the_correction_blocks_until_it_fails() {
     let lease = log.claim();
     set(&mut log, &every_5s(Overlap::Skip), "right");
     assert_eq!(next_time(&mut log), Fire::Overlapped);
-    // This backoff ends in the tick that fires.
+    // This backoff ends in the same tick that fires the schedule.
     log.fail(lease).unwrap();
     assert_eq!(next_time(&mut log), Fire::Submitted(JobId(2)));
 }

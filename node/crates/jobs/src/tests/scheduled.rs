@@ -1,4 +1,4 @@
-//! What the jobs of a schedule know and have, intervals, and missed times in turn.
+//! The options and metadata of scheduled jobs, intervals, and making up missed runs one after another.
 
 use super::*;
 use crate::{Extras, Timing};
@@ -10,7 +10,7 @@ fn set(log: &mut TestLog, schedule: Schedule) {
     log.apply(op);
 }
 
-/// Completes jobs as long as there is exactly one to claim. Returns their times.
+/// Completes jobs for as long as there is exactly one to claim, and returns their scheduled times.
 fn run_in_turn(log: &mut TestLog) -> Vec<u64> {
     let mut times = Vec::new();
     while let [job] = &log.claim_from(&[], &["h"], 100)[..] {

@@ -77,7 +77,7 @@ fn sessions_are_independent() {
 fn old_and_reused_call_numbers_are_refused() {
     let mut log = TestLog::new();
     let session = log.open_session();
-    // Numbers may be left out: a client that gave up a call continues with the next one.
+    // Sequence numbers may be skipped: a client that gave up on a call continues with the next one.
     log.call(session, 5, submit());
     let overtaken = log.call(session, 4, submit()).reply;
     assert_eq!(overtaken, Reply::SessionRefused(SessionRefusal::Overtaken { session, seq: 4, last: 5 }));
@@ -148,7 +148,7 @@ fn with_too_many_sessions_the_longest_idle_one_is_dropped() {
     for session in [a, c] {
         assert!(matches!(execute(&mut log, session, 2, submit()).reply, Reply::Submitted(Ok(_))));
     }
-    // Of equally idle sessions, the one that was opened first is dropped.
+    // Among equally idle sessions, the one that was opened first is evicted.
     log.open_session();
     assert_eq!(log.call(a, 3, submit()).reply, expired(a));
 }

@@ -1,4 +1,4 @@
-//! Queues take turns in claims that ask for it, and in large work.
+//! Queues take turns in round-robin claims, and when there is more work than fits into one step.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Two machines of the newest format apply the same random entries. One keeps all in memory; the other evicts all, and restarts.
+//! Two machines with the newest log format apply the same random entries. One keeps everything in memory, while the
+//! other evicts everything and restarts.
 
 use super::{shares::by, tables::Tables, *};
 
@@ -114,7 +115,7 @@ fn evicted_events_change_nothing_that_operations_read() {
         let mut stored = whole.clone();
         for index in 2..200 {
             let random = digest(&(seed, index)) as usize;
-            // A long run of few kinds pushes the last event of the others out of the history.
+            // A long run of only a few kinds pushes the last event of every other kind out of the history.
             let what = if (80..160).contains(&index) { kinds[3 + random % 3] } else { kinds[random % kinds.len()] };
             for job in [&mut whole, &mut cold] {
                 job.note(raftdeck_state_machine::At { index, now_ms: index }, what, "w");

@@ -104,7 +104,7 @@ fn invalid_bytes_give_a_readable_error() {
     assert!(matches!(decode(&[2, 0, 6]), DecodeError::Malformed(_)), "no call");
     assert_eq!(decode(&[1, 0, 6, 99]), DecodeError::Trailing(1));
     assert!(matches!(decode(&[1, 0, 200]), DecodeError::Malformed(_)));
-    // A list with a length that exceeds the memory.
+    // A list whose declared length exceeds the available memory.
     assert!(matches!(decode(&[1, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]), DecodeError::Malformed(_)));
 }
 
@@ -117,7 +117,7 @@ fn state_names_can_be_parsed() {
     assert!("done".parse::<JobState>().unwrap_err().to_string().starts_with("\"done\" is not a job state"));
 }
 
-/// A token is the index of its claim. If one entry could release a job and claim it again, two leases would have the same token.
+/// A token is its claim's log index. If one entry could release and reclaim a job, two leases would share a token.
 #[test]
 fn a_claim_never_follows_a_failure_in_the_same_entry() {
     let claim = Op::Claim(Claim {

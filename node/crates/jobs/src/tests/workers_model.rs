@@ -1,4 +1,4 @@
-//! The part of the reference model that knows workers, and what they report.
+//! The part of the reference model that covers workers and their reports.
 
 use super::{
     model::{Model, ModelJob},
