@@ -1,4 +1,4 @@
-//! The table of a node's capacities, and the one rule that warns before any of them refuses.
+//! Tracks a node's limited resources, and warns before any of them runs out and causes refusals.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,22 +8,23 @@ use raftdeck_types::size;
 
 use crate::Kind;
 
-/// A warning begins at the first of these, and ends below the second.
+/// A warning starts at the first threshold and ends below the second, so that it does not flap.
 const WARNS_FROM_PERCENT: u64 = 80;
 const WARNS_UNTIL_PERCENT: u64 = 78;
 
 const MINUTE_MS: u64 = 60_000;
 const SAMPLE_MS: u64 = 30_000;
 
-/// Use grows steadily if it has in each of this many intervals in a row. The slowest counts, so that one large file is no trend.
+/// Usage counts as growing steadily if it grew in this many consecutive intervals. We extrapolate from the slowest
+/// interval, so that one large file does not look like a trend.
 const INTERVALS: u64 = 3;
 const INTERVAL_MS: u64 = 10 * MINUTE_MS;
 const HORIZON_MINUTES: u64 = 240;
 
-/// Fast growth is seen in intervals of one sample, and is expected to go on for this long.
+/// We also detect fast growth, using intervals of one sample. We only extrapolate that for this long.
 const FAST_HORIZON_MINUTES: u64 = 10;
 
-/// The maximum of rows for the queues of a group, and for its users. The fullest are kept.
+/// Maximum number of rows for a group's queues, and likewise for its users. We keep the fullest rows.
 const ROWS_MAX: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +41,7 @@ pub enum Resource {
 }
 
 impl Resource {
-    /// The name in the metrics, which ends with its unit.
+    /// Returns the name used in metrics, which ends with the unit.
     pub fn name(self) -> &'static str {
         match self {
             Resource::Memory => "memory_bytes",
@@ -64,7 +65,7 @@ impl Resource {
     }
 }
 
-/// What has a capacity. A field that does not apply is empty or 0.
+/// What a capacity applies to. Fields that are not relevant are empty or 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Scope {
     pub node: u64,
@@ -73,14 +74,14 @@ pub struct Scope {
     pub user: String,
 }
 
-/// A row of the table.
+/// The usage and limit of one resource in one scope: a row in the node's table of capacities.
 #[derive(Clone, Debug)]
 pub struct Capacity {
     pub resource: Resource,
     pub scope: Scope,
     pub used: u64,
     pub limit: u64,
-    /// What holds the most of it.
+    /// A description of the largest consumer.
     pub holder: Option<String>,
 }
 
@@ -89,7 +90,7 @@ impl Capacity {
         Capacity { resource, scope: Scope::default(), used, limit, holder: None }
     }
 
-    /// The rows of a group's jobs.
+    /// Returns the capacities of a group's job service.
     pub fn of_jobs(jobs: &Jobs) -> Vec<Capacity> {
         let of_queues = jobs.limited_queues().filter_map(|(queue, limits)| {
             let row = Capacity::new(Resource::WaitingJobs, jobs.queue_counts(queue).waiting(), limits.waiting?.into());
@@ -121,7 +122,7 @@ impl Capacity {
         self.limit.saturating_sub(self.used)
     }
 
-    /// Whether another problem says that requests are refused: `low_disk`, `limit_reached` or `queue_full`.
+    /// Returns whether another problem already reports the refusals: `low_disk`, `limit_reached` or `queue_full`.
     fn is_reported_as_full(&self) -> bool {
         self.room() == 0 && matches!(self.resource, Resource::Disk | Resource::KeyStore | Resource::WaitingJobs)
     }
@@ -176,7 +177,7 @@ struct Sample {
 
 #[derive(Debug, Default)]
 struct History {
-    /// The oldest first.
+    /// Oldest first.
     samples: VecDeque<Sample>,
     has_warned: bool,
 }
@@ -195,7 +196,7 @@ impl History {
         self.samples.iter().rfind(|sample| now.at_ms.saturating_sub(sample.at_ms) >= ms).copied()
     }
 
-    /// When the room is used up, if it has shrunk steadily.
+    /// Estimates the minutes until the resource is exhausted, if its free room has been shrinking steadily.
     fn steady_minutes_left(&self, now: Sample, interval_ms: u64) -> Option<u64> {
         let mut slowest = 0;
         let mut to = now;
@@ -207,7 +208,7 @@ impl History {
         Some(slowest)
     }
 
-    /// The same at the latest pace.
+    /// Estimates the minutes until the resource is exhausted, at the most recent rate.
     fn minutes_left(&self, now: Sample) -> Option<u64> {
         let at_pace_of = |ms| minutes_left(now.room, self.before(now, ms).or(self.samples.front().copied())?, now);
         at_pace_of(MINUTE_MS).or_else(|| at_pace_of(INTERVAL_MS))
@@ -220,12 +221,12 @@ fn minutes_left(room: u64, from: Sample, to: Sample) -> Option<u64> {
     u64::try_from(ms / u128::from(MINUTE_MS)).ok()
 }
 
-/// How each capacity has developed.
+/// The usage history of each capacity.
 #[derive(Debug, Default)]
 pub struct Forecast(BTreeMap<(Resource, Scope), History>);
 
 impl Forecast {
-    /// Takes the whole table. `uptime_ms` never falls.
+    /// Samples the complete table of capacities, and returns the warnings. `uptime_ms` must never decrease.
     pub fn problems(&mut self, table: &[Capacity], uptime_ms: u64) -> Vec<Problem> {
         let mut before = std::mem::take(&mut self.0);
         let mut problems = Vec::new();
@@ -238,7 +239,7 @@ impl Forecast {
                 let horizon = if history.has_warned { 2 * horizon } else { horizon };
                 history.steady_minutes_left(now, interval_ms).is_some_and(|minutes| minutes < horizon)
             };
-            // The history of the keys grows steadily, but is compacted before the store is full.
+            // Skip the key-value store: its history grows steadily, but is compacted before it fills up.
             let fills_soon = row.resource != Resource::KeyStore
                 && (fills_within(INTERVAL_MS, HORIZON_MINUTES) || fills_within(SAMPLE_MS, FAST_HORIZON_MINUTES));
             let is_high = row.percent() >= if history.has_warned { WARNS_UNTIL_PERCENT } else { WARNS_FROM_PERCENT };

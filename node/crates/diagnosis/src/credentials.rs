@@ -1,4 +1,4 @@
-//! The rules about the tokens and certificates that clients present to a node. One that nobody uses raises nothing.
+//! Detects expiring and refused client tokens and certificates. Unused credentials raise no problem.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,15 +11,15 @@ const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 const WARNS_BEFORE_MS: u64 = 7 * 24 * HOUR_MS;
 
-/// A token for a day or less is meant to end, as that of a guest is. It warns only in its last hours.
+/// A token that lasts a day or less, such as a guest's, is meant to expire. We only warn in its last hours.
 const DAY_MS: u64 = 24 * HOUR_MS;
 const DAY_TOKEN_WARNS_BEFORE_MS: u64 = 6 * HOUR_MS;
 
-/// Calls keep coming if there were this many, each at least this long after the one before.
+/// A client counts as active after this many calls, each at least `APART_MS` after the previous one.
 const CALLS_MIN: u32 = 3;
 const APART_MS: u64 = 5_000;
 
-/// A daily program still counts as using its credential. Refusals, which are critical, end sooner.
+/// How long we remember a use, which is long enough for a daily program. Refusals are critical, so they end sooner.
 const USE_PAUSE_MS_MAX: u64 = 26 * HOUR_MS;
 const REFUSAL_PAUSE_MS_MAX: u64 = 15 * MINUTE_MS;
 
@@ -27,19 +27,19 @@ const USERS_MAX: usize = 2_000;
 const CREDENTIALS_PER_USER_MAX: usize = 8;
 const REPORTED_MAX: usize = 25;
 
-/// Adds the reason to the problem of a queue whose worker is missing because its user is disabled.
+/// Adds an explanation to `NoWorker` problems whose worker is missing because its user is disabled.
 pub fn name_disabled_users(problems: &mut [Problem], is_disabled: impl Fn(&str) -> bool) {
     for problem in problems.iter_mut().filter(|problem| Kind::of(problem) == Kind::NoWorker) {
         let Some(user) = user_of_worker(&problem.worker).filter(|user| is_disabled(user)) else { continue };
         let reason = format!("; user {user} is disabled");
-        // A rule may continue a problem of the previous round.
+        // The problem may have been carried over from the previous round, so don't add the reason twice.
         if !problem.detail.ends_with(&reason) {
             problem.detail += &reason;
         }
     }
 }
 
-/// The credentials of one user differ in their expiry.
+/// Identifies one of a user's credentials by its expiry time and token hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Credential {
     pub expires_ms: u64,
@@ -53,14 +53,14 @@ impl Credential {
     }
 }
 
-/// Calls that come at any pace.
+/// Tracks a series of calls and their typical spacing.
 #[derive(Clone, Copy, Debug)]
 struct Calls {
     first_ms: u64,
     last_ms: u64,
     count: u32,
     counted_ms: u64,
-    /// A long pause fades from this with each shorter one.
+    /// The typical pause between calls. It rises to a longer pause at once, and at most halves with each shorter one.
     pause_ms: u64,
 }
 
@@ -94,7 +94,7 @@ struct Use {
 struct User {
     uses: BTreeMap<Credential, Use>,
     refusals: Option<(Calls, &'static str)>,
-    /// A problem from before the restart of this node.
+    /// A problem from before this node restarted.
     inherited: Option<Problem>,
 }
 
@@ -115,7 +115,7 @@ impl Credentials {
         }
     }
 
-    /// Takes only the users that the cluster knows, because the caller has proven nothing.
+    /// Records a refusal. Only call this for users that the cluster knows, because the client is not authenticated.
     pub fn refused(&mut self, user: &str, token: Option<[u8; 32]>, why: &'static str, now_ms: u64) {
         let Some(user) = self.user(user) else { return };
         for (_, used) in user.uses.iter_mut().filter(|(credential, _)| token.is_some() && credential.token == token) {
@@ -126,7 +126,7 @@ impl Credentials {
         user.refusals = Some((calls, why));
     }
 
-    /// Takes a record of an earlier run. They must come in their order.
+    /// Restores a journal record from before a restart. Records must be passed in order.
     pub fn restore(&mut self, change: &ProblemChange) {
         if let Some(problem) = change.problem.as_ref().filter(|problem| Kind::of(problem) == Kind::CredentialRefused)
             && let Some(user) = self.user(&problem.user)
@@ -140,7 +140,8 @@ impl Credentials {
         self.0.retain(|name, _| !is_disabled(name));
     }
 
-    /// Forgets what is over, and returns at most one problem for each user. `locked_out` has the users whose last certificate has expired.
+    /// Forgets old uses and refusals, and returns at most one problem per user. `locked_out` lists the users whose last
+    /// certificate has expired.
     pub fn problems(&mut self, locked_out: &BTreeSet<String>, now_ms: u64) -> Vec<Problem> {
         self.0.retain(|_, user| {
             user.inherited.take_if(|problem| now_ms.abs_diff(problem.since_ms) >= USE_PAUSE_MS_MAX);
@@ -178,13 +179,14 @@ impl User {
         Some(Problem { since_ms: calls.first_ms, last_ms: calls.last_ms, ..problem })
     }
 
-    /// A program may end at its first refusal, and a library does not even present a certificate that has expired.
+    /// Reports a credential that expired or was revoked while in use. We cannot rely on repeated refusals here: a
+    /// program may exit at the first one, and a library does not even present an expired certificate.
     fn lapsed(&self, is_locked_out: bool, now_ms: u64) -> Option<Problem> {
         if is_locked_out && self.inherited.is_some() {
             return self.inherited.clone();
         }
         self.uses.iter().find_map(|(credential, used)| {
-            // A token that was never refused may have been replaced at another node.
+            // Ignore a token that we never refused. Its client may have switched to a new token on another node.
             let end_ms = if credential.token.is_some() {
                 used.refused_ms?.min(credential.expires_ms)
             } else {
@@ -204,13 +206,13 @@ impl User {
         })
     }
 
-    /// Whether another credential was presented after the last call with this one.
+    /// Returns whether the user has presented another credential since the last call with this one.
     fn is_replaced(&self, used: &Use) -> bool {
         self.uses.values().any(|other| other.calls.last_ms > used.calls.last_ms)
     }
 
     fn expiring(&self, now_ms: u64) -> Option<Problem> {
-        // A program whose calls come in bursts must not end and begin the warning with each of them.
+        // Allow a grace period, so that the warning does not flap for a program that calls in bursts.
         let is_in_use = |used: &Use| {
             used.calls.go_on_at(now_ms)
                 || (!self.is_replaced(used) && used.calls.go_on_at(now_ms.saturating_sub(2 * MINUTE_MS)))
@@ -218,7 +220,7 @@ impl User {
         let mut valid =
             self.uses.iter().filter(|(credential, used)| credential.expires_ms > now_ms && used.refused_ms.is_none());
         let (credential, used) = valid.find(|(_, used)| is_in_use(used))?;
-        // A short-lived credential that has taken over from another one in time is renewed by a program.
+        // If a short-lived credential replaced an earlier one in time, assume that it is renewed automatically.
         let lifetime_ms = credential.expires_ms.saturating_sub(used.calls.first_ms);
         let is_short_lived = lifetime_ms < WARNS_BEFORE_MS;
         let has_taken_over = self.uses.range(..credential).any(|(earlier, before)| {

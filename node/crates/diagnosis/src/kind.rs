@@ -1,4 +1,4 @@
-//! The kinds of problems, each with its name, its severity and its remedy.
+//! The kinds of problems, with their names, severities and remedies.
 
 use std::cmp::Reverse;
 
@@ -6,7 +6,7 @@ use raftdeck_shared::wire::{Problem, ProblemCause};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Work goes on, but more slowly or with less redundancy.
+    /// Work continues, but more slowly or with less redundancy.
     Warning,
     /// Work is refused or does not get done, or data is at risk.
     Critical,
@@ -29,7 +29,7 @@ impl Severity {
     }
 }
 
-/// Orders the explanations of one incident. The greatest is the worst: the most severe, and then the one that is listed first.
+/// Ranks the explanations of one incident. The worst ranks highest: first by severity, then by the order in `Kind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank(Severity, Reverse<Kind>);
 
@@ -50,7 +50,7 @@ pub enum Kind {
     NoLeader,
     GroupLost,
     CommitsStalled,
-    /// One of the causes that have a number on the wire. That enum is closed, so all others go by name.
+    /// A cause that has a number on the wire. That enum is frozen, so all other kinds are sent by name.
     Cause(ProblemCause),
     QuorumAtRisk,
     Crashing,
@@ -494,13 +494,13 @@ const DESCRIPTIONS: &[Description] = &[
 ];
 
 impl Kind {
-    /// A name that this release does not know reads as the unspecified cause.
+    /// Returns a problem's kind. A name that this release does not know is treated as the unspecified cause.
     pub fn of(problem: &Problem) -> Kind {
         let known = DESCRIPTIONS.iter().find(|description| description.name == problem.kind);
         known.map_or(Kind::Cause(problem.cause()), |description| description.kind)
     }
 
-    /// The kinds that a node reports. The others follow from the statuses of several nodes.
+    /// Returns the kinds that a single node can report. The others are derived from the statuses of several nodes.
     pub fn of_nodes() -> impl Iterator<Item = Kind> {
         const OF_CLUSTER: [Kind; 5] = [
             Kind::NoQuorum,
@@ -518,22 +518,22 @@ impl Kind {
         Problem { cause: self.cause().into(), kind: self.name(), node, detail: detail.into(), ..Problem::default() }
     }
 
-    /// The name in `--json` and in the metrics.
+    /// Returns the name used in `--json` output and in metrics.
     pub fn name(self) -> String {
         self.description().map_or_else(|| self.cause().name(), |description| description.name.to_owned())
     }
 
-    /// That of a problem which states none.
+    /// Returns the default severity, for a problem that does not specify one.
     pub fn severity(self) -> Severity {
         self.description().map_or(Severity::Warning, |description| description.severity)
     }
 
-    /// [`Remedy`](crate::Remedy) puts commands in the place of the words in braces.
+    /// Returns the advice template. [`Remedy`](crate::Remedy) replaces the placeholders in braces with commands.
     pub(crate) fn advice(self) -> &'static str {
         self.description().map_or(self.cause().remedy(), |description| description.advice)
     }
 
-    /// The remedy in a few words.
+    /// Returns the remedy in a few words.
     pub fn hint(self) -> &'static str {
         if let Some(description) = self.description() {
             return description.hint;
@@ -552,7 +552,7 @@ impl Kind {
         }
     }
 
-    /// Whether it says why no connection to a node can be made.
+    /// Returns whether this kind explains why we cannot connect to a node.
     pub fn is_connection_failure(self) -> bool {
         matches!(
             self.cause(),
@@ -566,7 +566,7 @@ impl Kind {
         )
     }
 
-    /// Whether it explains why work is late or lost. A queue and handler have one such problem, whose kind may change.
+    /// Returns whether this kind explains late or lost work. Each flow has one such problem, whose kind may change.
     pub fn is_of_work(self) -> bool {
         matches!(
             self,
@@ -586,24 +586,24 @@ impl Kind {
         )
     }
 
-    /// Whether the transport finds it, and not a rule.
+    /// Returns whether this kind is detected by the transport rather than by a rule.
     pub fn is_of_link(self) -> bool {
         self.is_connection_failure() || matches!(self, Kind::Cause(ProblemCause::TooFar | ProblemCause::Unspecified))
     }
 
-    /// How long its rule must hold before it is reported.
+    /// Returns how long the condition must persist before we report it.
     pub(crate) fn delay_ms(self) -> u64 {
         match self {
-            // One slow operation stays in the statistics of latencies for up to ten seconds.
+            // A single slow operation stays in the latency statistics for up to ten seconds.
             Kind::SlowDisk | Kind::SlowLink | Kind::SlowCommits => 12_000,
-            // The nodes do not read their new files at the same moment.
+            // The nodes do not all reload their files at the same moment.
             Kind::SettingsDiffer | Kind::HandlersDiffer | Kind::AddressesDiffer => 5_000,
             Kind::FollowerBehind => 5_000,
-            // A node that has just started first asks its peers for a later backup.
+            // A node that has just started needs time to ask its peers about a more recent backup.
             Kind::BackupOverdue => 3_000,
-            // An election, and the workers' search for the new leader, take less.
+            // Long enough for an election, and for the workers to find the new leader.
             Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
-            // A restart takes less, and so does a burst.
+            // Long enough for a restart or a burst to pass.
             Kind::QuorumAtRisk | Kind::NearLimit => 10_000,
             _ => 0,
         }

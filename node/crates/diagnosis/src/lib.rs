@@ -1,10 +1,15 @@
-//! What is wrong with a node and with the queues that it leads. Nothing here has a clock or does I/O.
+//! Detects problems with a node and with the queues that it leads. This crate has no clock and does no I/O.
 //!
-//! The rules judge outcomes: does a group commit ([`commits`]), are requests served ([`refusals`], [`credentials`]), does due work get
-//! done and is none lost ([`queues`]), and is a limit near ([`capacity`])? The rules in [`node`] and [`replica`] explain the answers.
+//! The main rules look at outcomes:
 //!
-//! A node applies them once a second, and each names a [`Kind`] of problem. The [`Tracker`] gives problems their starts and ends.
-//! `tui/crates/admin/src/cluster/diagnosis` merges the reports and the journals of all nodes.
+//! - Does each group commit? See [`commits`].
+//! - Are requests being served? See [`refusals`] and [`credentials`].
+//! - Does due work get done, and is none of it lost? See [`queues`].
+//! - Is a limit about to be reached? See [`capacity`].
+//!
+//! The rules in [`node`] and [`replica`] look for the underlying causes. A node evaluates all rules once a second. Each
+//! finding has a [`Kind`], and the [`Tracker`] records when it starts and ends.
+//! `tui/crates/cluster/src/diagnosis` merges the reports and journals of all nodes.
 
 pub mod capacity;
 pub mod commits;

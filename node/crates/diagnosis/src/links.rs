@@ -1,4 +1,4 @@
-//! What the statuses of nodes say about the links between them.
+//! Derives the state of the links between nodes from their statuses.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ pub fn active_faults(status: &NodeStatus) -> impl Iterator<Item = &Fault> {
     status.faults.iter().filter_map(|fault| fault.spec.as_ref()?.fault.as_ref())
 }
 
-/// The peers that a node cannot send to. Its faults count too: the console learns of a cut before the next status has the state of
-/// the link, and a link that loses everything stays connected.
+/// Returns the peers that a node cannot send to. We include injected faults, because the console learns of a cut before
+/// the link state changes, and because a link with 100 % loss stays connected.
 pub fn broken_links(status: &NodeStatus) -> impl Iterator<Item = NodeId> {
     let injected = active_faults(status).filter_map(|fault| match fault {
         Fault::Cut(_) | Fault::OneWayCut(_) => faults::peer(fault),
@@ -24,8 +24,9 @@ pub fn broken_links(status: &NodeStatus) -> impl Iterator<Item = NodeId> {
     reported.map(|peer| peer.node).chain(injected).map(NodeId)
 }
 
-/// Returns the best connected of these nodes, and those to which it has a direct link. A link works unless a status says otherwise.
-/// A node without a status comes last, because nothing reports the links between two nodes that are down.
+/// Returns the best-connected node, together with the nodes that it can reach directly. Links are assumed to work
+/// unless a status says otherwise. We prefer nodes with a status, since nobody reports on links between nodes that are
+/// down.
 pub fn largest_reach(nodes: &BTreeSet<NodeId>, statuses: &[&NodeStatus]) -> BTreeSet<NodeId> {
     let mut broken = BTreeSet::new();
     for status in statuses {

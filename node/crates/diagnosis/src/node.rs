@@ -1,4 +1,4 @@
-//! The rules about a node as a whole: its disk, its clock, its certificate and its links.
+//! Rules for a node as a whole, such as its disk, clock, certificate and links.
 
 use std::collections::BTreeMap;
 
@@ -15,47 +15,47 @@ const CERTIFICATE_DAYS_MIN: u64 = 14;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A node keeps crashing if it has so often within an hour, until it has run for so long.
+/// A node counts as crashing after this many crashes within an hour, until it has run for `STABLE_MS`.
 const CRASHES_MIN: usize = 3;
 const STABLE_MS: u64 = 600_000;
 
-/// A daily backup may be two hours late.
+/// Allows a daily backup to be two hours late.
 const BACKUP_HOURS_MAX: u64 = 26;
 
 #[derive(Clone, Debug, Default)]
 pub struct NodeSample {
     pub node: u64,
     pub now_ms: u64,
-    /// The times after its crashes, the oldest first.
+    /// The downtimes after the node's crashes, oldest first.
     pub crashes: Vec<Downtime>,
     pub disk_space: DiskSpace,
     pub median_fsync_ms: u64,
     /// How long the write that is in flight has taken so far.
     pub pending_fsync_ms: u64,
     pub median_commit_ms: u64,
-    /// By peer.
+    /// The median round-trip time to each peer.
     pub median_round_trips_ms: BTreeMap<u64, u64>,
     pub election_timeout_ms: u64,
     pub clock_ahead_ms: i64,
     /// `None` if the cluster was never backed up.
     pub backup_age_ms: Option<u64>,
-    /// For how long its metrics have been scraped. A cluster that is monitored should have backups.
+    /// How long the node's metrics have been scraped. A cluster that is monitored should also have backups.
     pub monitored_ms: u64,
     /// Zero once the certificate has expired, and `None` without TLS.
     pub certificate_left_ms: Option<u64>,
     pub set_aside_bytes: u64,
-    /// Why the last reload has failed.
+    /// Why the last configuration reload failed.
     pub reload_error: Option<String>,
     /// The handlers that cannot run here, each with the reason.
     pub unavailable_handlers: BTreeMap<String, String>,
     pub is_removed: bool,
-    /// One of its replicas is from before a recovery.
+    /// Whether one of the node's replicas predates a recovery of its group.
     pub is_superseded: bool,
     pub has_faults: bool,
 }
 
 impl NodeSample {
-    /// Takes what a single status proves. Latencies are left out, because they count only when they last.
+    /// Builds a sample from a single status. Latencies are omitted, because they only count if they persist.
     pub fn of_status(status: &NodeStatus) -> NodeSample {
         NodeSample {
             node: status.node,
@@ -119,13 +119,13 @@ fn slow_disk(sample: &NodeSample) -> Option<Problem> {
 
 fn slow_commits(sample: &NodeSample) -> Option<Problem> {
     let ms = sample.median_commit_ms;
-    // A commit may wait for one round trip, and take another.
+    // A commit may have to wait for one round trip to finish, and then takes another.
     let limit_ms = SLOW_COMMIT_MS.max(2 * round_trip::slow_ms(sample.election_timeout_ms));
     (ms >= limit_ms).then(|| Kind::SlowCommits.problem(sample.node, format!("commits take {ms} ms")))
 }
 
 fn slow_links(sample: &NodeSample) -> Vec<Problem> {
-    // A cluster across regions has raised its timeouts for the latency that it expects.
+    // Scale with the election timeout, since a multi-region cluster raises that for its expected latency.
     let limit_ms = SLOW_ROUND_TRIP_MS.max(round_trip::slow_ms(sample.election_timeout_ms));
     let measured = &sample.median_round_trips_ms;
     if measured.len() > 1
@@ -158,13 +158,15 @@ fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
     Some(Kind::CertificateExpires.problem(sample.node, detail))
 }
 
-/// The node reports this itself. A client that has not connected earlier sees it in its handshake.
+/// Builds the problem for an expired node certificate. The node reports it itself, and a new client also detects it
+/// during the handshake.
 pub fn expired_certificate(node: u64) -> Problem {
     let problem = Kind::CertificateExpires.problem(node, "certificate has expired: no client can connect");
     Problem { critical: Some(true), ..problem }
 }
 
-/// Whether a problem says that a node's own certificate has expired. Open connections to peers outlast it, but no client can connect.
+/// Returns whether a problem reports that a node's own certificate has expired. Existing connections to peers keep
+/// working, but no client can connect.
 pub fn is_expired_certificate(problem: &Problem) -> bool {
     Kind::of(problem) == Kind::CertificateExpires && problem.critical == Some(true)
 }

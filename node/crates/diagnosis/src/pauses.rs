@@ -1,8 +1,8 @@
-//! Notices that the node itself stood still, for example because it was stopped, swapped out or in a paused virtual machine.
+//! Detects that the node itself was not running, e.g. because it was stopped, swapped out or in a paused VM.
 //!
-//! After a pause, peers look silent, the disk looks stuck and queues look idle, only because the node was not running.
+//! Without this, the node would wake up to find silent peers, a stuck disk and idle queues, and report false problems.
 
-/// Samples are a second apart. A longer gap than this is a pause; no rule misreads a shorter one.
+/// Samples are a second apart, and a longer gap than this is a pause. Shorter gaps do not confuse any rule.
 const GAP_MS_MAX: u64 = 2_500;
 
 #[derive(Debug, Default)]
@@ -11,16 +11,16 @@ pub struct Pauses {
     has_dropped_last: bool,
 }
 
-/// The time between two samples in which the node stood still.
+/// A gap between two samples during which the node was not running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pause {
     pub length_ms: u64,
 }
 
 impl Pauses {
-    /// Takes the time at which a sample is complete. If this returns a pause, the sample must be dropped.
+    /// Call this when a sample is complete. If it returns a pause, the caller must drop the sample.
     ///
-    /// It never drops two samples in a row, so that a node which is always slow still reports its problems.
+    /// We never drop two samples in a row, so that a node that is always slow still reports its problems.
     pub fn before_sample(&mut self, now_ms: u64) -> Option<Pause> {
         let length_ms = now_ms.saturating_sub(self.last_sample_ms.replace(now_ms)?);
         self.has_dropped_last = length_ms > GAP_MS_MAX && !self.has_dropped_last;

@@ -1,4 +1,4 @@
-//! The rule about requests that a node has refused lately.
+//! Reports requests that the node has recently refused.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,11 @@ use raftdeck_shared::wire::Problem;
 
 use crate::{Identity, Kind};
 
-/// Refusals have ended if there was none for so long.
+/// A series of refusals ends after this long without another one.
 const QUIET_MS: u64 = 15_000;
 
-/// A burst meets backpressure and a failover loses some outcomes and forwards. These are problems only if they go on for so long.
+/// A burst causes some backpressure, and a failover causes some unknown outcomes and failed forwards. We only report
+/// these if they continue for this long.
 const PERSISTENT_MS: u64 = 20_000;
 
 #[derive(Debug)]
@@ -18,12 +19,11 @@ struct Series {
     last_ms: u64,
 }
 
-/// The recent refusals.
 #[derive(Debug, Default)]
 pub struct Refusals(BTreeMap<Identity, Series>);
 
 impl Refusals {
-    /// Records a refusal. A problem without a node concerns this one.
+    /// Records a refusal. A problem that names no node refers to the local node.
     pub fn add(&mut self, problem: Problem, now_ms: u64) {
         let identity = Identity::of(&problem);
         let ongoing = self.0.get(&identity).filter(|series| now_ms.abs_diff(series.last_ms) < QUIET_MS);

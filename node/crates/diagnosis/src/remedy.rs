@@ -1,4 +1,4 @@
-//! What to do about a problem: advice with the real names and, where one helps, a command.
+//! Builds the remedy for a problem: advice with the actual names filled in and, where possible, a command to run.
 
 use std::fmt;
 
@@ -9,9 +9,10 @@ use raftdeck_shared::{
 
 use crate::{kind::Kind, replica::FINISHED_BYTES};
 
-/// The commands that a remedy can be. A node supplies only their names and numbers.
+/// The commands that a remedy can suggest. A node only supplies their arguments.
 ///
-/// None of them retries jobs. A problem does not tell which of the failed jobs may run again, so its advice leads to the error groups.
+/// No command retries jobs, because a problem does not say which failed jobs are safe to run again. The advice points
+/// to the error groups instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Resume { queue: String },
@@ -37,7 +38,7 @@ impl Command {
             (Fix::RaiseWaiting, _) => Command::SetWaiting { queue, jobs },
             (Fix::RaiseRate, _) => Command::SetRate { queue, jobs, period_ms },
             (_, Kind::Paused) => Command::Resume { queue },
-            // A leader of release 0.5.0 reports a last event if the job has finished, or may be innocent.
+            // A leader on release 0.5.0 sets `last_ms` if the job has finished or may not be the culprit.
             (_, Kind::PoisonJob) if job > 0 && problem.last_ms == 0 => Command::Terminate { job },
             (_, Kind::TokenExpires) => Command::CreateToken { user },
             (_, Kind::ReloadFailed | Kind::HandlerUnavailable | Kind::HandlersDiffer) => {
@@ -49,7 +50,7 @@ impl Command {
         })
     }
 
-    /// The arguments of the program `raftdeck`.
+    /// Returns the arguments to pass to `raftdeck`.
     pub fn words(&self) -> Vec<String> {
         match self {
             Command::Resume { queue } => on(&["resume"], queue),
@@ -87,7 +88,7 @@ fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-/// A name must not be taken for an option.
+/// Appends a name to a command, after `--` if the name could be mistaken for an option.
 fn on(verb: &[&str], name: &str) -> Vec<String> {
     let separator = if name.starts_with('-') { &["--"][..] } else { &[] };
     words(&[verb, separator, &[name]].concat())
@@ -108,7 +109,7 @@ pub struct Remedy {
 }
 
 impl Remedy {
-    /// `node` is the name of the problem's node.
+    /// Builds the remedy for a problem. `node` is the name of the node that the problem concerns.
     pub fn of(problem: &Problem, node: &str) -> Remedy {
         let queue = &problem.queue;
         let of_handler = [option("--queue", queue), option("--handler", &problem.handler)].concat();

@@ -1,4 +1,4 @@
-//! The rules about the replica of one group, and about the followers of a leader.
+//! Rules for one group's replica on this node and, if it is the leader, for its followers.
 
 use std::collections::VecDeque;
 
@@ -8,19 +8,19 @@ use crate::Kind;
 
 const SILENT_MS: u64 = 3_000;
 
-/// A follower is behind if it lacks what was committed so long ago. A number of entries would depend on the load.
+/// A follower is behind if it lacks entries committed this long ago. A limit in entries would depend on the load.
 const LAG_MS: u64 = 10_000;
 
 const ELECTIONS_MAX: usize = 4;
 const ELECTIONS_WINDOW_MS: u64 = 15 * 60_000;
 
-/// A group whose leader has lasted so long is stable again.
+/// A group counts as stable again once its leader has lasted this long.
 const STABLE_MS: u64 = 120_000;
 
-/// The problem of a held group, and the reason why each of its jobs waits.
+/// The problem text for a held group. It is also shown as the reason why each of the group's jobs waits.
 pub const HELD: &str = "held since its restore: nothing is claimed, scheduled or deleted";
 
-/// The resource of the problem that reports jobs which were deleted early.
+/// The resource name in the problem that reports jobs deleted before their retention ended.
 pub(crate) const FINISHED_BYTES: &str = "finished_bytes";
 
 #[derive(Clone, Debug, Default)]
@@ -29,31 +29,31 @@ pub struct ReplicaSample {
     pub now_ms: u64,
     pub term: u64,
     pub commit: u64,
-    /// It hears no leader or, as the leader, no majority.
+    /// Whether the replica has lost contact with the leader or, if it is the leader, with a majority.
     pub is_out_of_touch: bool,
     pub is_resyncing: bool,
     pub is_second_copy: bool,
-    /// The group was recovered without it.
+    /// Whether the group was recovered without this replica.
     pub is_superseded: bool,
     pub is_corrupt: bool,
     pub corrupt_records: usize,
-    /// The size of a snapshot that it needs, and has no disk space for.
+    /// The size of a snapshot that the replica needs but has no disk space for.
     pub lacks_room_for: Option<u64>,
-    /// The jobs that `keep_finished_mb` has recently deleted although they did not complete, or have their own retention.
+    /// How many jobs `keep_finished_mb` recently deleted that had not completed, or had their own retention rule.
     pub jobs_deleted_early: u64,
-    /// Failed attempts to connect to the peers that are connected now. The number changes when one of them restarts.
+    /// Failed connection attempts to the peers that are now connected. This changes when one of them restarts.
     pub connection_failures: u64,
-    /// Only a leader has the remaining fields.
+    /// This and the following fields are only set on the leader.
     pub followers: Vec<FollowerSample>,
     pub commit_stalled_ms: Option<u64>,
     pub voters: Vec<u64>,
-    /// The followers that answer, but store nothing.
+    /// The followers that respond but do not store any entries.
     pub stalled: Vec<u64>,
-    /// The member with the smallest memory, if that is full.
+    /// The member with the least memory, if that memory is full.
     pub refuses_for_memory_of: Option<u64>,
     /// A node that is low on disk space, if no majority has room.
     pub refuses_for_disk_of: Option<u64>,
-    /// Why no key can be added.
+    /// Why the key-value store refuses new keys, if it does.
     pub full_store: Option<String>,
     pub is_held: bool,
 }
@@ -63,7 +63,7 @@ pub struct FollowerSample {
     pub node: u64,
     pub matched: u64,
     pub silent_ms: u64,
-    /// It is receiving a snapshot, and makes progress.
+    /// Whether the follower is receiving a snapshot and making progress.
     pub is_loading_snapshot: bool,
     pub differs_at: Option<u64>,
 }
@@ -74,7 +74,7 @@ struct Commit {
     index: u64,
 }
 
-/// What the rules need of earlier samples of a replica.
+/// What the rules need to remember from a replica's earlier samples.
 #[derive(Debug, Default)]
 pub struct ReplicaHistory {
     commits: VecDeque<Commit>,
@@ -121,7 +121,7 @@ impl ReplicaHistory {
             }
             self.term = sample.term;
         }
-        // A rolling restart may move the leadership once for each node.
+        // Start counting afresh when a peer restarts, since a rolling restart may move the leadership once per node.
         if sample.connection_failures != self.connection_failures {
             self.connection_failures = sample.connection_failures;
             self.elections_ms.clear();
@@ -154,7 +154,7 @@ fn commits_stalled(sample: &ReplicaSample) -> Option<Problem> {
     (!sample.is_out_of_touch).then_some(Problem { since_ms, ..problem })
 }
 
-/// Before the first election, a missing leader is no fault of this node.
+/// Before the first election, it is not this node's fault that there is no leader.
 fn cut_off(sample: &ReplicaSample) -> Option<Problem> {
     let is_cut_off = sample.is_out_of_touch && sample.term > 0;
     is_cut_off.then(|| Kind::CutOff.problem(sample.node, "cut off: no contact with a leader"))

@@ -1,4 +1,4 @@
-//! Turns what the rules find in each sample into problems with a start and an end, and into the records of the journal.
+//! Tracks the findings of successive samples as problems with a start and an end, and produces the journal's records.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +6,16 @@ use raftdeck_shared::wire::{JournalRecord, Problem, ProblemChange};
 
 use crate::kind::{Kind, Rank, Severity};
 
-/// A problem from before a restart continues if the rules find it again within this time.
+/// A problem from before a restart is continued if the rules find it again within this time.
 const DORMANT_MS: u64 = 30_000;
 
-/// The cause of a problem changes once the rules have found another one for this long, or at once if that one is more severe.
+/// A problem only switches to a new cause once the old cause has been absent this long, or if the new one is worse.
 const NEW_CAUSE_MS: u64 = 10_000;
 
-/// What makes two problems the same, whatever their texts say.
+/// The fields that identify a problem across samples, even if its text changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
-    /// `None` for late or lost work, where the kind is only the explanation.
+    /// `None` for late or lost work, where the kind is only an explanation and may change.
     kind: Option<Kind>,
     node: u64,
     group: u64,
@@ -44,14 +44,14 @@ impl Identity {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// It has not lasted long enough yet.
+    /// The problem has not lasted long enough to be reported.
     Pending {
         first_seen_ms: u64,
     },
     Reported,
-    /// The leader of its group reports it. This node keeps it for the time when it leads.
+    /// Another node leads the group and reports the problem. We keep a copy in case we become the leader.
     Copied,
-    /// It had not ended when the last run of this node did.
+    /// The problem was still open when this node last stopped.
     Dormant {
         restored_ms: u64,
     },
@@ -61,9 +61,9 @@ enum Stage {
 struct Tracked {
     problem: Problem,
     stage: Stage,
-    /// When the rules last found the cause that it states.
+    /// When the rules last found the problem's current cause.
     confirmed_ms: u64,
-    /// The worst explanation that the journal has of it.
+    /// The worst explanation of the problem that the journal has recorded.
     recorded: Option<Rank>,
 }
 
@@ -95,12 +95,12 @@ fn record(mut problem: Problem, ended: bool, at_ms: u64) -> JournalRecord {
 pub struct Tracker(BTreeMap<Identity, Tracked>);
 
 impl Tracker {
-    /// Whether a problem is one of replicated data, so that it is the same whichever node leads.
+    /// Returns whether a problem concerns replicated data, and is thus the same whichever node leads.
     pub fn is_of_group(problem: &Problem) -> bool {
         !problem.queue.is_empty()
     }
 
-    /// Takes a record of an earlier run. They must come in their order.
+    /// Restores a journal record from before a restart. Records must be passed in order.
     pub fn restore(&mut self, change: &ProblemChange, now_ms: u64) {
         let Some(problem) = &change.problem else { return };
         if change.ended {
@@ -113,7 +113,8 @@ impl Tracker {
         }
     }
 
-    /// Takes all that the rules find now, and the problems of the groups that other nodes lead. Everything else has ended.
+    /// Updates the problems and returns the new journal records. `found` is everything that the rules find now, and
+    /// `copied` has the problems of groups that other nodes lead. Any other problem has ended.
     pub fn update(&mut self, found: Vec<Problem>, copied: Vec<Problem>, now_ms: u64) -> Vec<JournalRecord> {
         let mut before = std::mem::take(&mut self.0);
         let mut records = Vec::new();
@@ -133,6 +134,7 @@ impl Tracker {
                 advance(&mut new, known.as_ref(), now_ms);
             }
             new.recorded = known.and_then(|known| known.recorded);
+            // Write to the journal when a problem is first reported, and again whenever it gets worse.
             let rank = Some(Rank::of(&new.problem));
             if new.is_in_journal() && rank > new.recorded {
                 new.recorded = rank;
@@ -152,7 +154,7 @@ impl Tracker {
         records
     }
 
-    /// Keeps a time in which this node observed nothing from counting toward the delay of a problem.
+    /// Excludes a pause of this node from the time that pending problems have lasted.
     pub fn discount(&mut self, pause_ms: u64) {
         for tracked in self.0.values_mut() {
             if let Stage::Pending { first_seen_ms } = &mut tracked.stage {
@@ -161,7 +163,7 @@ impl Tracker {
         }
     }
 
-    /// Those that this node reports.
+    /// Returns the problems that this node reports.
     pub fn problems(&self) -> Vec<Problem> {
         self.0
             .values()
@@ -170,7 +172,7 @@ impl Tracker {
             .collect()
     }
 
-    /// The problems of a group's data, whoever has found them.
+    /// Returns the problems with a group's data, whichever node found them.
     pub fn of_group(&self, group: u64) -> Vec<Problem> {
         let known = self.0.values().filter(|tracked| tracked.is_in_journal()).map(|tracked| &tracked.problem);
         known.filter(|problem| Tracker::is_of_group(problem) && problem.group.max(1) == group).cloned().collect()
@@ -181,12 +183,12 @@ impl Tracker {
     }
 }
 
-/// Gives a problem that a rule has found its start, and reports it once it has lasted.
+/// Sets the start time of a problem that a rule has found, and marks it as reported once it has lasted long enough.
 fn advance(new: &mut Tracked, known: Option<&Tracked>, now_ms: u64) {
     if let Some(known) = known {
         new.problem.since_ms = known.problem.since_ms;
         new.stage = if known.is_in_journal() { Stage::Reported } else { known.stage };
-        // Two causes may take turns. An alert would begin again with each change.
+        // Stick with the known cause for a while. If two causes alternate, each switch would restart the alert.
         let is_other_cause = known.stage == Stage::Reported && known.problem.kind != new.problem.kind;
         let is_more_severe = Severity::of(&new.problem) > Severity::of(&known.problem);
         if is_other_cause && !is_more_severe && now_ms.abs_diff(known.confirmed_ms) < NEW_CAUSE_MS {

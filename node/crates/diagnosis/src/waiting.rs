@@ -1,4 +1,4 @@
-//! Why jobs do not start. The page of a job and the rules about queues take their reasons from here.
+//! Explains why jobs do not start. Both the job detail page and the queue rules use these explanations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,18 +8,18 @@ use std::{
 use raftdeck_jobs::{Backlog, HistoryKind, Job, JobId, JobState, Jobs, Name, Presence, Rate};
 use serde::{Deserialize, Serialize};
 
-/// A worker that has started a job within this time is busy, even if it has none at the moment.
+/// A worker counts as busy for this long after it starts a job, even if it has no job at the moment.
 pub(crate) const IDLE_MS: u64 = 15_000;
 
-/// The maximum of running and retryable jobs among which one of a backlog's own is looked for.
+/// Maximum number of running and retryable jobs to scan when looking for one that belongs to a backlog.
 const RUNS_SEARCHED_MAX: usize = 200;
 
 const DEFAULT_MAX_WAIT_MS: u64 = 300_000;
 
-/// The maximum of workers that a group names to another.
+/// Maximum number of busy workers that a group reports to other groups.
 const BUSY_WORKERS_MAX: usize = 2_000;
 
-/// The last job that a busy worker has started in a group. The default stands for one from before a restart.
+/// The last job that a busy worker started in a group. The default value means that it started before a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Work {
     pub started_ms: u64,
@@ -39,7 +39,7 @@ fn last_work(jobs: &Jobs, worker: &str) -> Work {
         .unwrap_or_default()
 }
 
-/// What a worker must serve to get a job.
+/// What a worker must serve in order to get a job.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand<'a> {
     pub(crate) queue: &'a str,
@@ -54,34 +54,34 @@ impl<'a> Demand<'a> {
     }
 }
 
-/// The workers inside the nodes. They need not register, so only the cluster file tells what they run.
+/// The workers that run inside the nodes. They need not register, so we take their handlers from the cluster file.
 #[derive(Clone, Debug, Default)]
 pub struct Executors {
     pub names: Vec<String>,
     pub handlers: BTreeSet<String>,
-    /// Those that this node cannot run, each with the reason.
+    /// The handlers that this node cannot run, each with the reason.
     pub unavailable: BTreeMap<String, String>,
-    /// The time limit of each handler that has one.
+    /// The timeout of each handler that has one.
     pub timeouts_ms: BTreeMap<String, u64>,
 }
 
-/// What keeps the available jobs of a queue and a handler from starting.
+/// What prevents a flow's available jobs from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     Paused,
     RunningLimit(u32),
     RateLimit(Rate),
-    /// The handler with its labels, and a worker that has run it or has registered for it.
+    /// No worker is claiming. `wanted` is the handler and labels, and `absent` a worker that ran or registered for it.
     NoWorker {
         wanted: String,
         absent: Option<(Name, Presence)>,
     },
-    /// Why the nodes cannot run the handler.
+    /// The nodes cannot run the handler, for this reason.
     Unavailable(String),
     QuietWorker(Name),
-    /// A worker of the handler, which serves other queues.
+    /// This worker has the handler, but serves other queues.
     OtherQueues(Name),
-    /// Another queue, if they keep starting its jobs.
+    /// All workers are busy. `with` is set if they keep starting the jobs of another queue.
     BusyWorkers {
         with: Option<Name>,
     },
@@ -117,7 +117,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// The jobs of a group at one moment.
+/// A view of a group's jobs at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Inspection<'a> {
     pub jobs: &'a Jobs,
@@ -128,7 +128,7 @@ pub struct Inspection<'a> {
 }
 
 impl Inspection<'_> {
-    /// Says why a job has not started. Returns `None` if it runs or has finished.
+    /// Explains why a job has not started. Returns `None` if the job is running or has finished.
     pub fn wait_reason(&self, job: &Job) -> Option<String> {
         Some(match job.state {
             JobState::Running | JobState::Completed | JobState::Cancelled | JobState::Discarded => return None,
@@ -145,7 +145,7 @@ impl Inspection<'_> {
                 let demand =
                     Demand { queue: &job.queue, handler: &job.handler, labels: &labels, priority: job.priority };
                 match self.obstacle(demand, job.available_since_ms()) {
-                    // The reader of this job may have no access to that queue.
+                    // Don't name the other queue, because whoever reads this job may not have access to it.
                     Obstacle::BusyWorkers { .. } => Obstacle::BusyWorkers { with: None }.to_string(),
                     obstacle => obstacle.to_string(),
                 }
@@ -186,7 +186,7 @@ impl Inspection<'_> {
         }
     }
 
-    /// The limit that lets no further job of a queue start at this moment.
+    /// Returns the limit that currently prevents a queue from starting more jobs.
     pub(crate) fn reached_limit(&self, queue: &str) -> Option<Obstacle> {
         if !self.jobs.is_at_limit(queue) || self.jobs.is_paused(queue) {
             return None;
@@ -197,7 +197,7 @@ impl Inspection<'_> {
         reached.map(Obstacle::RunningLimit).or(limits.rate.map(Obstacle::RateLimit))
     }
 
-    /// `u64::MAX` stands for no limit.
+    /// Returns how long a queue's jobs may wait, or `u64::MAX` if there is no limit.
     pub(crate) fn max_wait_ms(&self, queue: &str) -> u64 {
         match self.jobs.queue_limits(queue).max_wait_ms {
             None => DEFAULT_MAX_WAIT_MS,
@@ -210,13 +210,13 @@ impl Inspection<'_> {
         self.now_ms.saturating_sub(since_ms)
     }
 
-    /// Whether such jobs have had workers, and nothing shows that those were lost. A worker that has not registered cannot say that it
-    /// stops, so only an expired lease counts against it.
+    /// Returns whether these jobs had workers that appear to have stopped cleanly. An unregistered worker cannot
+    /// announce that it is stopping, so we assume that it did unless one of its leases has expired.
     pub(crate) fn have_workers_stopped(&self, Demand { queue, handler, labels, .. }: Demand<'_>) -> bool {
         let activity = self.jobs.activity(queue, handler);
         let Some((activity, start)) = activity.and_then(|activity| Some((activity, activity.last_start.as_ref()?)))
         else {
-            // Either none has ever come, or this replica has restarted since.
+            // We have seen no start. Either there never was a worker, or this replica has restarted since.
             let mut registered =
                 self.jobs.workers().filter(|(_, worker, _)| worker.handlers.iter().any(|own| own == handler));
             let has_completed = self.jobs.queue_counts(queue).get(JobState::Completed) > 0;
@@ -228,7 +228,7 @@ impl Inspection<'_> {
         had_labels && !has_lost_job && self.jobs.presence_of(&start.worker) != Presence::Registered
     }
 
-    /// Whether such a job runs. After a restart, nothing else tells of a worker that has not registered.
+    /// Returns whether a matching job is running. After a restart, that is the only sign of an unregistered worker.
     fn runs_one(&self, Demand { queue, handler, labels, .. }: Demand<'_>) -> bool {
         if self.jobs.queue_counts(queue).get(JobState::Running) == 0 {
             return false;
@@ -242,11 +242,12 @@ impl Inspection<'_> {
         })
     }
 
-    /// An idle worker would have claimed the jobs. So each worker that can run them is busy, gone, or serves other queues.
+    /// Explains why no worker has claimed the jobs. An idle worker would have, so each worker that could run them must
+    /// be busy, gone, or serving other queues.
     fn lack_of_workers(&self, demand: Demand<'_>, last_worker: Option<&str>) -> Obstacle {
         let Demand { handler, labels, priority, .. } = demand;
         let lately_ms = self.now_ms.saturating_sub(IDLE_MS);
-        // If another node can run the handler, it is the last worker.
+        // If we cannot run the handler but another node can, that node shows up as the last worker.
         let unavailable = self.executors.unavailable.get(handler);
         let mut unregistered = Vec::new();
         if labels.is_empty() {
@@ -259,7 +260,8 @@ impl Inspection<'_> {
             worker.handlers.iter().any(|own| own == handler)
                 && labels.iter().all(|label| worker.labels.contains_key(*label))
         });
-        // The capacity of a label, or of an executor for a handler, also lets newer jobs pass.
+        // A label's capacity or an executor's per-handler limit also lets newer jobs overtake, so in those cases we
+        // cannot conclude that the worker serves other queues.
         let is_executor = |name: &str| self.executors.names.iter().any(|executor| executor == name);
         let mut absent: Option<(&str, Presence)> = None;
         let mut quiet = None;
@@ -273,13 +275,13 @@ impl Inspection<'_> {
             } else if self.jobs.has_worked_since(name, lately_ms) || self.elsewhere.contains_key(name) {
                 let work = last_work(self.jobs, name).max(self.elsewhere.get(name).cloned().unwrap_or_default());
                 let is_other = work.started_ms > lately_ms && work.queue != demand.queue;
-                // A long run in another queue does not show that this worker would replace the one that has gone silent.
+                // If the last worker has gone silent, a worker in a long run elsewhere may not be its replacement.
                 let is_last_lost = absent.is_some() && absent == last_worker.map(|last| (last, Presence::Registered));
                 if is_other || work.queue == demand.queue || !is_last_lost {
                     return Obstacle::BusyWorkers { with: is_other.then_some(work.queue) };
                 }
             } else if absent.is_none_or(|(_, presence)| presence == Presence::Left) {
-                // One that runs and does not claim tells more than the one that it has replaced.
+                // Prefer to name a worker that is up but not claiming over the stopped worker that it replaced.
                 absent = Some((name, self.jobs.presence_of(name)));
             }
         }

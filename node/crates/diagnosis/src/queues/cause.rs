@@ -1,4 +1,4 @@
-//! Why the work of a flow is unfinished, in words.
+//! Explains why a flow's work is unfinished.
 
 use raftdeck_jobs::{Activity, Backlog, FlowId, FlowSetbacks, Job, JobState, Presence, Rate, Series, Setback};
 use raftdeck_shared::wire::{Problem, problem::Fix};
@@ -15,7 +15,7 @@ use crate::{
     waiting::{Demand, IDLE_MS, Inspection, Obstacle},
 };
 
-/// A job that has lost fewer workers in a row may have had bad luck.
+/// A job counts as poison once it has lost this many workers in a row. Fewer may just be bad luck.
 const POISON_FROM: u32 = 3;
 
 pub(super) enum Cause<'a> {
@@ -25,9 +25,11 @@ pub(super) enum Cause<'a> {
 }
 
 impl<'a> Cause<'a> {
-    /// Picks what holds up most of the work. Returns `None` if all of it is new. `limit` is one that the queue has lately reached.
+    /// Picks the cause that holds up most of the work, or `None` if all work is new. `limit` is a limit that the queue
+    /// has recently reached.
     pub(super) fn of(work: &DueWork<'a>, limit: Option<&Obstacle>) -> Option<Cause<'a>> {
         let inspection = work.inspection;
+        // An obstacle that stops an old backlog completely takes precedence over everything else.
         let mut old = work.backlogs.clone();
         old.retain(|backlog| inspection.age_ms(backlog.oldest_ms) >= IDLE_MS);
         old.sort_by_key(|backlog| backlog.oldest_ms);
@@ -40,6 +42,7 @@ impl<'a> Cause<'a> {
             waiting.get_or_insert(Cause::Waiting(backlog, limit.cloned().unwrap_or(obstacle)));
         }
 
+        // Next, blame stuck runs if they ignore a cancel, or occupy at least half of the slots that jobs wait for.
         if let Some(run) = work.runs.iter().find(|run| run.symptom == Symptom::IgnoresCancel) {
             return Some(Cause::Stuck(run));
         }
@@ -48,6 +51,7 @@ impl<'a> Cause<'a> {
         if let Some(run) = work.runs.first().filter(|_| waits_for_slots && 2 * work.runs.len() as u64 >= running) {
             return Some(Cause::Stuck(run));
         }
+        // Otherwise blame retries, if they dominate the flow or there is no other cause.
         let stuck = work.overdue_runs().next().map(Cause::Stuck);
         let counts = |retried: &Retried| retried.age_ms >= IDLE_MS || work.all_attempts_fail();
         let Some(retried) = work.oldest_retried().into_iter().find(counts) else {
@@ -125,7 +129,7 @@ fn waiting(work: &DueWork<'_>, backlog: Backlog<'_>, obstacle: &Obstacle) -> Pro
 fn retried(work: &DueWork<'_>, oldest: &Job) -> Problem {
     let flow = work.flow;
     let handler = &flow.handler;
-    // If every attempt has a setback now, the oldest job may have had its own for another reason.
+    // If all attempts are failing, report the latest kind of setback. The oldest job's may be unrelated.
     let latest = work.activity.filter(|_| work.all_attempts_fail()).and_then(|activity| activity.last_setback);
     let mut problem = match (latest.or(oldest.setback()), oldest.options.scheduled()) {
         (Some(Setback::Snoozed), _) => of_flow(Kind::JobsSnoozed, flow, format!("{handler} keeps snoozing its jobs")),
@@ -140,7 +144,7 @@ fn retried(work: &DueWork<'_>, oldest: &Job) -> Problem {
     problem
 }
 
-/// Names the worker or the handler, if the last attempts show that it fails.
+/// Blames a worker or the handler, if the latest attempts show that it is failing.
 pub(super) fn failures(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
     let handler = &flow.handler;
     let outcomes = activity.outcomes;
@@ -154,7 +158,7 @@ pub(super) fn failures(inspection: Inspection<'_>, flow: &FlowId, activity: &Act
 }
 
 pub(super) fn failing_worker(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
-    // Among many workers that all fail at times, one has a few failures in a row by chance.
+    // Require a long series. Among many workers that occasionally fail, one will have a short series by chance.
     let is_to_blame = |series: &&Series| {
         series.count >= 2 * SEVERAL && series.completed_meanwhile() >= SEVERAL && !series.has_ended(inspection.now_ms)
     };

@@ -1,4 +1,4 @@
-//! The jobs that wait behind their ordering keys. They are counted by queue, and judged by the same rule as a flow.
+//! Checks the jobs that wait behind their ordering keys. We count them per queue, and judge them like a flow.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::{
     waiting::{Inspection, Obstacle},
 };
 
-/// Fewer jobs behind the keys of a queue are normal. If the job ahead of them is late, its flow says so.
+/// It is normal for fewer jobs than this to wait behind keys. If the job ahead of them is late, its flow reports that.
 const HELD_JOBS_MIN: u64 = 20;
 
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl HeldJobs {
         let mut problems = Vec::new();
         let all = jobs.held_by_keys().take(VISITED_MAX).filter(|(_, held)| *held >= HELD_JOBS_MIN);
         for (queue, held) in all.take(WATCHED_MAX) {
-            // The next job of a key starts when the one before has finished.
+            // Count all finished jobs as progress, since any outcome lets the key's next job start.
             let sample = Sample { at_ms: now_ms, unfinished: held, completed: jobs.queue_counts(queue).finished() };
             let known = known.iter().find(|known| *queue == known.queue && Kind::of(known) == Kind::HeldByKeys);
             let since_ms = known.map_or(now_ms, |known| known.since_ms);
@@ -51,7 +51,7 @@ impl HeldJobs {
     }
 }
 
-/// The rate at which the limits that a queue has reached let its jobs start.
+/// Returns the rate at which a queue's jobs can start, if the queue or some of its keys are at a rate limit.
 fn rate_limit(inspection: Inspection<'_>, queue: &str) -> Option<Rate> {
     if let Some(Obstacle::RateLimit(rate)) = inspection.reached_limit(queue) {
         return Some(rate);

@@ -1,4 +1,5 @@
-//! The rule for due work: it is late if it stands still, falls behind, or is older than the maximum wait and does not drain.
+//! Decides whether due work is late. It is late if it has stalled, if it is falling behind, or if it is older than the
+//! queue's maximum wait and not draining.
 
 use raftdeck_jobs::{Rate, Setback};
 
@@ -14,11 +15,11 @@ use crate::{
     waiting::{Demand, IDLE_MS, Obstacle},
 };
 
-/// Work that stands still is reported after this part of its maximum wait, and paused work after that part.
+/// Stalled work is reported after the maximum wait divided by the first number, and paused work by the second.
 pub(super) const STANDSTILL_DIVISOR: u64 = 3;
 const PAUSED_DIVISOR: u64 = 20;
 
-/// A few runs without progress that hold up no other job are reported after this many times the maximum wait.
+/// A few runs that make no progress but hold up no other jobs are reported after this multiple of the maximum wait.
 const LONE_RUN_FACTOR: u64 = 4;
 
 #[derive(Clone, Copy, Default)]
@@ -31,21 +32,21 @@ pub(super) struct Situation {
     pub(super) stands_still: bool,
     /// The rate limit that holds the work back.
     pub(super) rate_limit: Option<Rate>,
-    /// Whether the problem has been reported already.
+    /// Whether the problem has already been reported.
     pub(super) is_known: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Watch {
     pub(super) trend: Trend,
-    /// When the work was last draining. For one maximum wait after that, its age alone is no problem: another bulk may have arrived.
+    /// When the work was last draining. For one maximum wait after that we ignore its age, as more bulks may arrive.
     pub(super) drained_ms: u64,
 }
 
 impl Watch {
     pub(super) fn of(work: &DueWork<'_>) -> Watch {
         let now_ms = work.inspection.now_ms;
-        // An old backlog that a new leader finds may be draining. After a restart, not even its last start is known.
+        // An old backlog that a new leader finds may be draining. After a restart, we don't even know its last start.
         let is_old = work.backlog_age_ms() >= IDLE_MS;
         Watch {
             trend: Trend::new(work.sample(), now_ms - work.backlog_age_ms()),
@@ -67,7 +68,7 @@ impl Watch {
         }
         if self.trend.drains(rate_limit) || (!is_known && self.trend.may_drain(rate_limit)) {
             self.drained_ms = now_ms;
-            // An outage lasts until its work has caught up.
+            // Keep a reported problem open, as a warning, until the work has caught up.
             return is_known.then_some(Severity::Warning);
         }
         let is_late = match overdue {
@@ -94,13 +95,14 @@ impl Situation {
     }
 }
 
-/// How bad the work is that is older than the maximum wait. A few stragglers, and runs that may yet complete, are only a warning.
+/// Returns the severity of any work that is older than the maximum wait. A few stragglers, or runs that may still
+/// complete, only cause a warning.
 fn overdue(work: &DueWork<'_>) -> Option<Severity> {
     let inspection = work.inspection;
     let max_wait_ms = work.max_wait_ms();
     let retried = work.oldest_retried();
     let overdue_retries = retried.iter().filter(|retried| retried.age_ms >= max_wait_ms).count() as u64;
-    // Jobs that snooze while others complete are less urgent than jobs that fail.
+    // Jobs that snooze while others complete are less urgent than failing jobs.
     let only_snooze = retried.iter().all(|retried| retried.job.setback() == Some(Setback::Snoozed))
         && inspection.age_ms(work.last_completion_ms()) < max_wait_ms;
     let runs = &work.runs[..work.runs.len().min(SEVERAL as usize)];
@@ -117,7 +119,7 @@ fn overdue(work: &DueWork<'_>) -> Option<Severity> {
     (overdue_retries > 0 || has_long_run).then_some(Severity::Warning)
 }
 
-/// Work that nobody can run stands still as soon as it is judged. Other work gets a part of its maximum wait.
+/// Returns whether the work has stalled. We allow part of the maximum wait, unless nobody can run the work.
 fn stands_still(work: &DueWork<'_>, cause: &Cause<'_>, trend: &Trend) -> bool {
     let inspection = work.inspection;
     let max_wait_ms = work.max_wait_ms();
@@ -128,7 +130,7 @@ fn stands_still(work: &DueWork<'_>, cause: &Cause<'_>, trend: &Trend) -> bool {
             let untouched_ms = inspection.age_ms(work.untouched_since_ms(*backlog));
             match obstacle {
                 Obstacle::QuietWorker(_) | Obstacle::Unavailable(_) => true,
-                // Workers that have stopped may come back in time, so the warning waits for the last part.
+                // Workers that stopped cleanly may return in time, so only warn in the last third of the maximum wait.
                 Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) => {
                     let have_stopped = inspection.have_workers_stopped(Demand::of(*backlog, &backlog.labels()));
                     untouched_ms >= if have_stopped { max_wait_ms - allowed_ms } else { IDLE_MS }
@@ -145,7 +147,7 @@ fn stands_still(work: &DueWork<'_>, cause: &Cause<'_>, trend: &Trend) -> bool {
             (affects_all && without_completion_ms(retried.since_ms) >= limit_ms) || blocks_schedule
         }
         Cause::Stuck(run) => {
-            // However long these runs are meant to take, they cannot keep up with such arrivals.
+            // If jobs arrive this fast, the runs cannot keep up even if they are meant to take long.
             let is_flooded = work.waiting() >= SEVERAL * work.runs.len() as u64 && trend.grows();
             let limit_ms = if is_flooded { allowed_ms } else { max_wait_ms };
             let holds_up_jobs = work.backlog_age_ms() >= IDLE_MS || work.held() > 0;

@@ -1,5 +1,5 @@
-//! Is work being lost? That is more discards than a queue tolerates, a discarded run of a schedule, or attempts that are wasted on
-//! workers which keep getting lost or fail all they get.
+//! Detects lost work: more discards than a queue tolerates, a discarded run of a schedule, or attempts that are wasted
+//! on workers that keep dying or fail every job.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +9,21 @@ use raftdeck_shared::wire::Problem;
 use super::{cause, flow_of};
 use crate::{kind::Kind, waiting::Inspection};
 
-/// Discards are critical from one in this many jobs on.
+/// Discards are critical if they affect at least one in this many jobs.
 const CRITICAL_ONE_IN: u64 = 100;
 
-/// How long a loss counts that has no pace to go by.
+/// How long we keep reporting a loss if we cannot tell how often it recurs.
 const LOSS_COUNTS_MS: u64 = 120_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Losses {
-    /// `None` before the first step.
+    /// Problems taken over from before this scan. `None` before the first step.
     inherited: Option<Vec<Inherited>>,
 }
 
 pub(super) struct Lost {
     pub(super) of_flows: BTreeMap<FlowId, Problem>,
-    /// Failing schedules beyond the first of their flow. Each lasts until its own next success.
+    /// Any further failing schedules of a flow that already has one. Each is reported until its own next success.
     pub(super) of_further_schedules: Vec<Problem>,
 }
 
@@ -38,6 +38,7 @@ impl Losses {
         }
         let mut schedules = Vec::from_iter(lost_runs(inspection.jobs));
 
+        // Keep the inherited problems that no rule has found again, unless there is evidence that they have ended.
         let known = known.iter().map(|problem| Inherited::of(inspection, problem));
         let inherited = self.inherited.get_or_insert_with(|| known.collect());
         let is_found = |old: &Problem| match Kind::of(old) {
@@ -53,6 +54,7 @@ impl Losses {
             }
         }
 
+        // A failing schedule replaces its flow's other problem, but keeps that problem's severity.
         let mut of_further_schedules = Vec::new();
         for mut problem in schedules {
             let flow = flow_of(&problem);
@@ -84,7 +86,7 @@ fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> O
     } else {
         cause::failures(inspection, flow, activity).unwrap_or_else(|| counted("was discarded", "were discarded"))
     };
-    // One loss after a long run of completions is a small share, although it is the whole series.
+    // Include earlier completions. Otherwise a single loss after many successes would count as 100 %.
     let completed_before = series.completed_before().min(CRITICAL_ONE_IN);
     Some(Problem {
         critical: Some(series.count * CRITICAL_ONE_IN >= finished + completed_before),
@@ -95,7 +97,7 @@ fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> O
     })
 }
 
-/// The jobs of one lost worker are retried, which is no problem unless they become late.
+/// Reports workers that are lost repeatedly. Losing one is harmless unless its retried jobs become late.
 fn lost_workers(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
     let series = activity.losses.workers.as_ref().filter(|series| series.count > 1)?;
     if inspection.age_ms(series.last_ms) >= LOSS_COUNTS_MS.max(3 * series.mean_interval_ms()) {
@@ -110,12 +112,13 @@ fn lost_workers(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) 
     Some(Problem { since_ms: series.first_ms, critical: Some(false), ..problem })
 }
 
-/// A schedule without a last job was removed and added again.
+/// Returns whether a schedule is unpaused and has run. A schedule without a last job was removed and added again.
 fn is_active(jobs: &Jobs, schedule: &str) -> bool {
     jobs.schedule(schedule).is_some_and(|(_, state)| state.paused.is_none() && state.last_job.is_some())
 }
 
-/// A schedule may run only once a month, so one discarded job counts, unless its queue tolerates some.
+/// Reports failing schedules. One discarded job is enough unless the queue tolerates discards, because a schedule may
+/// only run once a month.
 fn lost_runs(jobs: &Jobs) -> impl Iterator<Item = Problem> {
     jobs.lost_runs().filter(|(name, _)| is_active(jobs, name)).filter_map(move |(name, lost)| {
         let (schedule, _) = jobs.schedule(name)?;
@@ -126,8 +129,8 @@ fn lost_runs(jobs: &Jobs) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// A problem from before this scan. A replica that has restarted has not counted the losses behind it, so it stays until a rule finds
-/// it again, or until there is evidence that it has ended.
+/// A problem from before this scan started. A replica that has restarted has no statistics on the underlying losses, so
+/// we keep the problem until a rule finds it again or there is evidence that it has ended.
 #[derive(Debug)]
 struct Inherited {
     problem: Problem,
@@ -146,7 +149,7 @@ impl Inherited {
         let completed = jobs.activity(queue, handler).map_or(0, |activity| activity.completed);
         match Kind::of(&self.problem) {
             Kind::ScheduleFailing => is_active(jobs, schedule) && !jobs.has_schedule_completed(schedule),
-            // Without a last event it is one of late work, which the jobs themselves show.
+            // A problem without `last_ms` is about late work, which we can detect again from the jobs themselves.
             _ if *last_ms == 0 || jobs.is_dismissed(queue, JobId(*job), *last_ms) => false,
             Kind::HandlerFailing | Kind::JobsDiscarded => {
                 completed == 0 || (completed < super::SEVERAL && age_ms < LOSS_COUNTS_MS)

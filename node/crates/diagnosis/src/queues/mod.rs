@@ -1,10 +1,12 @@
-//! Does the work of a group get done? A *flow*, the jobs of one queue and handler, has one problem at most, unless
-//! several of its schedules fail.
+//! Checks whether a group's work is getting done. A *flow* is the jobs of one queue and handler. Each flow has at most
+//! one problem, unless several of its schedules are failing.
 //!
-//! `work` measures what is due and unfinished, `lateness` judges that, and `losses` judges what was discarded. `cause` only explains.
+//! `work` measures the jobs that are due but unfinished, and `lateness` decides whether they are late. `losses` judges
+//! discarded jobs. `cause` only provides explanations.
 //!
-//! The replica waits meanwhile. So each step examines the flows that it watches, and then looks for further ones only in the next part
-//! of the jobs. A known problem ends only on evidence that it has, so a new leader or a restart clears none.
+//! The replica is blocked while we scan, so the scan is incremental. Each step examines the flows that we already
+//! watch, and searches only the next slice of jobs for new ones. A known problem only ends on evidence that it is over,
+//! so neither a new leader nor a restart clears it.
 
 mod cause;
 mod keys;
@@ -35,27 +37,27 @@ use crate::{
     waiting::{IDLE_MS, Inspection, Obstacle},
 };
 
-/// Fewer jobs or attempts may be chance.
+/// The minimum number of jobs or attempts that we consider significant rather than chance.
 const SEVERAL: u64 = 5;
 
-/// A queue that was full counts as such down to this part of its limit.
+/// A full queue keeps counting as full until it drops below this percentage of its limit.
 const STAYS_FULL_PERCENT: u64 = 75;
 
-/// The maximum of flows that have a trend.
+/// Maximum number of flows whose trend we track.
 const WATCHED_MAX: usize = 1_000;
 
-/// The maximum of flows that one step judges, beside those that are late already.
+/// Maximum number of flows that one step judges, in addition to those that are already late.
 const JUDGED_MAX: usize = 100;
 
-/// Each judged flow may take a pass over the registered workers. With many of them, a step judges fewer flows.
+/// Judging a flow may scan all registered workers. With many workers, we judge fewer flows to stay within this budget.
 const WORKER_VISITS_MAX: usize = 20_000;
 
-/// A node begins a new one whenever it becomes the leader.
+/// The state of the incremental scan. A node starts a new scan whenever it becomes the leader.
 #[derive(Debug, Default)]
 pub struct Scan {
     flows: BTreeMap<FlowId, Flow>,
     late: BTreeSet<FlowId>,
-    /// Where the search for flows goes on.
+    /// Where the search for new flows resumes.
     last_lane: LaneId,
     last_with_setbacks: FlowId,
     has_begun: bool,
@@ -67,14 +69,14 @@ pub struct Scan {
 #[derive(Debug)]
 struct Flow {
     watch: Watch,
-    /// The limit that the queue has lately reached. A throttled queue has room for a moment after each job.
+    /// The limit that the queue recently reached. A throttled queue briefly has room after each job, so we keep this.
     limit: Option<Obstacle>,
-    /// When a limit of the queue or of a key last held the jobs back.
+    /// When a queue or key limit last held the jobs back.
     limited_ms: u64,
 }
 
 impl Scan {
-    /// `known` has the problems of this group's jobs so far.
+    /// Runs one step of the scan and returns the current problems. `known` has the group's job problems so far.
     pub fn step(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Vec<Problem> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.late.extend(known.iter().filter(|problem| Kind::of(problem).is_of_work()).map(flow_of));
@@ -85,6 +87,7 @@ impl Scan {
         let was_late = std::mem::take(&mut self.late);
         found.retain(|id| !was_late.contains(id));
 
+        // Judge the flows that were late and those that we just found. Merge a late flow's losses into its problem.
         let mut lost = self.losses.examine(inspection, known);
         let mut report = Report::default();
         for id in was_late.iter().chain(&found).filter(|id| !is_meant_to_fail(inspection.jobs, id)) {
@@ -99,7 +102,7 @@ impl Scan {
         }
         let losses = lost.of_flows.into_values().chain(lost.of_further_schedules);
         let losses = losses.filter(|problem| !is_meant_to_fail(inspection.jobs, &flow_of(problem)));
-        // Jobs wait behind their keys if those ahead are late. That is one problem, unless it is worse for the jobs behind.
+        // Jobs also pile up behind their keys when the jobs ahead are late. Only report that separately if it is worse.
         let mut held = self.held.examine(inspection, known);
         held.retain(|held| !report.found.iter().any(|late| late.queue == held.queue && late.critical >= held.critical));
         for problem in losses.chain(held).chain(full_queues(inspection.jobs, known)) {
@@ -108,12 +111,12 @@ impl Scan {
         report.found
     }
 
-    /// Whether the next steps may need [`Inspection::elsewhere`].
+    /// Returns whether the next steps may need [`Inspection::elsewhere`].
     pub fn needs_other_groups(&self) -> bool {
         !self.flows.is_empty()
     }
 
-    /// Begins to watch the next flows that have due work, and returns those that are old enough to be judged.
+    /// Starts watching the next flows that have due work, and returns those whose work is old enough to be judged.
     fn find_flows(&mut self, inspection: Inspection<'_>, runs: &LongRuns<'_>) -> BTreeSet<FlowId> {
         let jobs = inspection.jobs;
         let judged_max = (WORKER_VISITS_MAX / jobs.workers().size_hint().0.max(1)).clamp(1, JUDGED_MAX);
@@ -149,7 +152,7 @@ impl Scan {
 
 impl Flow {
     fn of(work: &DueWork<'_>) -> Flow {
-        // A restart forgets the last start, so it is unknown how long these jobs have stood still.
+        // A restart forgets the last start, so we don't know how long these jobs have been stalled.
         let was_served = work.inspection.jobs.queue_counts(&work.flow.queue).get(JobState::Completed) > 0;
         let is_unknown = was_served && !work.inspection.jobs.has_activity(&work.flow.queue);
         let limited_ms = if work.has_key_rate() || is_unknown { work.inspection.now_ms } else { 0 };
@@ -172,7 +175,7 @@ impl Flow {
         if work.backlog_age_ms() >= BACKLOG_FROM_MS {
             return true;
         }
-        // A flow may always have a few retries. Its backlog has then not begun with them.
+        // There is no backlog yet. Reset its start time, since a flow may have a few retries at all times.
         self.watch.trend.since_ms = inspection.now_ms;
         work.setbacks.is_some() || !work.runs.is_empty()
     }
@@ -184,12 +187,13 @@ impl Flow {
             self.watch.drained_ms = self.watch.drained_ms.max(self.limited_ms);
         }
         let problem = cause.describe(work, &self.watch.trend);
-        // A pause or a limit is reported for the whole queue. What was late only for a moment has not been reported.
+        // Check whether this continues a reported problem. A pause or limit is reported for the whole queue, and a flow
+        // that was only briefly late has not been reported.
         let is_known =
             known.iter().filter(|known| Kind::of(known).is_of_work() && known.queue == work.flow.queue).any(|known| {
                 let is_of_flow = known.handler.is_empty() || known.handler == work.flow.handler;
                 let goes_on = was_late || problem.handler.is_empty();
-                // A backlog that drains at its rate limit is normal, and not the tail of an outage.
+                // A backlog that drains at its rate limit is normal, so don't treat it as the tail of an outage.
                 let is_normal = cause.rate_limit().is_some() && Kind::of(known) != Kind::Throttled;
                 is_of_flow && goes_on && !is_normal
             });
@@ -202,12 +206,12 @@ fn flow_of(problem: &Problem) -> FlowId {
     FlowId { queue: problem.queue.as_str().into(), handler: problem.handler.as_str().into() }
 }
 
-/// Makes one problem of a flow that is late, and may also lose work.
+/// Merges a late flow's problem with its loss, if it has one.
 fn with_loss(late: Problem, loss: Option<Problem>) -> Problem {
     let Some(loss) = loss else { return late };
     let critical = late.critical.max(loss.critical);
     let since_ms = late.since_ms.min(loss.since_ms);
-    // Busy workers and limits explain less than any loss, and a worker that keeps crashing is often absent.
+    // Any loss is a better explanation than busy workers or limits. Crashes also explain a missing worker.
     let explains_better = matches!(
         (Kind::of(&late), Kind::of(&loss)),
         (Kind::Backlog | Kind::Throttled, _) | (Kind::NoWorker | Kind::WorkerLost, Kind::WorkerLost | Kind::PoisonJob)
@@ -215,7 +219,7 @@ fn with_loss(late: Problem, loss: Option<Problem>) -> Problem {
     Problem { critical, since_ms, ..if explains_better { loss } else { late } }
 }
 
-/// `raftdeck load` mixes jobs of the built-in handler `fail` into one of its queues.
+/// Returns whether this is the flow in which `raftdeck load` deliberately runs the built-in `fail` handler.
 fn is_meant_to_fail(jobs: &Jobs, flow: &FlowId) -> bool {
     flow.handler == "fail" && flow.queue == "reports" && jobs.queue_counts(&flow.queue).get(JobState::Completed) > 0
 }
@@ -223,7 +227,7 @@ fn is_meant_to_fail(jobs: &Jobs, flow: &FlowId) -> bool {
 fn full_queues(jobs: &Jobs, known: &[Problem]) -> impl Iterator<Item = Problem> {
     jobs.limited_queues().filter_map(move |(queue, limits)| {
         let limit = limits.waiting?;
-        // Each claim makes room for a moment.
+        // Use a lower threshold for a queue that was full, because each claim briefly makes room.
         let was_full = known.iter().any(|known| known.queue == queue && Kind::of(known) == Kind::QueueFull);
         let percent = if was_full { STAYS_FULL_PERCENT } else { 100 };
         (100 * jobs.queue_counts(queue).waiting() >= percent * u64::from(limit)).then(|| {

@@ -1,15 +1,15 @@
-//! The problems of one group's jobs, as a step of the scan collects them.
+//! Collects the problems that one step of the scan finds in a group's jobs.
 //!
-//! No text has an error or a payload, because every role may read a status.
+//! Problem texts never include a job's error or payload, because every role may read a status.
 
 use raftdeck_shared::wire::Problem;
 
 use crate::{kind::Kind, tracker::Identity};
 
-/// The maximum of problems of a group with one cause, so that warnings cannot crowd out what is critical.
+/// Maximum number of problems of one kind in a group, so that warnings cannot crowd out critical problems.
 pub const REPORTED_MAX: usize = 25;
 
-/// The maximum of backlogs, and of running jobs, whose age one step reads.
+/// Maximum number of backlogs that one step visits, and likewise of running jobs.
 pub(crate) const VISITED_MAX: usize = 5_000;
 
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Adds a problem, unless it is there already or there are enough with its cause.
+    /// Adds a problem, unless it is a duplicate or there are too many of its kind. Returns whether it was added.
     pub(crate) fn add(&mut self, problem: Problem) -> bool {
         let alike = self.found.iter().filter(|found| found.kind == problem.kind).count();
         let is_wanted = alike < REPORTED_MAX && !contains(&self.found, &problem);
@@ -29,7 +29,7 @@ impl Report {
     }
 }
 
-/// All problems of a report are of one group.
+/// Ignores the group when comparing, since all problems in a report belong to the same one.
 fn contains(problems: &[Problem], wanted: &Problem) -> bool {
     let mut alike = problems.iter().filter(|problem| problem.queue == wanted.queue);
     alike.any(|problem| Identity::of(&Problem { group: wanted.group, ..problem.clone() }) == Identity::of(wanted))

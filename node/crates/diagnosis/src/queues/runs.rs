@@ -1,4 +1,4 @@
-//! Finds the runs that may be a problem. A worker that hangs still sends heartbeats, so only a timeout or a job's progress can tell.
+//! Finds running jobs that may be stuck. A hung worker still sends heartbeats, so we go by timeouts and progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,11 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct Runs {
-    /// Where the search goes on.
+    /// Where the search resumes.
     last_job: u64,
-    /// The long runs of the last step.
+    /// The long runs that the last step found.
     long: BTreeSet<JobId>,
-    /// The last progress of each job, and when it was first seen.
+    /// Each job's latest progress, and when we first saw it.
     reports: BTreeMap<JobId, (ProgressMark, u64)>,
 }
 
@@ -32,21 +32,21 @@ struct ProgressMark {
 pub(super) struct LongRun<'a> {
     pub(super) job: &'a Job,
     pub(super) worker: &'a Name,
-    /// Its start, its last progress, or its cancel.
+    /// When the job started, last made progress, or was asked to cancel.
     pub(super) since_ms: u64,
     pub(super) symptom: Symptom,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Symptom {
-    /// No timeout covers the run, and it has shown no progress for a part of the maximum wait.
+    /// No timeout covers the run, and it has made no progress for a third of the maximum wait.
     Silent,
     IgnoresCancel,
-    /// The run is in order, but its schedule has been skipping runs for longer than the maximum wait.
+    /// The run itself is fine, but its schedule has been skipping runs for longer than the maximum wait.
     Overruns,
 }
 
-/// For each flow, the oldest first.
+/// The long runs of each flow, oldest first.
 pub(super) type LongRuns<'a> = BTreeMap<FlowId, Vec<LongRun<'a>>>;
 
 impl Runs {
@@ -73,7 +73,7 @@ impl Runs {
         by_flow
     }
 
-    /// `known_ms` is the start of the problem that names this job, if there is one.
+    /// Checks one running job. `known_ms` is the start time of an existing problem about this job, if any.
     fn examine<'a>(&mut self, inspection: Inspection<'_>, job: &'a Job, known_ms: Option<u64>) -> Option<LongRun<'a>> {
         let lease = job.lease.as_ref().filter(|lease| inspection.age_ms(lease.claimed_at_ms) >= IDLE_MS)?;
         let started_ms = lease.claimed_at_ms;
@@ -96,7 +96,8 @@ impl Runs {
         (inspection.age_ms(skipped.first_ms) >= max_wait_ms).then(|| run(Symptom::Overruns, started_ms))
     }
 
-    /// Progress carries no time. `first_ms` stands in for the time of the progress that a job has when it is first seen.
+    /// Returns when we first saw a job's current progress, since progress has no timestamp. If we have not seen the job
+    /// before, we assume `first_ms`.
     fn last_progress_ms(&mut self, job: &Job, first_ms: u64, now_ms: u64) -> Option<u64> {
         let progress = job.options.progress()?;
         let mark =

@@ -1,4 +1,4 @@
-//! How the number of unfinished jobs has changed over the last five minutes.
+//! Tracks how the number of unfinished jobs has changed over the last five minutes.
 
 use std::collections::VecDeque;
 
@@ -8,16 +8,16 @@ use super::SEVERAL;
 
 const SAMPLE_MS: u64 = 5_000;
 
-/// The spans over which a change is measured. The longer ones are for queues with few jobs.
+/// The windows over which we measure changes. The longer ones are for queues with few jobs.
 const SHORT_MS: u64 = 45_000;
 const MEDIUM_MS: u64 = 90_000;
 const LONG_MS: u64 = 300_000;
 
-/// A count of random arrivals varies by about its square root. A change counts if it is this many times larger.
+/// A count of random arrivals varies by about its square root. A change is significant if it is this many times larger.
 const GROWTH_DEVIATIONS: f64 = 2.5;
 const DRAIN_DEVIATIONS: f64 = 5.0;
 
-/// A backlog that needs longer than this does not count as draining.
+/// A backlog that would take longer than this to clear does not count as draining.
 const DRAIN_SECONDS_MAX: f64 = 86_400.0;
 
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ impl Interval {
         }
     }
 
-    /// A rate limit starts jobs in bursts, which may be hours apart. This spreads them evenly.
+    /// Assumes that jobs complete evenly at the rate limit. In reality they start in bursts, which may be hours apart.
     fn at_rate(self, limit: Option<Rate>) -> Interval {
         let Some(rate) = limit else { return self };
         let completions = f64::from(rate.jobs) * 1000.0 * self.seconds / rate.period_ms as f64;
@@ -59,7 +59,7 @@ impl Interval {
 
 #[derive(Debug)]
 pub(super) struct Trend {
-    /// The oldest first. There is at least one.
+    /// Oldest first, and never empty.
     samples: VecDeque<Sample>,
     now: Sample,
     /// When the backlog began, or last shrank.
@@ -84,7 +84,7 @@ impl Trend {
         }
     }
 
-    /// The newest sample of at least this age.
+    /// Returns the newest sample that is at least `ms` old.
     fn ago(&self, ms: u64) -> Option<&Sample> {
         self.samples.iter().rfind(|sample| self.now.at_ms.saturating_sub(sample.at_ms) >= ms)
     }
@@ -102,8 +102,8 @@ impl Trend {
         Some([0, 1, 2].map(|third| Interval::between(bounds[third], bounds[third + 1]).at_rate(limit)))
     }
 
-    /// Returns the whole span if the backlog rose in each third of it, so a single bulk is no growth. `is_moving` says whether jobs must
-    /// also have completed in each third.
+    /// Returns the whole window if the backlog rose in each third of it, so that a single bulk does not count as
+    /// growth. With `is_moving`, jobs must also have completed in each third.
     fn growth(&self, span_ms: u64, limit: Option<Rate>, is_moving: bool) -> Option<Interval> {
         let whole = self.last(span_ms).at_rate(limit);
         let rises =
@@ -115,7 +115,8 @@ impl Trend {
         self.growth(MEDIUM_MS, None, false).is_some()
     }
 
-    /// Whether jobs keep arriving faster than they complete, and this matters for the maximum wait. `age_ms` is that of the oldest job.
+    /// Returns whether jobs keep arriving faster than they complete, to a degree that threatens the maximum wait.
+    /// `age_ms` is the age of the oldest job.
     pub(super) fn falls_behind(&self, age_ms: u64, max_wait_ms: u64, limit: Option<Rate>) -> bool {
         [SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| {
             let Some(whole) = self.growth(span_ms, limit, true) else { return false };
@@ -123,28 +124,28 @@ impl Trend {
             let is_beyond_chance = whole.rise > GROWTH_DEVIATIONS * (whole.arrivals() + whole.completions).sqrt();
             let needs_too_long = 1000.0 * unfinished * whole.seconds / whole.completions >= max_wait_ms as f64;
             if span_ms == SHORT_MS {
-                // This may be an import that is about to end, so only its present size counts.
+                // This may be an import that is about to end, so only judge the backlog's current size.
                 return is_beyond_chance && needs_too_long;
             }
-            // A few jobs that are left behind are too few to stand out among many that complete.
+            // Also catch a slow pile-up, which is not statistically significant next to the many completions.
             let has_doubled = 2.0 * whole.rise >= unfinished + SEVERAL as f64;
             let piles_up = has_doubled && age_ms >= span_ms.max(max_wait_ms / 3) && whole.completions > whole.rise;
             piles_up || is_beyond_chance && (needs_too_long || age_ms >= max_wait_ms / 20)
         })
     }
 
-    /// Whether the backlog will be gone within a day. A rate limit says how fast it drains, once the arrivals are known. Otherwise
-    /// the backlog has to be seen to shrink.
+    /// Returns whether the backlog will be gone within a day. With a rate limit, we can compute that once we know the
+    /// arrival rate. Otherwise we have to see the backlog shrink.
     pub(super) fn drains(&self, limit: Option<Rate>) -> bool {
         let Some(mut thirds) = self.thirds(LONG_MS, limit).filter(|_| limit.is_some()) else {
             return [SHORT_MS / 3, SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| self.has_shrunk(span_ms));
         };
-        // The middle one of three rises leaves out the bulk that made the backlog.
+        // Use the median of the three, which ignores the bulk that created the backlog.
         thirds.sort_by(|one, other| one.rise.total_cmp(&other.rise));
         self.ends_in_time(thirds[1])
     }
 
-    /// Whether the arrivals are not known yet, and a rate limit would drain the backlog in time if there were none.
+    /// Returns whether we don't know the arrival rate yet, but the rate limit would drain the current backlog in time.
     pub(super) fn may_drain(&self, limit: Option<Rate>) -> bool {
         let without_arrivals = Interval { seconds: 1.0, rise: 0.0, completions: 0.0 }.at_rate(limit);
         self.ago(LONG_MS).is_none() && self.ends_in_time(without_arrivals)
@@ -152,9 +153,9 @@ impl Trend {
 
     fn has_shrunk(&self, span_ms: u64) -> bool {
         let interval = self.last(span_ms);
-        // In a quiet queue, a short interval may have no arrival by chance.
+        // In a quiet queue, a short interval may happen to have no arrivals.
         let arrivals = interval.arrivals().max(self.latest().arrivals().min(1.0));
-        // Jobs that expire or are discarded leave without completing.
+        // Require completions, because a backlog also shrinks when jobs expire or are discarded.
         interval.completions > 0.0
             && self.ago(SHORT_MS / 3).is_some()
             && -interval.rise > DRAIN_DEVIATIONS * arrivals.sqrt()
@@ -165,7 +166,7 @@ impl Trend {
         self.now.unfinished as f64 * pace.seconds < -pace.rise * DRAIN_SECONDS_MAX
     }
 
-    /// Whether jobs complete as fast as they arrive.
+    /// Returns whether jobs complete at least as fast as they arrive.
     pub(super) fn is_level(&self) -> bool {
         let recent = self.last(MEDIUM_MS);
         self.ago(MEDIUM_MS).is_some() && recent.completions > 0.0 && recent.rise <= 0.0

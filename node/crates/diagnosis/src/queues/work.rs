@@ -1,4 +1,4 @@
-//! The measure of a flow: its jobs that have been due and are unfinished, in whatever state.
+//! Measures a flow's due work: the jobs that have come due and are still unfinished, in any state.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use super::{
 };
 use crate::waiting::Inspection;
 
-/// Available jobs are a backlog once the oldest has this age.
+/// Available jobs count as a backlog once the oldest has waited this long.
 pub(super) const BACKLOG_FROM_MS: u64 = 2_000;
 
-/// The maximum of a flow's sets of labels that are measured.
+/// Maximum number of backlogs (one per set of labels) that we measure for a flow.
 const BACKLOGS_MAX: usize = 32;
 
 pub(super) struct DueWork<'a> {
@@ -25,11 +25,11 @@ pub(super) struct DueWork<'a> {
     pub(super) backlogs: Vec<Backlog<'a>>,
     /// The jobs that have failed or were snoozed.
     pub(super) setbacks: Option<&'a FlowSetbacks>,
-    /// The oldest first.
+    /// The flow's long runs, oldest first.
     pub(super) runs: &'a [LongRun<'a>],
     /// When a limit last held these jobs back.
     pub(super) limited_ms: u64,
-    /// Whether the flow was late in the last step, or under the last leader.
+    /// Whether the flow was late in the last step, or under the previous leader.
     pub(super) was_late: bool,
 }
 
@@ -37,11 +37,11 @@ pub(super) struct DueWork<'a> {
 pub(super) struct Retried {
     pub(super) job: Arc<Job>,
     pub(super) since_ms: u64,
-    /// A running attempt counts only once it has failed. The wait for a rate limit counts only if all attempts fail.
+    /// Excludes a running attempt until it has failed. Excludes waiting for a rate limit, unless all attempts fail.
     pub(super) age_ms: u64,
 }
 
-/// The runs of a schedule that were skipped, because one of its jobs has not finished.
+/// The runs that a schedule has skipped because its last job has not finished.
 pub(super) struct Skipped {
     pub(super) schedule: Name,
     pub(super) runs: u64,
@@ -60,7 +60,7 @@ impl Skipped {
             history.filter(|(ms, fire)| *ms > at_ms && matches!(fire, Fire::Overlapped | Fire::Duplicate));
         let (first_ms, _) = skipped.next()?;
         let runs = 1 + skipped.count() as u64;
-        // The history of a frequent schedule does not reach back to the job.
+        // The history of a frequent schedule may no longer reach back to the job.
         let is_whole = inspection.jobs.schedule_history(schedule).next().is_some_and(|(ms, _)| ms <= at_ms);
         Some(Skipped { schedule: schedule.clone(), runs, first_ms: if is_whole { first_ms } else { at_ms } })
     }
@@ -85,7 +85,7 @@ impl<'a> DueWork<'a> {
         self.backlogs.iter().map(|backlog| backlog.jobs).sum()
     }
 
-    /// The jobs of the queue that wait behind their keys.
+    /// Returns the number of the queue's jobs that wait behind their ordering keys.
     pub(super) fn held(&self) -> u64 {
         self.inspection.jobs.held_in(&self.flow.queue)
     }
@@ -102,7 +102,7 @@ impl<'a> DueWork<'a> {
 
     pub(super) fn sample(&self) -> Sample {
         let completed = self.activity.map_or(0, |activity| activity.completed);
-        // Each job that completes lets the next one of its key in, so the flow alone would not seem to drain.
+        // Include held jobs. Each completion admits the key's next job, so the flow alone would never seem to drain.
         Sample { at_ms: self.inspection.now_ms, unfinished: self.jobs() + self.held(), completed }
     }
 
@@ -110,7 +110,7 @@ impl<'a> DueWork<'a> {
         self.backlogs.iter().map(|backlog| self.inspection.age_ms(backlog.oldest_ms)).max().unwrap_or(0)
     }
 
-    /// Of the jobs with a setback, the few that have been due for longest.
+    /// Returns the few jobs with setbacks that have been due for the longest.
     pub(super) fn oldest_retried(&self) -> Vec<Retried> {
         let oldest = self.setbacks.into_iter().flat_map(FlowSetbacks::oldest_first).take(SEVERAL as usize);
         let retried = oldest.filter_map(|(since_ms, id)| {
@@ -127,11 +127,12 @@ impl<'a> DueWork<'a> {
     pub(super) fn all_attempts_fail(&self) -> bool {
         let (in_a_row, completed) =
             self.activity.map_or((0, 0), |activity| (activity.setbacks_in_a_row, activity.completed));
-        // A restart forgets the failures, so it takes a completion to end them.
+        // A restart forgets the failures, so assume that they continue until we see a completion.
         in_a_row >= SEVERAL || (self.was_late && completed == 0)
     }
 
-    /// The jobs of a key enter their flow only when the key's rate limit lets them start, however old they are by then.
+    /// Returns whether the queue has a per-key rate limit. Jobs then only enter the flow once that limit lets them
+    /// start, and may already be old at that point.
     pub(super) fn has_key_rate(&self) -> bool {
         self.inspection.jobs.queue_limits(&self.flow.queue).rate_per_key.is_some()
     }
@@ -148,9 +149,9 @@ impl<'a> DueWork<'a> {
         self.activity.map_or(0, |activity| activity.last_completion_ms)
     }
 
-    /// Since when a backlog has had no start, although its limits would have allowed one.
+    /// Returns the time since which a backlog has had no start even though its limits allowed one.
     pub(super) fn untouched_since_ms(&self, backlog: Backlog<'_>) -> u64 {
-        // The starts of the flow may be those of jobs with other labels.
+        // Ignore the flow's last start if the backlog needs labels. That job may have needed different ones.
         let last_start_ms = self.last_start_ms().filter(|_| backlog.labels().is_empty());
         backlog.oldest_ms.max(self.limited_ms).max(last_start_ms.unwrap_or(0))
     }

@@ -20,7 +20,7 @@ const MAIL: &str = "mail";
 /// How many seconds the diagnosis may take once work is late or lost.
 const GRACE: u64 = 45;
 
-/// No phase of a test needs this many seconds.
+/// An upper bound for the length of a test phase, in seconds.
 const PHASE_MAX: u64 = 86_400;
 
 const KEYS: u32 = 3;
@@ -33,14 +33,14 @@ enum Source {
     Schedule {
         expression: &'static str,
     },
-    /// Bulks that need several periods of a rate limit, which is that of the queue or of each key.
+    /// Bulks that take several periods of a rate limit, which applies to the queue or to each key.
     Bulks {
         rate: Rate,
         is_per_key: bool,
     },
 }
 
-/// What the user has said about the length of a run.
+/// What the user has declared about the duration of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Declared {
     Nothing,
@@ -177,7 +177,7 @@ impl Workload {
         }
     }
 
-    /// Says what is submitted from now on.
+    /// Sets the job that is submitted from now on.
     fn set_jobs(&self, site: &mut Site, job: NewJob, options: Vec<JobOption>) {
         if let Source::Schedule { expression } = self.source {
             let schedule = site::schedule(expression, job.clone()).into();
@@ -202,7 +202,7 @@ impl Workload {
         site.apply(Op::Submit(Submit::with_options(jobs)));
     }
 
-    /// Whether a rate limit holds back all the jobs that wait.
+    /// Returns whether a rate limit holds back all waiting jobs.
     fn is_rate_limited(&self, site: &Site) -> bool {
         let jobs = site.jobs();
         let counts = jobs.queue_counts(self.queue);
@@ -277,7 +277,7 @@ impl Disturbance {
         }
     }
 
-    /// The causes that name this disturbance.
+    /// Returns the causes that correctly describe this disturbance.
     fn causes(self, workload: &Workload) -> &'static [Kind] {
         let is_scheduled = matches!(workload.source, Source::Schedule { .. });
         match self {
@@ -296,7 +296,8 @@ impl Disturbance {
         }
     }
 
-    /// Whether this job shows that the disturbance has made work late. It has been able to start for `free_ms` at most.
+    /// Returns whether this job proves that the disturbance delayed work. It has been able to start for up to
+    /// `free_ms`.
     fn has_delayed(self, job: &Job, workload: &Workload, now_ms: u64, free_ms: u64) -> bool {
         let max_wait_ms = 1_000 * workload.max_wait;
         let is_setback = |what| matches!(what, HistoryKind::Failed | HistoryKind::Snoozed);
@@ -343,7 +344,7 @@ impl Trial {
         Trial { rng, site, shop, mail, last_change: 0 }
     }
 
-    /// Lets a second pass, and returns the problems of the disturbed queue.
+    /// Advances time by a second, and returns the problems of the disturbed queue.
     fn step(&mut self) -> Result<Vec<Problem>, String> {
         let change = self.rng.random_range(0..1_500);
         if change < 2 {
@@ -403,14 +404,14 @@ impl Trial {
         while self.site.second() < onset + PHASE_MAX {
             let problems = self.step()?;
             let (second, now_ms) = (self.site.second(), self.site.now_ms);
-            // A rate limit is no excuse for attempts that keep failing.
+            // A rate limit does not excuse attempts that keep failing.
             let keeps_failing =
                 self.site.jobs().activity(SHOP, SHOP).is_some_and(|activity| activity.setbacks_in_a_row >= 5);
             if self.shop.is_rate_limited(&self.site) && !keeps_failing {
                 limited_ms = now_ms;
             }
             if second == self.last_change + 1 && !is_named {
-                // The node has forgotten what it has counted and measured, and may take its time again.
+                // The node has lost its statistics, so its grace period starts over.
                 discarded_before = self.discarded();
                 limited_ms = now_ms;
                 harmed = None;

@@ -17,7 +17,7 @@ fn certificate(expires_ms: u64) -> Credential {
     Credential { expires_ms, token: None }
 }
 
-/// It is presented in the minutes 0, 1 and 2.
+/// Returns a history in which the credential was presented in minutes 0, 1 and 2.
 fn in_use(credential: Credential) -> Credentials {
     let mut credentials = Credentials::default();
     (0..3).for_each(|minute| credentials.accepted("shop", credential, minute * MINUTE_MS));

@@ -1,4 +1,4 @@
-//! Each rule with what raises it and what does not.
+//! Tests what triggers each rule, and what does not.
 
 mod causes;
 mod credentials;

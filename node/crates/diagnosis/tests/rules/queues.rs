@@ -1,4 +1,4 @@
-//! The rules about jobs, on the real state machine.
+//! Tests the queue rules against the real state machine.
 
 use raftdeck_diagnosis::{
     Kind, Tracker,
@@ -51,7 +51,7 @@ impl Group {
     }
 
     fn apply(&mut self, op: Op) -> Reply {
-        // With an elapsed time, the log has the format in which a job knows its schedule.
+        // Setting an elapsed time selects the log format in which a job records its schedule.
         let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.now_ms, op, None) };
         self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
     }

@@ -1,4 +1,4 @@
-//! Producers and workers on the real state machine, in virtual time. Their behaviour is a function of the second.
+//! Simulates producers and workers on the real state machine. Their behaviour is a function of virtual time.
 
 use std::{
     collections::BTreeMap,
@@ -40,9 +40,9 @@ pub(crate) struct Producer {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Duty {
     On,
-    /// It finishes its jobs and leaves.
+    /// The worker finishes its jobs and leaves.
     Off,
-    /// It gives its jobs back and leaves.
+    /// The worker gives its jobs back and leaves.
     Releases,
     Dead,
 }
@@ -59,14 +59,14 @@ pub(crate) struct Worker {
     name: String,
     pub(crate) queues: Vec<&'static str>,
     slots: usize,
-    /// It holds as many jobs as it has slots, and runs one at a time.
+    /// Whether the worker claims a job for each slot, but runs only one at a time.
     pub(crate) prefetches: bool,
     pub(crate) registers: bool,
     pub(crate) reports_progress: bool,
     pub(crate) duty: fn(u64) -> Duty,
     pub(crate) run_ms: fn(u64) -> u64,
     pub(crate) failure_share: fn(u64) -> f64,
-    /// The shares of the jobs that meet the same fate in every attempt.
+    /// The fractions of jobs that meet the same fate in every attempt.
     pub(crate) fates: Vec<(Fate, f64)>,
     pub(crate) run_percent: u64,
     pub(crate) lease_ms: u64,
@@ -87,7 +87,7 @@ pub(crate) struct Site {
     stored: Stored,
 }
 
-/// What a restart keeps of the state machine.
+/// The part of the state machine that survives a restart.
 #[derive(Default)]
 struct Stored {
     live: BTreeMap<JobId, Arc<Job>>,
@@ -127,14 +127,14 @@ impl Site {
         }
     }
 
-    /// The handler has the name of the queue.
+    /// Adds a producer, whose handler is named after the queue.
     pub(crate) fn producer(&mut self, queue: &str, arrivals: fn(u64) -> Arrivals) -> &mut Producer {
         let job = NewJob { queue: queue.into(), handler: queue.into(), max_attempts: 20, ..NewJob::default() };
         self.producers.push(Producer { job, options: Vec::new(), arrivals, rate_factor: 1.0 });
         self.producers.last_mut().unwrap()
     }
 
-    /// The workers of a queue are `QUEUE-1`, `QUEUE-2` and so on.
+    /// Adds a worker. A queue's workers are named `QUEUE-1`, `QUEUE-2` and so on.
     pub(crate) fn worker(&mut self, queue: &'static str, slots: usize, run_ms: fn(u64) -> u64) -> &mut Worker {
         let name = format!("{queue}-{}", 1 + self.workers_of(queue).count());
         self.workers.push(Worker {
@@ -165,7 +165,7 @@ impl Site {
     }
 
     pub(crate) fn apply(&mut self, op: Op) -> Reply {
-        // With an elapsed time, the log has the format in which a job knows its schedule.
+        // Setting an elapsed time selects the log format in which a job records its schedule.
         let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.now_ms, op, None) };
         self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
     }
@@ -233,7 +233,7 @@ impl Site {
         queues.filter(|queue| self.machine.service().queue_counts(queue).get(JobState::Completed) == 0).collect()
     }
 
-    /// Lets a second pass, and returns what a node would report.
+    /// Advances time by a second, and returns what a node would report.
     pub(crate) fn step(&mut self) -> Vec<Problem> {
         for _ in 0..1_000 / STEP_MS {
             self.produce();
@@ -350,7 +350,7 @@ impl Site {
         };
         let Reply::Claimed(claimed) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
         for job in claimed {
-            // A payload is the run time of its job, or makes the worker forget the job.
+            // The payload either specifies the job's run time, or makes the worker forget the job.
             let payload = self.machine.service().job(job.id).unwrap().payload.to_bytes();
             let run_ms = match str::from_utf8(&payload).unwrap() {
                 "" => (worker.run_ms)(second) * worker.run_percent / 100 * self.rng.random_range(50..=150) / 100,

@@ -1,4 +1,4 @@
-//! Draws a workload and one disturbance of it, and compares the diagnosis with what the jobs' own histories say.
+//! Generates a random workload and disturbance, and checks the diagnosis against the jobs' own histories.
 
 use std::ops::Range;
 
@@ -110,7 +110,7 @@ impl Disturbance {
     }
 }
 
-/// The truth at one moment.
+/// The actual state of the jobs at one moment.
 #[derive(Clone, Copy)]
 struct Truth {
     unfinished: usize,
@@ -134,7 +134,7 @@ impl Truth {
     }
 }
 
-/// Counts the problems in the journal. Those that overlap are one incident, as in the history of the console.
+/// Counts the incidents in the journal. Overlapping problems are one incident, as in the console's history.
 fn incidents(site: &Site) -> usize {
     let mut spans = Vec::new();
     for record in &site.journal {
@@ -183,7 +183,7 @@ fn run(site: &mut Site, workload: &Workload, disturbance: &Disturbance) -> Resul
         if now.oldest_seconds >= 15 {
             well_since = well_since.max(second);
         }
-        // These are the looks of one minute, and of half a minute, ago.
+        // Compare with the samples from one minute and from half a minute ago.
         if let [.., early, _, _, middle, _, _, _] = past[..] {
             // The jobs that a disturbance has left in their backoff may become overdue while they drain.
             let drains = second > disturbance.seconds.end + 60 && now.unfinished < early.unfinished;
@@ -192,7 +192,7 @@ fn run(site: &mut Site, workload: &Workload, disturbance: &Disturbance) -> Resul
             let loses_most = now.discarded - early.discarded > (now.completed - early.completed).max(20)
                 && disturbance.seconds.contains(&second);
             has_outage |= grows || loses_most;
-            // A problem ends as its last jobs start, a moment before they finish.
+            // A problem ends when its last jobs start, shortly before they finish.
             if last_problem + LOOK_EVERY < second && (grows || loses_most) {
                 return Err(if grows {
                     "overdue work grows without a problem"
@@ -201,7 +201,7 @@ fn run(site: &mut Site, workload: &Workload, disturbance: &Disturbance) -> Resul
                 });
             }
         }
-        // While nothing completes, even the usual rejections are all that finishes.
+        // While nothing completes, the usual rejections make up all finished jobs.
         let still_since = past.partition_point(|earlier| earlier.completed < now.completed);
         let before = past[still_since.min(past.len().saturating_sub(7))];
         let loses_work =

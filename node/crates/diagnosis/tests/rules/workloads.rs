@@ -1,4 +1,4 @@
-//! Healthy workloads raise no alarm. A degradation beside them is named before its work is overdue.
+//! Healthy workloads must raise no alarm, and a degradation next to them must be reported before its work is overdue.
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::{JobOption, Op, PauseQueue, QueueLimits, Quiet, Rate};
