@@ -1,8 +1,8 @@
-//! Keeps web pages away from a port.
+//! Protects a port against requests from web pages (CSRF and DNS rebinding).
 //!
-//! A page in the user's browser can send requests to loopback, and without TLS nothing asks for a credential. The browser names the
-//! page in `Origin` when it may change something. It reads a reply only from the page's own host, whose name the page's owner can point
-//! to this machine: then `Host` has that name.
+//! A page in the user's browser can send requests to loopback, and without TLS we require no credentials. Browsers set
+//! `Origin` on requests that may change something, so we refuse those. A page can only read replies from its own host,
+//! but its owner can point that host name at this machine. We detect that by checking `Host`.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -21,10 +21,10 @@ use raftdeck_shared::plain::shown;
 
 use crate::error::Error;
 
-/// Nobody can own a public name with one of these endings.
+/// Nobody can register a public name with one of these suffixes.
 const PRIVATE_ENDINGS: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
 
-/// Refuses the requests of web pages. `hosts` are the public names that the port may be called by; with `None`, any.
+/// Refuses requests from web pages. `hosts` lists the public host names to accept, or is `None` to accept any.
 pub fn keep_out(router: Router, hosts: Option<Vec<String>>) -> Router {
     let hosts = Arc::new(hosts);
     router.layer(from_fn(move |request: Request, next: Next| {
@@ -38,7 +38,7 @@ pub fn keep_out(router: Router, hosts: Option<Vec<String>>) -> Router {
     }))
 }
 
-/// The content type of a request, in lower case and without its parameters.
+/// Returns a request's content type, in lower case and without parameters.
 pub(crate) fn content_type(request: &Request) -> Option<String> {
     Some(header(request, &CONTENT_TYPE)?.split(';').next()?.trim().to_ascii_lowercase())
 }
@@ -55,11 +55,11 @@ fn check(request: &Request, hosts: Option<&[String]>) -> Result<(), Error> {
         ));
     }
     let content_type = content_type(request).unwrap_or_default();
-    // The POST of a page has an origin, and clients of gRPC put anything into the host.
+    // Skip the host check for gRPC, whose clients send arbitrary hosts. A page's POST would have had an `Origin`.
     if request.method() == Method::POST && content_type.starts_with("application/grpc") {
         return Ok(());
     }
-    // Old browsers send a form without its origin. Only this type lets a form carry JSON.
+    // Old browsers submit forms without `Origin`. This is the only content type with which a form can carry JSON.
     if content_type == "text/plain" && header(request, &USER_AGENT).is_some_and(|agent| agent.starts_with("Mozilla/")) {
         return Err(Error::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,

@@ -1,4 +1,4 @@
-//! The way from a request to the cluster.
+//! Passes a request on to the cluster, and retries it during elections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,12 +19,12 @@ use crate::{
 /// How long a request waits for a leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause between two attempts.
+/// The delay between two attempts.
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, Status>>;
 
-/// A node, as the caller of one request may use it.
+/// A handle to the node that acts with the permissions of one request's caller.
 pub trait Node: Send + Sync {
     /// Checks that the caller may make the gRPC call with this path.
     ///
@@ -32,10 +32,10 @@ pub trait Node: Send + Sync {
     /// The caller is unknown, or its role does not permit the call.
     fn check(&self, path: &str) -> Result<(), Status>;
 
-    /// Executes an operation in the groups that it concerns, wherever their leaders are.
+    /// Executes an operation in the groups that it affects, wherever their leaders are.
     fn execute(&self, request: Request) -> Answer<'_, Outcome>;
 
-    /// This and the following methods are the gRPC calls of the same names, for all groups.
+    /// This and the following methods correspond to the gRPC calls of the same names, and cover all groups.
     fn get(&self, request: wire::GetRequest) -> Answer<'_, wire::GetReply>;
 
     fn list<'a>(&'a self, request: &'a wire::ListRequest) -> Answer<'a, wire::ListReply>;
@@ -46,27 +46,27 @@ pub trait Node: Send + Sync {
 
     fn retry_dependents(&self, request: wire::RetryDependentsRequest) -> Answer<'_, wire::BulkReply>;
 
-    /// Returns queues by name. A page may have more than its limit.
+    /// Returns queues in name order. A page may contain more queues than its limit.
     fn queues<'a>(&'a self, wanted: &'a WantedQueues) -> Answer<'a, Vec<QueueDepth>>;
 
     /// Checks that this node can serve clients now.
     ///
     /// # Errors
-    /// Says why not.
+    /// The node is not ready, for the given reason.
     fn readiness(&self) -> Result<(), String>;
 }
 
-/// What an operation does when it is sent a second time.
+/// Whether an operation is idempotent, and can thus be resent if its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeated {
     IsHarmless,
     DoesMore,
 }
 
-/// A request, without its input.
+/// The context of a request: everything except its body or query.
 pub(crate) struct Call {
     pub(crate) node: Arc<dyn Node>,
-    /// The id or the name in its path.
+    /// The id or name in the request's path.
     pub(crate) subject: String,
     pub(crate) idempotency_key: Option<String>,
 }
@@ -76,7 +76,7 @@ impl Call {
         self.subject.parse().map_err(|_| Error::in_field("id", "expected the number of a job"))
     }
 
-    /// Executes an operation, and tries again during an election.
+    /// Executes an operation, retrying during an election.
     pub(crate) async fn execute<O: Declared + Clone>(
         &self,
         request: O,
@@ -93,7 +93,8 @@ impl Call {
             match status_code(status.code()) {
                 StatusCode::SERVICE_UNAVAILABLE => {}
                 StatusCode::GATEWAY_TIMEOUT if repeated == Repeated::IsHarmless => unknown = Some(status.clone()),
-                // The refusal of a later attempt, such as for a queue that the first has filled, must not hide that one.
+                // If an earlier attempt may have succeeded, report that. It may be the reason for this refusal, for
+                // example by having filled the queue.
                 _ => return Err(unknown.unwrap_or(status)),
             }
             if Instant::now() >= deadline {
@@ -104,7 +105,7 @@ impl Call {
     }
 }
 
-/// Reads, and tries again during an election.
+/// Performs a read, retrying during an election.
 pub(crate) async fn read<'a, T>(attempt: impl Fn() -> Answer<'a, T>) -> Result<T, Error> {
     let deadline = Instant::now() + LEADER_TIMEOUT;
     loop {

@@ -1,4 +1,4 @@
-//! Why a request was not done, as a status code and JSON.
+//! Errors as HTTP status codes with a JSON body.
 
 use axum::{
     http::{
@@ -33,7 +33,7 @@ impl Error {
         Error { status: StatusCode::BAD_REQUEST, error: format!("{field}: {why}"), field: Some(field.into()) }
     }
 
-    /// The job is not in a state that allows the request.
+    /// Returns the error for a job whose state does not allow the request.
     pub(crate) fn conflict(why: String) -> Error {
         Error::new(StatusCode::CONFLICT, why)
     }
@@ -68,7 +68,7 @@ impl From<Status> for Error {
             Some((Subject::Payload | Subject::PayloadOfSchedule | Subject::SumOfPayloads | Subject::Result, field)) => {
                 Error { field: Some(field.into()), ..Error::new(StatusCode::PAYLOAD_TOO_LARGE, message) }
             }
-            // The message names the field already.
+            // The message already names the field.
             Some((subject, field)) if subject.name().starts_with(field) => {
                 Error { field: Some(field.into()), ..Error::new(StatusCode::BAD_REQUEST, message) }
             }

@@ -1,4 +1,4 @@
-//! The routes for load balancers and probes. They need no credentials.
+//! Health check routes for load balancers and probes. They need no credentials.
 
 use std::sync::Arc;
 

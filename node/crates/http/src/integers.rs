@@ -1,20 +1,21 @@
-//! Integers that are written with a fraction or an exponent, such as `1500.0`. JSON Schema counts them as integers, and serde does not.
+//! Accepts integers that are written with a fraction or exponent, such as `1500.0`. JSON Schema treats these as
+//! integers but serde does not, so we rewrite them.
 
 use std::{fmt, ops::Range};
 
 use serde::de::{Deserializer as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// These fields are stored byte for byte.
+/// These fields are stored byte for byte, so we must not rewrite them.
 const VERBATIM: [&str; 3] = ["payload", "result", "value"];
 
-/// No request has a number that is nested more deeply.
+/// No request has numbers that are nested deeper than this.
 const DEPTH_MAX: usize = 5;
 
-/// Up to here, a float stands for exactly one integer.
+/// The largest value up to which a float represents every integer exactly.
 const EXACT_MAX: f64 = 9_007_199_254_740_991.0;
 
-/// Returns the body with such numbers as plain integers, or `None` if it has none or is no JSON.
+/// Rewrites such numbers as plain integers. Returns `None` if the body has none, or is not JSON.
 pub(crate) fn made_plain(body: &[u8]) -> Option<String> {
     let body = str::from_utf8(body).ok()?;
     let mut rewriter = Rewriter { body, copied: 0, depth: 0, output: String::new() };
@@ -24,7 +25,7 @@ pub(crate) fn made_plain(body: &[u8]) -> Option<String> {
 
 struct Rewriter<'a> {
     body: &'a str,
-    /// The number of bytes of the body that the output stands for.
+    /// How many bytes of the body have been copied or rewritten into `output`.
     copied: usize,
     depth: usize,
     output: String,
@@ -35,7 +36,7 @@ impl<'a> Rewriter<'a> {
         let text = value.get();
         if text.starts_with(['{', '[']) && self.depth < DEPTH_MAX {
             self.depth += 1;
-            // The parser of the request reports what is wrong here.
+            // Ignore errors. The actual request parser will report them.
             let _ = value.deserialize_any(&mut *self);
             self.depth -= 1;
         } else if let Ok(number) = text.parse::<f64>()
@@ -50,7 +51,7 @@ impl<'a> Rewriter<'a> {
         }
     }
 
-    /// A raw value is a slice of the body.
+    /// Returns the position of a raw value, which is always a slice of the body.
     fn place(&self, part: &str) -> Range<usize> {
         let start = part.as_ptr().addr() - self.body.as_ptr().addr();
         start..start + part.len()

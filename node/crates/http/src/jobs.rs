@@ -1,4 +1,4 @@
-//! The routes of producers and operators: submit, read, cancel and retry jobs.
+//! Routes for producers and operators: submit, read, cancel and retry jobs.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::{
     values::{Nothing, State, some, text_or_base64},
 };
 
-/// Longest wait for the end of a job.
+/// The maximum time that a request may wait for a job to finish.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -204,7 +204,7 @@ async fn get(call: Call, Wait { wait }: Wait) -> Result<Job, Error> {
         let wait_ms = duration::millis(deadline.saturating_duration_since(Instant::now()));
         wire::GetRequest { id, min_index: 0, wait_ms }
     };
-    // The leader waits, but it may answer early.
+    // The leader does the waiting, but it may answer early, so poll until the deadline.
     let job = loop {
         let read = call::read(|| call.node.get(request())).await.map(|reply| reply.job.unwrap_or_default());
         if !is_open(&read) || Instant::now() >= deadline {
@@ -277,7 +277,7 @@ async fn retry(call: Call, Retry { dependents, force }: Retry) -> Result<Retried
     } else {
         call.execute(request, Repeated::DoesMore).await?
     };
-    // A job that was retried before may still have had cancelled dependents.
+    // It is not a conflict if the job was already retried and the caller wants its cancelled dependents retried.
     if !(reply.refused.is_empty() || dependents == Some(true) && reply.frees_dependents()) {
         return Err(Error::conflict(reply.refused));
     }

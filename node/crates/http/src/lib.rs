@@ -1,7 +1,8 @@
-//! Jobs over HTTP and JSON, for programs without gRPC.
+//! The HTTP and JSON API for jobs, for programs that cannot use gRPC.
 //!
-//! A request becomes the call that a gRPC client would make, and passes the same checks. The node provides that path as a [`Node`];
-//! this crate has no state. Each route is one declaration, from which its description in `/openapi.json` follows, too.
+//! Each request is translated into the call that a gRPC client would make, and passes the same checks. The node
+//! executes the call through the [`Node`] trait, so this crate has no state. Each route is declared once, and
+//! `/openapi.json` is generated from these declarations.
 
 pub mod browser;
 mod call;
@@ -44,7 +45,7 @@ fn routes() -> Vec<Route> {
         .collect()
 }
 
-/// Returns the routes. `node_for` gives the node as the caller of a request may use it.
+/// Builds the router. `node_for` returns a handle to the node that has the permissions of the request's caller.
 pub fn router(node_for: impl Fn(&Request) -> Arc<dyn Node> + Clone + Send + Sync + 'static) -> Router {
     let description = bytes::Bytes::from(openapi::describe(&routes()).to_string());
     let router = health::router(node_for.clone())

@@ -1,4 +1,4 @@
-//! Counts the items of the lists in a JSON body before it is parsed into values, which take many times its size.
+//! Checks the list lengths in a JSON body before we parse it, because parsed values take many times the body's size.
 
 use std::fmt;
 
@@ -10,22 +10,22 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 use serde_json::value::RawValue;
 use tonic::Status;
 
-/// Maximum of the items in all lists of a request about jobs. A full bulk of jobs with all conditions and labels fits.
+/// Maximum total number of list items in a job request. This fits a full bulk with all conditions and labels.
 pub(crate) const JSON_ITEMS_MAX: usize = 120_000;
 
-/// An object with more members is a map, and counts like a list.
+/// An object with more members than this is treated as a map, and its members count as list items.
 const FIELDS_MAX: usize = 32;
 
-/// The fields with data of users. They are kept as text, so their lists cost nothing.
+/// Fields that hold user data. We keep them as text, so lists inside them cost nothing.
 const OPAQUE: [&str; 5] = ["payload", "result", "value", "error", "log"];
 
-/// The parser copies the values of these fields whole before it looks at them, so nothing within them is opaque.
+/// The parser buffers these fields completely before it looks at them, so nothing inside them is opaque.
 const BUFFERED: [&str; 7] = ["after", "run_at", "run_at_ms", "start", "end", "from", "to"];
 
 /// Checks a body of one or more JSON values.
 ///
 /// # Errors
-/// A list is beyond its own limit, all lists together have more than `items_max` items, or the body is no JSON.
+/// A list exceeds its own limit, all lists together exceed `items_max` items, or the body is not JSON.
 pub fn check(body: &[u8], items_max: usize) -> Result<(), Status> {
     if body.len() <= UNCHECKED_BYTES_MAX {
         return Ok(());
@@ -45,7 +45,7 @@ fn count(mut body: &[u8], tally: &mut Tally) -> serde_json::Result<()> {
     while !body.trim_ascii_start().is_empty() {
         Counter { field: "", is_buffered: false, tally }
             .deserialize(&mut serde_json::Deserializer::from_slice(body))?;
-        // Only a stream of values tells where the first one ends.
+        // Find the end of the first value. Only the streaming deserializer reports that offset.
         let mut values = serde_json::Deserializer::from_slice(body).into_iter::<&RawValue>();
         values.next().transpose()?;
         body = &body[values.byte_offset()..];
@@ -68,7 +68,7 @@ impl Tally {
     }
 }
 
-/// Visits the value of a field, and keeps nothing of it.
+/// Visits a field's value and counts its list items, without storing anything.
 struct Counter<'a> {
     field: &'a str,
     is_buffered: bool,
@@ -96,7 +96,7 @@ impl<'de> Visitor<'de> for Counter<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
         let mut items = 0;
-        // A list that is too long is reported as such, also if it ends with a mistake.
+        // Count the items even if the list ends in a syntax error, so that we still report it as too long.
         let end = loop {
             match list.next_element_seed(Counter { field: "", is_buffered: self.is_buffered, tally: self.tally }) {
                 Ok(Some(())) => items += 1,

@@ -1,4 +1,4 @@
-//! A job as it is submitted, now or on a schedule.
+//! The JSON form of a new job, used for submits and schedules.
 
 use raftdeck_shared::wire;
 use schemars::JsonSchema;
@@ -111,7 +111,7 @@ impl From<After> for wire::After {
 }
 
 impl NewJob {
-    /// `header_key` is the idempotency key that the request has given it.
+    /// Converts the job to its wire form. `header_key` is the idempotency key from the request's header.
     pub(crate) fn into_wire(self, header_key: Option<String>) -> Result<wire::NewJob, Error> {
         if self.idempotency_key.as_ref().zip(header_key.as_ref()).is_some_and(|(own, header)| own != header) {
             return Err(Error::in_field("idempotency_key", "it differs from the header Idempotency-Key"));

@@ -1,4 +1,4 @@
-//! Describes the routes as OpenAPI 3.1.
+//! Generates the OpenAPI 3.1 description of the routes.
 
 use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
@@ -38,7 +38,7 @@ pub(crate) fn describe(routes: &[Route]) -> Value {
         "info": { "title": "Raftdeck", "version": env!("CARGO_PKG_VERSION"), "description": "Jobs and schedules. Times are unix milliseconds." },
         "paths": paths,
         "components": { "schemas": schemas, "responses": errors, "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
-        // Without TLS, or with a client certificate, there is no token.
+        // The token is optional, because none is needed without TLS or with a client certificate.
         "security": [{ "token": [] }, {}],
     })
 }
@@ -70,7 +70,7 @@ fn operation(route: &Route, inputs: &mut SchemaGenerator, outputs: &mut SchemaGe
     } else {
         for (name, schema) in input["properties"].as_object().into_iter().flatten() {
             let mut schema = schema.clone();
-            // A parameter is left out, never null.
+            // An optional query parameter is omitted rather than null, so drop `null` from its type.
             if let Some(kind) = schema["type"].get(0).cloned() {
                 schema["type"] = kind;
             }

@@ -1,4 +1,4 @@
-//! The routes that take a query: list jobs, count them, and act on all that match.
+//! Routes that take a query: list jobs, count them, or act on all matching jobs.
 
 use raftdeck_shared::{
     client::BulkAction,

@@ -1,4 +1,4 @@
-//! The depths of queues, for dashboards and autoscalers.
+//! Routes that report queue depths, for dashboards and autoscalers.
 
 use raftdeck_types::check_queue_name;
 use schemars::JsonSchema;

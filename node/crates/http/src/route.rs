@@ -1,4 +1,4 @@
-//! The declaration of a route, and what all routes do with a request and its reply.
+//! Declares routes, and implements the request parsing and reply encoding that they all share.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,23 +31,23 @@ use crate::{
     integers, lists,
 };
 
-/// Most bytes of a body: a full bulk fits in base64, and a payload with all its characters escaped.
+/// Maximum body size. This fits a full bulk in base64, or one payload with every character escaped.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// A larger body is parsed on another thread, so that it does not delay heartbeats.
+/// Larger bodies are parsed on a blocking thread, so that they do not delay heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Most characters of a parser's error, which may quote the request.
+/// Maximum length of a parser error in characters. The error may quote the request.
 const ERROR_CHARS_MAX: usize = 500;
 
-/// What a route answers.
+/// The reply type of a route.
 pub(crate) trait Output: Serialize + JsonSchema {
-    /// Whether [`Output::created`] may give a path.
+    /// Whether [`Output::created`] may return a path.
     const CREATES: bool = false;
 
-    /// The path of what the request has created.
+    /// Returns the path of the resource that the request created, if any.
     fn created(&self) -> Option<String> {
         None
     }
@@ -57,12 +57,12 @@ type Handler = Arc<dyn Fn(Call, Bytes) -> BoxFuture<'static, Result<Response, Er
 
 pub(crate) struct Route {
     pub(crate) method: Method,
-    /// With at most one of `{id}` and `{name}`.
+    /// The path, with at most one placeholder: `{id}` or `{name}`.
     pub(crate) path: &'static str,
-    /// The call of `raftdeck.v1.Jobs` whose permissions it has.
+    /// The `raftdeck.v1.Jobs` call whose permissions apply to this route.
     pub(crate) rpc: &'static str,
     pub(crate) summary: &'static str,
-    /// For GET and DELETE the query, otherwise the body.
+    /// The schema of the query string for GET and DELETE, and of the body otherwise.
     pub(crate) input: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) output: fn(&mut SchemaGenerator) -> Schema,
     pub(crate) creates: bool,
@@ -70,7 +70,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// `line` is the method and the path, such as `GET /v1/jobs`.
+    /// Declares a route. `line` is the method and path, such as `GET /v1/jobs`.
     pub(crate) fn new<In, Out, Reply>(
         line: &'static str,
         rpc: &'static str,
@@ -111,7 +111,7 @@ impl Route {
     }
 
     async fn serve(&self, node: Arc<dyn Node>, request: Request) -> Result<Response, Error> {
-        // Before the body is read: a stranger must cost little.
+        // Authorise before reading the body, so that unauthorised requests are cheap.
         node.check(&format!("/raftdeck.v1.Jobs/{}", self.rpc))?;
         let content_type = content_type(&request);
         let (mut head, body) = request.into_parts();
@@ -155,7 +155,7 @@ pub(crate) fn has_body(method: &Method) -> bool {
 
 fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    // A list would be taken as the fields in their order.
+    // Require an object. serde would also accept a list, and treat it as the fields in order.
     if !body.trim_ascii_start().starts_with(b"{") {
         let why = text_before_json(body).unwrap_or_else(|| "expected a JSON object as the body".into());
         return Err(Error::new(StatusCode::BAD_REQUEST, why));
@@ -175,7 +175,7 @@ fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     Ok(input)
 }
 
-/// Explains a syntax error in a line that looks right.
+/// Explains a syntax error that may be caused by an invisible character.
 fn invisible_cause(body: &[u8], error: &serde_json::Error) -> Option<Error> {
     if !error.is_syntax() {
         return None;

@@ -1,4 +1,4 @@
-//! The routes of schedules.
+//! Routes for managing schedules.
 
 use raftdeck_shared::wire::{self, change_schedule_request::Change};
 use schemars::JsonSchema;

@@ -1,4 +1,4 @@
-//! Bytes, times and states in JSON.
+//! JSON representations of bytes, times and job states.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub(crate) struct Message(pub(crate) String);
 
 impl<'de> Deserialize<'de> for Message {
     fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Message, D::Error> {
-        // Only for bytes does the parser accept a lone surrogate.
+        // Deserialize as bytes, because the parser rejects lone surrogates in strings.
         json.deserialize_bytes(MessageVisitor)
     }
 }
@@ -60,7 +60,7 @@ pub(crate) fn bytes(field: &str, data: Option<Data>, base64: Option<String>) -> 
     }
 }
 
-/// Returns bytes as text if they are UTF-8, and otherwise in base64.
+/// Returns bytes as text if they are UTF-8, and otherwise as base64.
 pub(crate) fn text_or_base64(bytes: Option<Bytes>) -> (Option<String>, Option<String>) {
     match bytes.map(|bytes| String::from_utf8(bytes.into())).transpose() {
         Ok(text) => (text, None),
@@ -94,7 +94,7 @@ impl From<i32> for State {
     }
 }
 
-/// An empty text is null.
+/// Maps an empty string to `None`, which is serialized as null.
 pub(crate) fn some(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }

@@ -1,4 +1,4 @@
-//! The routes of workers: register, claim jobs, keep their leases, and say how they ended.
+//! Routes for workers: register, claim jobs, renew leases, and report outcomes.
 
 use std::collections::BTreeMap;
 
@@ -165,7 +165,8 @@ async fn claim(call: Call, claim: Claim) -> Result<Claimed, Error> {
         session: None,
         round_robin: claim.round_robin.unwrap_or(false),
     };
-    // Jobs that a lost attempt has leased return when their leases end, whether it is repeated here or by the worker.
+    // Resending is safe. Any jobs that a lost attempt has leased become available again when their leases expire, just
+    // as if the worker had resent the claim.
     let reply = call.execute(request, Repeated::IsHarmless).await?;
     Ok(Claimed { jobs: reply.jobs.into_iter().map(Into::into).collect() })
 }
