@@ -1,7 +1,9 @@
-//! Decides which settings and handlers are in effect on a node, and whether its file differs from the rest of the cluster.
+//! Determines which settings and handlers are in effect on a node, and whether its file differs from the rest of the
+//! cluster.
 //!
-//! Settings act through the log of group 1. Until the first `config apply`, its leader writes there what the files of a majority of the
-//! voters, and of all members, agree on (see `vote`). Handlers never enter the log: nodes tell each other only their names.
+//! Settings take effect through the log of group 1. Until the first `config apply`, that group's leader logs the
+//! settings on which the files agree. This needs a majority of the voters and a majority of all members (see `vote`).
+//! Handlers never enter the log: nodes only tell each other the handlers' names.
 
 mod vote;
 
@@ -21,19 +23,20 @@ use raftdeck_state_machine::{Feature, LogFormat};
 use self::vote::{Agreement, FileVote};
 use crate::group::{Guard, Machine};
 
-/// Finished jobs get one part in so many of the usable disk. The rest is for a backlog, and for a second state during a snapshot.
+/// Finished jobs get 1/`FINISHED_JOBS_SHARE` of the usable disk. The rest is for a backlog, and for a second state
+/// during a snapshot.
 const FINISHED_JOBS_SHARE: u64 = 4;
 
-/// All that a node knows about the configuration of its cluster.
+/// Everything that a node knows about its cluster's configuration.
 #[derive(Clone, Debug)]
 pub struct ConfigSources {
     file: Arc<ClusterFile>,
-    /// It applies if the file names none.
+    /// The retention scope to use if the file does not set one.
     default_scope: RetentionScope,
     stored: Option<ClusterSettings>,
     recorded: Option<RecordedFiles>,
     version: Version,
-    /// The file, with the settings of the log.
+    /// The file, overlaid with the settings from the log.
     effective: Arc<ClusterFile>,
     peers: BTreeMap<NodeId, Peer>,
     /// The share of this node's disk for finished jobs; 0 if it is unknown.
@@ -50,7 +53,7 @@ struct Version {
 #[derive(Clone, Debug)]
 struct Peer {
     report: NodeConfig,
-    /// `None` if this release cannot read them.
+    /// The settings in the peer's file. `None` if this release cannot parse them.
     settings: Option<ClusterSettings>,
     presence: Presence,
 }
@@ -58,12 +61,12 @@ struct Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     Connected,
-    /// Its handlers still exist, but its file may have been edited since.
+    /// The peer's handlers still count, but its file may have been edited since it reported.
     Disconnected,
     NoMember,
 }
 
-/// What the file of this node differs from.
+/// What this node's file was compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reference {
     Log,
@@ -86,19 +89,20 @@ impl ConfigSources {
         }
     }
 
-    /// Takes the result of [`ConfigSources::finished_bytes_of_disk`] for this node.
+    /// Sets this node's result of [`ConfigSources::finished_bytes_of_disk`].
     pub fn set_finished_bytes_max(&mut self, bytes: u64) {
         self.finished_bytes_max = bytes;
     }
 
-    /// The bound for finished jobs that fits the disk of one node. Nodes with the same host are taken to share it.
+    /// Returns the size limit for finished jobs that fits a node's disk. Nodes on one host are assumed to share a disk.
     #[must_use]
     pub fn finished_bytes_of_disk(file: &ClusterFile, own: &NodeEntry, usable_bytes: u64, log_bytes: u64) -> u64 {
         let sharing = file.nodes.iter().filter(|node| node.api.host() == own.api.host()).count().max(1) as u64;
         ((usable_bytes / sharing).saturating_sub(log_bytes) / FINISHED_JOBS_SHARE).max(MB)
     }
 
-    /// The bound for completed jobs if no setting names one. It fits the median disk, so one node with a wrong volume deletes nothing.
+    /// Returns the default size limit for completed jobs. We use the median over all nodes, so that one node with the
+    /// wrong volume cannot cause deletions.
     #[must_use]
     pub fn default_finished_bytes(&self) -> Option<u64> {
         let of_peers = self.members().map(|peer| peer.report.finished_bytes_max);
@@ -112,7 +116,7 @@ impl ConfigSources {
         self.combine();
     }
 
-    /// Takes the settings of this node's replica of group 1.
+    /// Updates the stored settings from this node's replica of group 1.
     pub fn set_stored(&mut self, placement: &Placement) {
         self.version = Version { applied: placement.config().version, agreed: placement.agreed().version };
         let settings = if self.is_applied() { &placement.config().settings } else { &placement.agreed().settings };
@@ -121,13 +125,13 @@ impl ConfigSources {
         self.combine();
     }
 
-    /// Whether there was a `config apply`, so that files change no setting of the cluster.
+    /// Returns whether `config apply` has been used. If so, files no longer change cluster-wide settings.
     #[must_use]
     pub fn is_applied(&self) -> bool {
         self.version.applied > 0
     }
 
-    /// What `leader`, which is this node, must write into the log of group 1.
+    /// Returns what this node, as `leader`, must write to the log of group 1.
     pub(crate) fn agreement(&self, leader: NodeId, membership: &Membership) -> Agreement {
         if self.is_applied() || self.lacks_settings() || membership.is_joint() {
             return Agreement::default();
@@ -150,7 +154,7 @@ impl ConfigSources {
         };
     }
 
-    /// Takes the report of a peer. One of an older release sends none.
+    /// Records a peer's report. Peers that run an older release send none.
     pub fn heard(&mut self, node: NodeId, report: Option<NodeConfig>) {
         self.peers.remove(&node);
         if let Some(report) = report {
@@ -159,7 +163,7 @@ impl ConfigSources {
         }
     }
 
-    /// Returns whether the presence of any peer has changed.
+    /// Updates the presence of all peers. Returns whether any has changed.
     pub fn set_presence(&mut self, presence_of: impl Fn(NodeId) -> Presence) -> bool {
         let mut has_changed = false;
         for (node, peer) in &mut self.peers {
@@ -170,7 +174,7 @@ impl ConfigSources {
         has_changed
     }
 
-    /// What this node tells its peers.
+    /// Returns the report that this node sends to its peers.
     #[must_use]
     pub fn report(&self) -> NodeConfig {
         NodeConfig {
@@ -187,7 +191,7 @@ impl ConfigSources {
         self.peers.get(&peer).map(|peer| peer.report.clone())
     }
 
-    /// This node's file, with the settings of the log if there are any.
+    /// Returns this node's file, overlaid with the settings from the log, if any.
     #[must_use]
     pub fn effective(&self) -> Arc<ClusterFile> {
         Arc::clone(&self.effective)
@@ -231,14 +235,15 @@ impl ConfigSources {
             && self.unedited_files_with(&own) <= self.files_of_peers().count()
     }
 
-    /// Counts the files that have had these rules since the last change of members. If all have, no agreement will follow.
+    /// Counts the files that have had these rules since the last membership change. If all files have, no new agreement
+    /// will follow.
     fn unedited_files_with(&self, jobs: &JobSettings) -> usize {
         let files = self.recorded.iter().flat_map(|recorded| recorded.unedited.values());
         files.filter(|file| ClusterSettings::parse(file).is_ok_and(|file| file.jobs == *jobs)).count()
     }
 
-    /// The rules for the finished jobs of a group whose log has this format. They keep all jobs while this node is not sure that it
-    /// has the newest settings. Only a log with older members goes by the file.
+    /// Returns the retention rules for a group whose log has this format. While this node is unsure that it has the
+    /// newest settings, the rules keep all jobs. Only a group with older members uses the file directly.
     #[must_use]
     pub fn retention(&self, format: LogFormat) -> JobSettings {
         let mut jobs = self.settings().jobs;
@@ -249,7 +254,7 @@ impl ConfigSources {
         jobs
     }
 
-    /// As [`ConfigSources::retention`], for a group that may be held.
+    /// Like [`ConfigSources::retention`], but keeps all jobs while the group is on hold.
     pub(crate) fn retention_of(&self, machine: &Machine) -> JobSettings {
         let mut jobs = self.retention(machine.format());
         if machine.service().placement.is_held() {
@@ -265,14 +270,15 @@ impl ConfigSources {
         Guard::new(handlers.cloned(), &self.effective.keys)
     }
 
-    /// The handlers that connected members have, and this node's file lacks.
+    /// Returns the handlers that connected members have but this node's file lacks.
     #[must_use]
     pub fn missing_handlers(&self) -> BTreeSet<&str> {
         let of_peers = self.connected().flat_map(|(_, peer)| &peer.report.handlers).map(String::as_str);
         of_peers.filter(|name| !self.file.handlers.contains_key(*name)).collect()
     }
 
-    /// Compares this node's file with the log. Without settings there, it is at fault unless its settings are the most common ones.
+    /// Returns how this node's file differs from the settings in the log. If the log has none, we compare with the
+    /// peers' files, and report a difference unless our settings are the most common.
     #[must_use]
     pub fn deviation(&self) -> Option<(Reference, Vec<SettingDifference>)> {
         let own = self.file_settings();
@@ -298,7 +304,7 @@ fn keep_all(jobs: &mut JobSettings) {
     jobs.keep_finished = u64::MAX;
     jobs.keep_finished_days = u32::MAX;
     jobs.keep_finished_mb = Some(u64::MAX);
-    // The queues keep their rules, because another set of them would make storage count all jobs again.
+    // Keep the same set of queue rules, because changing it would make storage recount all jobs.
     jobs.queues.values_mut().for_each(|queue| *queue = QueueSettings::default());
 }
 
@@ -314,7 +320,7 @@ mod tests {
         placement
     }
 
-    /// What node 1 of three voters writes, if the files of the connected nodes keep so many jobs.
+    /// Returns the `keep_finished` that node 1 of three voters logs, given that setting in each connected node's file.
     fn agreed(files: &[u64], stored: Option<Op>) -> Option<u64> {
         agreed_among(files.len() as u64, files, stored)
     }
@@ -353,7 +359,8 @@ mod tests {
         assert_eq!(node.retention(LogFormat(6)).keep_finished, 5);
     }
 
-    /// Lets a newly started n1 lead these voters, with the files of the first nodes. Returns how many jobs it then keeps.
+    /// Runs a freshly started n1 as leader of `voters` nodes, the first of which have `files`. Returns how many jobs it
+    /// then keeps.
     fn lead(log: &mut Placement, voters: u64, files: &[u64]) -> u64 {
         let mut node = keeping(files[0]);
         for (id, jobs) in (2..).zip(&files[1..]) {

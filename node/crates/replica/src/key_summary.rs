@@ -1,4 +1,4 @@
-//! Summarizes locks, keys, leases and watches for the console. The work is bounded, because the replica waits meanwhile.
+//! Summarises locks, keys, leases and watches for the console. The work is bounded, because it blocks the replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,26 +9,27 @@ use raftdeck_shared::{
     wire::{FindKeysRequest, KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
 };
 
-/// Most rows of each list.
+/// Maximum number of rows in each list.
 const ROWS_MAX: usize = 100;
 
-/// Most keys, leases or watches that are looked at.
+/// Maximum number of keys, leases or watches to examine.
 pub const LOOKED_AT_MAX: usize = 5_000;
 
-/// Most bytes that are shown of a key, and of a value.
+/// Maximum bytes to show of a key and of a value.
 const KEY_BYTES_MAX: usize = 120;
 const VALUE_BYTES_MAX: usize = 40;
 
-/// Most bytes of a key or a value that are searched.
+/// Maximum bytes of a key or value to search.
 const SEARCHED_BYTES_MAX: usize = 400;
 
-/// Most bytes of a key or a value that a row has unchanged.
+/// Maximum size of a key or value that a row includes in full.
 const WHOLE_BYTES_MAX: usize = 4096;
 
-/// Most bytes of values that are read from disk for one summary or search.
+/// Maximum bytes of values to read from disk for one summary or search.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// The places of the absent values that a search from a key on, or else a summary, would show.
+/// Returns the places of the evicted values that must be loaded for a search from `search_from`, or for a summary if
+/// that is `None`.
 #[must_use]
 pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
     if keys.absent_bytes() == 0 {
@@ -48,7 +49,8 @@ pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
     found
 }
 
-/// Summarizes a store. Its node has so many `watchers`, and the first of them watch `watched`.
+/// Summarises a key-value store. `watchers` is the node's total number of watchers, and `watched` has the spans of the
+/// first ones.
 #[must_use]
 pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u64) -> KeysSummary {
     let places = places(keys);
@@ -79,7 +81,8 @@ pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u6
     }
 }
 
-/// Finds the locks, keys and leases that have all words. `more_locks` and `more_leases` also count what was not looked at.
+/// Finds the locks, keys and leases that contain all search words. `more_locks` and `more_leases` include those not
+/// examined.
 #[must_use]
 pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSummary {
     let words = Vec::from_iter(request.words.iter().map(|word| word.to_lowercase()));
@@ -108,7 +111,7 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     let of_locks: BTreeSet<_> = places.iter().map(|place| &place.key.key).collect();
     let mut looked_at = 0;
     for (name, key) in keys.all_from(request.from.clone()).take_while(|_| !request.without_keys) {
-        // The next call reads an absent value.
+        // Stop at an evicted value, so that the next call can load it.
         let is_unread = looked_at > 0 && key.is_some_and(KeyValue::is_absent);
         if looked_at >= LOOKED_AT_MAX || found.keys.len() == ROWS_MAX || is_unread {
             found.next = name.clone();
@@ -128,7 +131,7 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     found
 }
 
-/// Each place with the number of those ahead of it.
+/// Pairs each place with the number of places ahead of it in its lock's queue.
 fn in_queues<'a>(places: &'a [Place<'a>]) -> impl Iterator<Item = (usize, &'a Place<'a>)> {
     places.chunk_by(|a, b| a.lock == b.lock).flat_map(|queue| queue.iter().enumerate())
 }
@@ -140,8 +143,8 @@ struct Place<'a> {
     lease: LeaseRef<'a>,
 }
 
-/// The places in all queues, in their order. `None` if there are too many keys to search, or an operation has changed only some of
-/// them yet: a part could show the wrong holder.
+/// Returns the places in all lock queues, in order. Returns `None` if there are too many keys to search, or if an
+/// operation has only changed some of its keys so far. A partial result could show the wrong holder.
 fn places(keys: &Keys) -> Option<Vec<Place<'_>>> {
     if keys.in_flight().is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! The part of a status that a replica knows: its role, its log, its peers and its queues.
+//! Builds a replica's part of the node status: its role, log, peers and queues.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -12,23 +12,23 @@ use crate::{
     group::Replica,
 };
 
-/// Most entries of the log's tail in a status.
+/// Maximum number of entries from the end of the log in a status.
 const TAIL_MAX: u64 = 96;
 
-/// Most queues in a status beside the paused ones, and in a page of queues.
+/// Maximum number of queues in a status, not counting paused ones. Also the page size when listing queues.
 pub const QUEUES_MAX: usize = 200;
 
-/// Most queues that are looked at for one status, because the replica waits meanwhile.
+/// Maximum number of queues to examine for one status, because doing so blocks the replica.
 const QUEUES_LOOKED_AT: usize = 2_000;
 
-/// Most handlers of a queue in a status.
+/// Maximum number of handlers per queue in a status.
 pub const HANDLERS_MAX: usize = 20;
 
-/// The queues with most live jobs. If there are very many queues, each status looks at the next part of them.
+/// Tracks the queues with the most live jobs. With very many queues, each status examines only the next batch.
 #[derive(Debug, Default)]
 pub struct BusiestQueues {
     found: Vec<Name>,
-    /// The last queue that was looked at.
+    /// The last queue examined.
     last: Name,
 }
 
@@ -47,7 +47,7 @@ impl BusiestQueues {
     }
 }
 
-/// The part of a group's status that is about this node's replica.
+/// Returns this replica's part of its group's status.
 #[must_use]
 pub fn group_status(replica: &Replica) -> wire::GroupStatus {
     let (raft, state) = (replica.raft(), replica.machine().service());
@@ -79,7 +79,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
     }
 }
 
-/// No majority can count on such a replica.
+/// Returns whether a replica has halted, and so cannot be part of any majority.
 fn is_halted(raft: &Raft) -> bool {
     raft.is_second_copy() || raft.is_superseded()
 }
@@ -97,12 +97,12 @@ pub fn add_table(status: &mut wire::NodeStatus, table: &Table) {
     }
 }
 
-/// How much of a snapshot a follower has.
+/// Returns how much of a snapshot a follower has stored.
 pub fn snapshot_progress(view: &PeerView, bytes: u64) -> Option<wire::SnapshotProgress> {
     view.snapshot_offset.map(|stored| wire::SnapshotProgress { stored, bytes })
 }
 
-/// The part of a status that is about the replica. Its core counts in ticks of `tick_ms`.
+/// Returns the replica's part of the node status. `tick_ms` is the duration of one of the core's ticks.
 #[must_use]
 pub fn replica_status(
     replica: &Replica,
@@ -177,7 +177,7 @@ pub fn replica_status(
     }
 }
 
-/// These queues and those that are paused, by name.
+/// Returns the status of the busiest and the paused queues, sorted by name.
 fn queues(jobs: &Jobs, busiest: &[Name]) -> Vec<wire::QueueStatus> {
     let names: BTreeSet<&str> = jobs.paused_queues().chain(busiest.iter().map(Name::as_str)).collect();
     names.into_iter().map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
@@ -187,7 +187,7 @@ pub fn queue(jobs: &Jobs, name: &str, counts: &QueueCounts) -> wire::QueueStatus
     wire::QueueStatus::new(name.to_owned(), jobs.is_paused(name), |state| counts.get(state))
 }
 
-/// Adds what happened lately to the jobs of each queue. Only the leader does it: one node is enough.
+/// Adds recent job statistics to each queue. Only the leader does this, because one node is enough.
 pub fn add_statistics(queues: &mut [wire::QueueStatus], replica: &Replica, now_ms: u64) {
     if replica.raft().role() != RoleKind::Leader {
         return;
@@ -214,7 +214,7 @@ fn statistics_to_wire(statistics: HandlerStatistics) -> wire::HandlerFigures {
     }
 }
 
-/// The next queues after this name, by name.
+/// Returns the next page of queues after this name, sorted by name.
 #[must_use]
 pub fn page_of_queues(jobs: &Jobs, after: &str) -> Vec<wire::QueueStatus> {
     jobs.queues_after(after).take(QUEUES_MAX).map(|(name, counts)| queue(jobs, name, counts)).collect()
@@ -224,7 +224,8 @@ pub fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> V
     names.map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
 }
 
-/// Whether a replica is empty or damaged, or waits for its vote. A rolling update must not stop the next node meanwhile.
+/// Returns whether a replica is empty, damaged, or waiting to become a voter. If so, a rolling update must not stop the
+/// next node.
 pub fn is_resyncing(raft: &Raft) -> bool {
     let membership = raft.membership();
     !raft.is_whole()

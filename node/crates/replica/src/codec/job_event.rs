@@ -1,4 +1,4 @@
-//! Converts what a log entry did to jobs or queues into its message.
+//! Converts a job event, which describes what a log entry did to jobs or queues, to its wire type.
 
 use raftdeck_jobs::{FinishedJobs, JobChange, JobEvent, JobId, JobSpan};
 use raftdeck_shared::wire::{JobIds, JobsClaimed, JobsPurged, jobs_changed::Event};

@@ -1,6 +1,6 @@
-//! Converts memberships and the addresses in them to the wire and back.
+//! Converts memberships and their addresses to and from the wire types.
 //!
-//! The core keeps an address as opaque bytes: a [`wire::MemberAddress`] without its node.
+//! The core stores an address as opaque bytes: an encoded [`wire::MemberAddress`] without its node id.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +75,7 @@ pub fn storage_id(text: &str) -> Result<StorageId, &'static str> {
 pub(super) mod tests {
     use super::*;
 
-    /// A membership with something in every part.
+    /// Returns a membership in which every field is populated.
     pub(in crate::codec) fn some() -> Membership {
         let where_it_is = wire::MemberAddress {
             name: "four".into(),

@@ -1,6 +1,6 @@
-//! Converts the core's messages to the wire and back.
+//! Converts the core's messages to and from the wire types.
 //!
-//! Messages from the wire are checked here, once: an invalid one is an error, never a default.
+//! Incoming messages are validated here, once. An invalid message is an error, and is never filled in with defaults.
 
 use bytes::Bytes;
 use raftdeck_raft::{
@@ -14,7 +14,7 @@ use super::membership;
 /// Converts a message to the wire.
 #[must_use]
 pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
-    // The id of the data directory was sent once, at the start of the stream.
+    // The storage id is omitted, because it was sent once at the start of the stream.
     let Envelope { id, from, storage: _, to, origin, term, body } = envelope;
     let Origin { generation, id: origin } = origin;
     let head = wire::RaftMessage {
@@ -51,7 +51,7 @@ pub fn encode(group: GroupId, envelope: Envelope) -> wire::RaftMessage {
             let (prev_index, hint_index, hint_term) = (prev.0, hint.0, hint_term.0);
             let wanted = wants_snapshot.unwrap_or_default().0;
             let rejection = wire::AppendRejection { prev_index, hint_index, hint_term, wants_snapshot: wanted };
-            // A leader of release 0.4.0 or earlier goes back to a snapshot only for a damaged follower.
+            // A leader of release 0.4.0 or earlier only falls back to a snapshot if the follower claims to be damaged.
             append_reply(Outcome::Rejected(rejection), damaged || wanted > 0)
         }
         Body::Heartbeat { commit, read, state } => {
@@ -125,7 +125,7 @@ pub fn entry_to_wire(entry: Entry) -> wire::LogEntry {
     wire::LogEntry { index: entry.index.0, term: entry.term.0, kind: kind.into(), payload, membership }
 }
 
-/// A refusal, and the node it was refused for.
+/// Converts a vote refusal. Also returns the node in whose favour the vote was refused, or 0.
 #[must_use]
 pub fn refusal_to_wire(refused: Option<VoteRefusal>) -> (wire::VoteRefusal, u64) {
     match refused {
@@ -138,7 +138,7 @@ pub fn refusal_to_wire(refused: Option<VoteRefusal>) -> (wire::VoteRefusal, u64)
     }
 }
 
-/// Converts a message from the wire. `storage` is the data directory of its sender.
+/// Converts a message from the wire. `storage` is the sender's storage id.
 ///
 /// # Errors
 /// The message is invalid.

@@ -1,4 +1,4 @@
-//! Converts the values of the consensus core and the replica to the wire, and back.
+//! Converts the types of the consensus core and the replica to and from the wire types.
 
 mod job_event;
 pub mod membership;

@@ -10,7 +10,7 @@ use raftdeck_shared::wire::{self, MessageError, Reason, observation::What};
 use super::{job_event, membership, message::refusal_to_wire};
 use crate::group::{Details, Event};
 
-/// Converts an event. The core counts in ticks of `tick`.
+/// Converts an event. `tick` is the duration of one of the core's ticks.
 #[must_use]
 pub fn to_wire(group: GroupId, tick: Duration, event: Event) -> wire::Observation {
     let (term, message_id, what) = match event {
@@ -40,7 +40,7 @@ pub fn role_to_wire(role: RoleKind) -> wire::Role {
     }
 }
 
-/// The message that caused an observation; 0 if none did.
+/// Returns the id of the message that caused an observation, or 0 if there was none.
 fn message_of(what: &Observation) -> u64 {
     match *what {
         Observation::LeaderFound { message, .. }

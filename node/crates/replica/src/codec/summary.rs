@@ -1,4 +1,4 @@
-//! What observers learn about messages and log entries: their kind, and none of their data.
+//! Summarises messages and log entries for observers. A summary shows the kind, but none of the data.
 
 use raftdeck_raft::{EntryKind, Index, Raft};
 use raftdeck_shared::wire::{
@@ -9,10 +9,10 @@ use crate::group::{Command, Op};
 
 const ENTRIES_MAX: u64 = 12;
 
-/// A larger entry is not decoded, because the replica waits meanwhile.
+/// We don't decode entries larger than this, because doing so would block the replica.
 const ENTRY_BYTES_MAX: usize = 16 << 10;
 
-/// Summarizes a message, without its time and its fate. Repairs and requests for chunks have no summary.
+/// Summarises a message, leaving its time and delivery outcome unset. Returns `None` for repairs and chunk requests.
 #[must_use]
 pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
     let RaftMessage { group, from, to, term, message_id, .. } = *message;
@@ -44,7 +44,7 @@ pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
     })
 }
 
-/// Summarizes the last entries of a log, oldest first.
+/// Summarises the last entries of a log, oldest first.
 #[must_use]
 pub fn of_last_entries(raft: &Raft) -> Vec<EntrySummary> {
     let (last, _) = raft.log().last();

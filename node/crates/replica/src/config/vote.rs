@@ -1,8 +1,9 @@
-//! The vote of the cluster files on the settings in the log.
+//! Lets the nodes' cluster files vote on the settings in the log.
 //!
-//! A change of members can turn outvoted files into a majority. So the leader then records the files that differ, and a value wins
-//! only if at least one file was edited to it afterwards. The record is in the log, so it outlasts elections and restarts. Until it
-//! is there, the former members must agree, too.
+//! A membership change can turn outvoted files into a majority. To prevent an accidental change of settings, the leader
+//! then records the files that differ, and a value only wins if at least one file was edited to that value afterwards.
+//! The record is stored in the log, so it survives elections and restarts. Until it is there, the former members must
+//! agree too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use raftdeck_placement::RecordedFiles;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::cluster::ClusterSettings;
 
-/// What the log lacks.
+/// The updates that the leader must write to the log.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
     pub(crate) settings: Option<ClusterSettings>,
@@ -18,7 +19,7 @@ pub(crate) struct Agreement {
 }
 
 pub(super) struct FileVote<'a> {
-    /// Those of the leader and of its connected peers.
+    /// The files of the leader and its connected peers.
     pub(super) files: BTreeMap<NodeId, &'a ClusterSettings>,
     pub(super) voters: &'a BTreeSet<NodeId>,
     pub(super) members: &'a BTreeSet<NodeId>,
@@ -65,7 +66,8 @@ impl FileVote<'_> {
         nodes.iter().filter_map(|node| self.files.get(node).copied()).collect()
     }
 
-    /// The values that a connected node's file has had since the last change of members, and otherwise those in effect.
+    /// Returns the values that a connected node's file has kept since the last membership change. Edited values are
+    /// replaced by those in effect.
     fn unedited(&self, node: NodeId, in_effect: &ClusterSettings) -> Option<ClusterSettings> {
         let recorded = self.recorded?;
         let file = *self.files.get(&node)?;
@@ -73,11 +75,11 @@ impl FileVote<'_> {
             return Some(file.clone());
         }
         let earlier = ClusterSettings::parse(recorded.unedited.get(&node)?).ok()?;
-        // A vote between two files keeps the values that both have.
+        // A vote between the old and the new file keeps the values that they share.
         ClusterSettings::agreed(&[&earlier, file], 2, Some(in_effect))
     }
 
-    /// The record that the log should have.
+    /// Returns the record of files that the log should contain.
     fn record(&self, in_effect: &ClusterSettings) -> RecordedFiles {
         let empty =
             RecordedFiles { voters: self.voters.clone(), members: self.members.clone(), ..RecordedFiles::default() };

@@ -15,8 +15,7 @@ use super::Replica;
 pub struct Start<'a> {
     pub node: NodeId,
     pub storage: StorageId,
-    /// The table derived from the cluster file. `None` if the file or the directory says that the node is not a
-    /// founder.
+    /// The table derived from the cluster file. `None` if the file or the directory says that we are not a founder.
     pub first_table: Option<&'a Table>,
     /// The placement stored by this node's replica of group 1.
     pub stored: &'a Placement,

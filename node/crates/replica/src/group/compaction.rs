@@ -40,15 +40,13 @@ const DELETED_BYTES_MAX: usize = 16 << 20;
 /// How much of the log and of the backlog is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogCompaction {
-    /// The log is compacted when it has twice this many entries, and keeps at least this many unless `bytes` is reached first.
+    /// The log is compacted at twice this many entries. It keeps at least this many, unless `bytes` is reached first.
     pub entries: u64,
     /// The log is also compacted when it has twice this many bytes.
     pub bytes: usize,
-    /// Memory for waiting jobs and their payloads. Key values get the same amount. The rest is evicted to the state
-    /// database.
+    /// Memory for waiting jobs and their payloads. Key values get the same amount. The rest is evicted to disk.
     pub warm_bytes: u64,
-    /// The state database is *behind* when its next write exceeds this size. At twice this size, we stop applying
-    /// entries.
+    /// The state database is *behind* when its next write exceeds this size. At twice the size, we apply no entries.
     pub behind_bytes: usize,
     /// Maximum bytes that one state database write deletes, on top of the size of the jobs that just finished. Also
     /// limits how much it writes to return free pages.

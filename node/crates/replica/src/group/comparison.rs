@@ -26,8 +26,7 @@ use std::collections::{BTreeMap, VecDeque};
 use raftdeck_raft::{Index, NodeId, Raft, RoleKind, StateHash, StorageId};
 use raftdeck_state_machine::{Machine, Service};
 
-/// Raise this when a release computes a different hash for the same entries. Release 0.2.0 sends a digest of `"0.1.0"`
-/// instead.
+/// Raise this when a release hashes the same entries differently. Release 0.2.0 sends a digest of `"0.1.0"` instead.
 const HASH_FORMAT: u64 = 1;
 
 /// Ticks between two comparisons.
@@ -39,8 +38,7 @@ const HASHED_EVERY: u64 = 256;
 /// How many periodic hashes we keep. They cover more than a second of entries.
 const HASHES_MAX: usize = 32;
 
-/// A node starts over after refusing this many consecutive messages from its leader. A single refusal may have another
-/// cause.
+/// A node starts over after refusing this many messages in a row from its leader. One refusal may have another cause.
 const CONTRADICTIONS_MAX: u32 = 10;
 
 #[derive(Clone, Debug, Default)]

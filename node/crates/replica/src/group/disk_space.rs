@@ -34,8 +34,7 @@ impl DiskSpaces {
         };
     }
 
-    /// Returns why this leader refuses an operation that needs `percent` of the disk limit free, or `None` if there is
-    /// room.
+    /// Returns why this leader refuses an operation that needs `percent` of the disk limit free, if it does.
     pub(super) fn refusal(&self, raft: &Raft, percent: u64) -> Option<Refused> {
         let members = raft.membership();
         let has_less = |space: &DiskSpace| space.free_bytes < space.limit_bytes / 100 * percent;

@@ -49,8 +49,7 @@ impl Formats {
                 return Support::Older(peer);
             }
         }
-        // The log only reaches a format after all nodes have confirmed it, so nodes that are silent now can read it
-        // too.
+        // The log only reaches a format after all nodes have confirmed it, so silent nodes can read it too.
         if reached >= wanted {
             return Support::All;
         }

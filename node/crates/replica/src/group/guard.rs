@@ -44,8 +44,7 @@ impl Guard {
         self.declared.contains(handler) || (self.is_unlisted)(handler)
     }
 
-    /// Returns the limit that has no room for the keys that `op` adds, if any. `memory_bytes` is the group's memory
-    /// limit.
+    /// Returns the limit that the keys added by `op` would run into, if any. `memory_bytes` is the group's limit.
     pub(super) fn full_for(&self, keys: &Keys, op: &raftdeck_keys::Op, memory_bytes: u64) -> Option<Full> {
         if op.adds()
             && let Some(why) = keys.full(self.store_bytes)

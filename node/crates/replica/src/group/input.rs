@@ -21,8 +21,7 @@ impl Ticket {
 pub enum Input {
     /// A tick of the clock.
     Tick,
-    /// The host slept through this many ticks. They only advance the timers. An [`Input::Tick`] follows to do what is
-    /// due.
+    /// The host slept through this many ticks. They only advance timers. An [`Input::Tick`] follows to do what is due.
     SkippedTicks(u64),
     /// A wall clock reading in unix milliseconds, from this node or from a peer that sent a message.
     Clock(NodeId, u64),

@@ -48,8 +48,7 @@ const SLOWED_BY: u64 = 10;
 /// may have been corrected.
 #[derive(Clone, Copy, Debug)]
 struct WallClock {
-    /// The highest readings of this period and the previous one, each as the unix time (ms) at which our replica
-    /// started.
+    /// The highest readings of this period and the last, each as the unix time (ms) at which our replica started.
     newest: i64,
     before: i64,
     since_ms: u64,
@@ -167,8 +166,7 @@ impl LogTime {
         self.clocks.get(&node).map(WallClock::started)
     }
 
-    /// Returns the latest time that a majority of the voters' clocks has reached, or `None` if too few clocks are
-    /// known.
+    /// Returns the latest time that a majority of the voters' clocks has reached, or `None` if too few are known.
     fn majority(&self, membership: &Membership) -> Option<i64> {
         if membership.voters.is_empty() { None } else { membership.reached(|voter| self.clock_of(voter)) }
     }

@@ -1,7 +1,6 @@
 //! The replica of one Raft group: it serves clients and operators, and manages its own log.
 //!
-//! Start with `replica`, which turns inputs into effects. `state` is the replicated state: jobs, keys, users and
-//! placement.
+//! Start with `replica`, which turns inputs into effects. `state` holds the replicated jobs, keys, users and placement.
 
 pub mod audited;
 pub mod bootstrap;

@@ -69,8 +69,7 @@ pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
     !raft.is_superseded() && own.any(|members| has_lost_row || row.as_ref().is_some_and(|row| !fits(row, members)))
 }
 
-/// Returns whether the voters match the row, either before or after its move. Only a recovered table can cause a
-/// mismatch.
+/// Returns whether the voters match the row, before or after its move. Only a recovered table can cause a mismatch.
 fn fits(row: &Group, members: &Membership) -> bool {
     [&members.voters, &members.outgoing].into_iter().all(|voters| {
         let has_both = row.moving.is_some_and(|Move { from, to, .. }| voters.contains(&from) && voters.contains(&to));

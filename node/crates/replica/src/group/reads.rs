@@ -53,8 +53,7 @@ impl Reads {
         }
     }
 
-    /// Refuses the reads that have waited too long: a node that no longer leads may never apply the index they wait
-    /// for.
+    /// Refuses the reads that have waited too long. A former leader may never apply the index that they wait for.
     pub(super) fn give_up(&mut self, is_too_long: impl Fn(u64) -> bool, answers: &mut Answers) {
         while let Some((_, waiting)) = self.confirmed.pop_front_if(|(_, waiting)| is_too_long(waiting.since_tick)) {
             answers.push((waiting.ticket, Err(Refused::NoMajority)));

@@ -57,8 +57,7 @@ pub struct Order {
     /// The group's row in this node's table, which the new generation starts with. A restart can roll the table back to
     /// before the recovery, and the reconciler would otherwise complete a move that the recovery cancelled.
     pub row: Option<Group>,
-    /// True if group 1's format shows that all nodes support epochs. A group that starts empty has no format of its
-    /// own.
+    /// True if group 1's format shows that all nodes support epochs. A group that starts empty has no format yet.
     pub has_epochs: bool,
     /// The longer log of a replica that has lost its state.
     pub other_log: Option<Tail>,

@@ -199,8 +199,9 @@ impl Replica {
         &self.progress
     }
 
-    /// Lets followers learn of a commit with the next append or heartbeat, if the entry only changes jobs. The leader answers all
-    /// requests for jobs, whereas followers serve watches and reads of keys, and check the rights of users.
+    /// Lets followers learn of a commit with the next append or heartbeat, if the entry only changes jobs. Only the
+    /// leader answers requests for jobs. Other commits cannot wait, because followers serve watches and key reads, and
+    /// check users' permissions.
     pub(crate) fn let_commits_of_jobs_wait(&mut self) {
         self.commits_of_jobs_wait = true;
     }

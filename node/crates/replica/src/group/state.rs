@@ -255,8 +255,7 @@ impl State {
         self.jobs.largest_holder()
     }
 
-    /// Returns how much of [`State::memory_bytes`] counts against `limit` for `op`, or `None` if `op` adds no lasting
-    /// data.
+    /// Returns how much of [`State::memory_bytes`] counts against `limit` for `op`. `None` if it adds no lasting data.
     pub fn memory_before(&self, op: &Op, limit: u64) -> Option<u64> {
         let jobs = || self.jobs.live_bytes();
         let keys = self.keys.memory_bytes();

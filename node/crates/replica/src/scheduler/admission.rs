@@ -172,8 +172,7 @@ fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<Op>, precedes_ti
         None => Input::Request(ticket, proposal.into_call()),
         Some(wait) => {
             let mut ticks = wait.as_millis().div_ceil(cx.settings.tick_ms.into());
-            // Don't let that tick shorten the wait. A wait of one tick is left alone: it signals that the client is
-            // stopping.
+            // Don't let that tick shorten the wait. A one-tick wait stays: it signals that the client is stopping.
             if precedes_tick && ticks > 1 {
                 ticks += 1;
             }

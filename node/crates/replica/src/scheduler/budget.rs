@@ -81,8 +81,7 @@ impl Budget {
         with_loans(share, others.iter().map(|(other, bytes)| (*bytes, members.is_some() && settled(*other) == members)))
     }
 
-    /// Returns the number of replicas with jobs per node when they are spread evenly. With several groups, group 1 has
-    /// no jobs.
+    /// Returns the replicas with jobs per node when they are spread evenly. With several groups, group 1 has no jobs.
     pub fn replicas_with_jobs(&self) -> u64 {
         self.replicas.min(self.groups - 1).max(1)
     }

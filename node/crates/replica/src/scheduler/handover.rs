@@ -66,8 +66,7 @@ impl Handover {
         }
     }
 
-    /// Transfers leadership if this node leads. Successive calls try the voters that have all committed entries, in
-    /// order of id.
+    /// Transfers leadership if this node leads. Successive calls try the up-to-date voters in order of id.
     pub(super) fn step_aside(&mut self, cx: &mut Context, why: &str) {
         if cx.now_ms < self.not_before_ms {
             return;

@@ -151,15 +151,14 @@ pub struct Health {
     pub lacks_room_for: Option<u64>,
     /// A follower of this leader that responds, but has failed to store the snapshot we offered it.
     pub stuck_follower: Option<NodeId>,
-    /// The number of jobs that `keep_finished_mb` recently deleted although they had not completed or had their own
+    /// How many jobs `keep_finished_mb` recently deleted early: jobs that did not complete, or have their own
     /// retention.
     pub jobs_deleted_early: u64,
 }
 
 /// Inputs from the host. They take effect in the next [`Scheduler::run`].
 impl Scheduler {
-    /// Creates a scheduler from the state found on disk. The host must pass times from a monotonic clock that starts at
-    /// zero now.
+    /// Creates a scheduler from the state found on disk. The host must pass monotonic times that count from now.
     #[must_use]
     pub fn new(settings: Settings, found: Restart, machine: Machine, disk: DiskSpace) -> Scheduler {
         let mut scheduler = Scheduler::with_context(Context::new(settings, found, machine, disk));

@@ -25,8 +25,8 @@ const COUNTS_AS_LOST: u64 = 4 * ASK_EVERY;
 /// How long a node waits for consent before it rewrites its database, in election timeouts.
 const REWRITE_AFTER: u64 = 4 * ASK_EVERY;
 
-/// The maximum pause between two attempts to rewrite. The pause grows with the age of the corruption, so that a node notices soon
-/// when a transient read error has ended.
+/// Maximum pause between two attempts to rewrite. The pause starts short and grows with the age of the corruption, so
+/// that a node soon notices when a transient read error has ended.
 const REWRITE_PAUSE_MS_MAX: u64 = 600_000;
 
 /// How long a read error must last before a rewrite gives up the rows that cannot be read.

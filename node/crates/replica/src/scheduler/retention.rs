@@ -73,8 +73,7 @@ impl Retention {
         }
     }
 
-    /// Updates the retention rules and proposes pending deletions, before each round. Returns whether the rules
-    /// changed.
+    /// Updates the retention rules and proposes deletions, before each round. Returns whether the rules changed.
     pub(super) fn follow(&mut self, cx: &mut Context) -> bool {
         let has_changed = self.follow_config(cx);
         if let Some((Expired { expiries, early_seqs }, rules)) = self.expired.take()
@@ -116,8 +115,7 @@ impl Retention {
     }
 }
 
-/// Returns the disk space allowed for this group's finished jobs. An upgraded group has no limit until an operator sets
-/// one.
+/// Returns the disk limit for this group's finished jobs. An upgraded group has none until an operator sets one.
 pub(super) fn finished_bytes_max(cx: &Context) -> Option<u64> {
     let machine = cx.replica.machine();
     let of_node = match cx.retention_rules.keep_finished_mb {

@@ -16,8 +16,7 @@ use crate::{
 impl Scheduler {
     /// Lets the replica handle all queued inputs in one round, and starts the tasks that are due.
     ///
-    /// `is_gone` reports whether a request's caller has disconnected. If it returns true, that request gets no
-    /// response.
+    /// `is_gone` reports whether a request's caller has disconnected. If so, that request gets no response.
     pub fn run(&mut self, now_ms: u64, mut is_gone: impl FnMut(Ticket) -> bool) -> Output {
         self.cx.now_ms = now_ms;
         let has_ticked = std::mem::take(&mut self.has_ticked);

@@ -38,8 +38,7 @@ const RETRY_MS: u64 = 2_000;
 /// The pause is also at least this multiple of the time the last snapshot took, so a stuck follower costs little CPU.
 const RETRY_FACTOR: u64 = 20;
 
-/// How long a backup and a snapshot wait for each other. Then we abandon the backup, as its caller can ask another
-/// node.
+/// How long a backup and a snapshot wait for each other. Then we abandon the backup, whose caller can try another node.
 const BACKUP_WAIT_MS: u64 = UNUSED_MS + 5_000;
 
 /// A disk that seals more slowly than this counts as hanging.
@@ -286,8 +285,7 @@ impl Sending {
         }
     }
 
-    /// Fails a backup if the disk hangs, so that the caller can ask another node. The task continues, but we drop its
-    /// result.
+    /// Fails a backup if the disk hangs, so that the caller can try another node. We drop the task's eventual result.
     fn release_waiting_backup(&mut self, cx: &mut Context) {
         let Some(Frozen { backup: Some(ticket), phase, used_ms, .. }) = &mut self.frozen else { return };
         let limit_ms = match phase {

@@ -36,8 +36,8 @@ pub struct Pacing {
     /// Whether to batch operations while an entry is in flight. If so, the commit of an entry that only changes jobs is
     /// also announced with the next message to the followers, instead of in its own.
     pub batches: bool,
-    /// How long requests wait for a new leader. A healthy cluster elects one sooner; if this node is cut off, its clients should
-    /// ask another one.
+    /// How long requests wait for a new leader. A healthy cluster elects one sooner. If this node is cut off, its
+    /// clients should try another node.
     pub leader_wait_ms: u64,
     /// The pause between two writes of the state database.
     pub write_every_ms: u64,

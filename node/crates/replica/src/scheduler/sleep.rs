@@ -1,10 +1,10 @@
 //! How long the host may sleep if nothing happens.
 //!
-//! The host wakes for the earliest deadline: a heartbeat, an election timeout, the end of a long poll, a job or lease that is
-//! due, or the next task on the state database. If an event wakes the host sooner, the host first reports the ticks that have passed.
+//! The host wakes for the earliest deadline: a heartbeat, an election timeout, the end of a long poll, a job or lease
+//! that is due, or the next state database task. If an event wakes the host sooner, it first reports the elapsed ticks.
 //!
-//! Timeouts of a second or more, such as those of snapshots and repairs, need no deadline here. The heartbeats wake every member
-//! of a group, and each run checks those timeouts.
+//! Timeouts of a second or more, such as those of snapshots and repairs, need no deadline here. Heartbeats wake every
+//! member of a group, and each run checks those timeouts.
 
 use super::Scheduler;
 

@@ -24,8 +24,7 @@ use tracing::warn;
 use super::{context::Context, message::Message};
 use crate::group::{Command, Input};
 
-/// A snapshot needs no permit if this many of its size fit in the disk limit. This is twice the maximum number of
-/// groups.
+/// A snapshot needs no permit if this many of its size fit in the disk limit. This is twice the maximum group count.
 const SMALL_SNAPSHOTS: u64 = 128;
 
 /// With this much free space, a follower skips estimating the size of its appends.

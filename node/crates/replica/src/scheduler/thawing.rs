@@ -18,7 +18,7 @@ pub(super) enum Thawing {
     #[default]
     Idle,
     CheckpointDue,
-    /// Writes wait once the write-ahead log is longer than `wal_bytes_max`, so that they cannot take the space that the checkpoint needs.
+    /// Writes wait while the write-ahead log exceeds `wal_bytes_max`, to leave enough space for the checkpoint.
     Checkpointing {
         wal_bytes_max: u64,
         deadline_ms: u64,

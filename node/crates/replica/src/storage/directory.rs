@@ -238,8 +238,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Checks that the open files have not been removed or replaced. Writes to a removed file are lost when the process
-    /// ends.
+    /// Checks that the open files have not been removed or replaced. Writes to a removed file are lost on exit.
     ///
     /// # Errors
     /// A file was removed or replaced.
@@ -274,8 +273,7 @@ impl Directory {
         self.id_file.with_extension(GENERATION)
     }
 
-    /// Returns whether `error` means that we cannot create files next to the directory, as with a volume in a read-only
-    /// root.
+    /// Returns whether `error` means that no file can be created next to the directory, as in a read-only root.
     fn stands_alone(&self, error: &io::Error) -> bool {
         matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied)
             && !self.id_file.exists()

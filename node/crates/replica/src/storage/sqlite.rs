@@ -219,8 +219,7 @@ impl<'a> Inserts<'a> {
     /// Rows per full batch. A partial batch is written row by row, so each table only needs two prepared statements.
     const ROWS: usize = 32;
 
-    /// Maximum size of a batch. Large rows gain nothing from batching, and the statement journal would use a lot of
-    /// memory.
+    /// Maximum size of a batch. Large rows gain nothing from batching, and would bloat the statement journal in memory.
     const BYTES_MAX: usize = 32 << 10;
 
     pub(super) fn new(tx: &'a Transaction<'a>, table: &'static str) -> Inserts<'a> {

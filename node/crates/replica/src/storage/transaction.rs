@@ -55,14 +55,12 @@ impl Database for Connection {
 /// A transaction that is rolled back unless [`Transaction::commit`] succeeds.
 pub(crate) struct Transaction<'a> {
     conn: &'a Connection,
-    /// The code and text of the first error. Later calls repeat it, so that a full disk is never mistaken for
-    /// corruption.
+    /// The first error's code and text. Later calls repeat it, so that a full disk is never mistaken for corruption.
     failure: OnceCell<(ffi::Error, String)>,
 }
 
 impl Transaction<'_> {
-    /// Begins a transaction. Unlike rusqlite, we cache `begin` and `commit` instead of parsing them for every log
-    /// flush.
+    /// Begins a transaction. Unlike rusqlite, we don't parse `begin` and `commit` again for every log flush.
     pub(super) fn begin(conn: &Connection) -> rusqlite::Result<Transaction<'_>> {
         // A background checkpoint may briefly hold the write lock. Take it now: SQLite only waits for it before the
         // first read.

@@ -1,4 +1,4 @@
-//! What a user can make grow, and the tables that grow with it.
+//! The dimensions in which a user can grow the state, and the tables that grow with each.
 
 use raftdeck_jobs::{limits::STEP_MOVES_MAX, *};
 use raftdeck_keys::{Action, LeaseId, Op as KeyOp, Put};
@@ -18,10 +18,10 @@ pub(crate) struct Dimension {
     pub(crate) grow: fn(&mut Log, usize),
 }
 
-/// Work that is done in steps must fill them at the usual size already.
+/// Work that is done in steps must fill a whole step even at the usual size.
 const STEP: usize = STEP_MOVES_MAX as usize;
 
-/// Tables with a few rows, whatever users do.
+/// Tables that only ever have a few rows, whatever users do.
 pub(crate) const BOUNDED_TABLES: &[&str] = &[
     "audit_ends",
     "cluster_config",

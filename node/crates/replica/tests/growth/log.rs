@@ -1,4 +1,4 @@
-//! A machine that applies one operation after the other, and the operations that the test is made of.
+//! A state machine that applies operations one by one, and helpers for the operations that the test uses.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ const START_MS: u64 = 1_800_000_000_000;
 pub(crate) struct Log {
     pub(crate) machine: Machine,
     pub(crate) passed_ms: u64,
-    /// The tables that have got rows.
+    /// The tables that have received rows.
     pub(crate) written: BTreeSet<&'static str>,
 }
 
@@ -21,7 +21,7 @@ pub(crate) fn name(number: usize) -> Name {
     Name::new(format!("customer-{number}"))
 }
 
-/// Too long to be stored in place, and in no order.
+/// Returns a name that is too long to be stored inline, and that sorts randomly.
 pub(crate) fn long_name(number: usize) -> Name {
     Name::new(format!("{:016x}", raftdeck_state_machine::digest(&number)).repeat(4))
 }
@@ -60,7 +60,7 @@ impl Log {
         reply
     }
 
-    /// Lets all leave memory that can. The second write takes the blocks of the jobs that the first has made cold.
+    /// Evicts as much as possible from memory. The second write stores the blocks of the jobs that the first evicted.
     pub(crate) fn write(&mut self) {
         for _ in 0..2 {
             let changes = self.machine.take_changes();

@@ -1,7 +1,7 @@
 //! Grows each dimension that a user controls to a usual size and to ten times that.
 //!
-//! At both sizes, the memory that the state counts must be close to what it has allocated. The work of each operation, counted as
-//! visited rows and allocations, may at most double. `--nocapture` prints the figures.
+//! At both sizes, the memory that the state accounts for must be close to what it has allocated. The work of each
+//! operation, measured in visited rows and allocations, may at most double. `--nocapture` prints the figures.
 
 mod dimensions;
 mod log;
@@ -18,10 +18,10 @@ use self::{
 
 const MEMORY_TOLERANCE: f64 = 0.25;
 
-/// The depth of a tree, or a node that splits, changes the work by about so much.
+/// A deeper tree or a node split changes the work by about this much.
 const WORK_NOISE: u64 = 20;
 
-/// Returns the state, and its counted memory as a part of the allocated.
+/// Grows a state, and returns it with the ratio of its counted to its allocated memory.
 fn grown(dimension: &Dimension, size: usize) -> (Log, f64) {
     let mut log = Log::default();
     let allocated = allocation_counter::measure(|| {

@@ -105,8 +105,7 @@ impl Replica {
         }
     }
 
-    /// Returns whether operations can carry audit log entries. Until the log reaches that format, only a leader can
-    /// tell.
+    /// Returns whether operations can carry audit log entries. Until the log has that format, only a leader can tell.
     #[must_use]
     pub fn replicates_audit(&self) -> bool {
         self.machine.format().has(Feature::Audit)

@@ -58,8 +58,7 @@ impl Replica {
         }
         let Some(session) = repeatable(call) else { return false };
         if let Some(Answer { index, reply }) = self.machine.kept_answer(session, &call.op) {
-            // Only an entry can renew or end a session, so the retry goes through the log if the session is getting
-            // old.
+            // Only an entry can renew or end a session, so the retry goes through the log if the session is old.
             let stamp_ms = self.stamp_ms(now_ms);
             if self.is_idle_for(session, SESSION_TTL_MS / 2, stamp_ms) {
                 return false;

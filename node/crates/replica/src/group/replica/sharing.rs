@@ -45,8 +45,7 @@ impl Arrivals {
 }
 
 impl Replica {
-    /// Proposes each new claim with its share of the jobs. A claim for which no job is left becomes a waiting long
-    /// poll.
+    /// Proposes each new claim with its share of the jobs. If no job is left for a claim, it waits as a long poll.
     pub(super) fn share_jobs(&mut self, proposals: &mut Vec<Proposal>, now_ms: u64) {
         for (wish, arrivals) in std::mem::take(&mut self.arrivals.0) {
             // This counts jobs in all queues. A share may be larger than is fair, but no job is left unclaimed.

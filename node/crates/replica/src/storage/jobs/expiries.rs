@@ -74,8 +74,7 @@ pub(crate) fn replace(tx: &Transaction<'_>, all: &[ExpiryCursor]) -> rusqlite::R
     Ok(())
 }
 
-/// Reads the table, skipping corrupt rows. Such a row could delete any job, and the next entry for its queues replaces
-/// it.
+/// Reads the table, skipping corrupt rows, which could delete any job. The next entry for its queues replaces the row.
 pub(crate) fn read(db: &impl Database) -> rusqlite::Result<Vec<ExpiryCursor>> {
     if !are_logged(db)? {
         return Ok(Vec::new());

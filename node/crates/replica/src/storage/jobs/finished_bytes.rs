@@ -36,8 +36,7 @@ const COUNTED_JOBS: usize = 5_000;
 /// We delete down to this far below the limit, so that not every write needs a log entry.
 const HEADROOM_PERCENT: u64 = 5;
 
-/// The newest jobs are kept, up to this share of the limit, so that results stay readable even if failed jobs fill the
-/// rest.
+/// We keep the newest jobs up to this share of the limit, so results stay readable even if failed jobs fill the rest.
 const NEWEST_PERCENT: u64 = 10;
 const NEWEST_JOBS_MAX: usize = 10_000;
 

@@ -51,8 +51,7 @@ impl Layout {
         self.page_bytes / PIECES_PER_PAGE - ROW_OVERHEAD_BYTES
     }
 
-    /// Returns how many of a payload's `bytes` stay in its own row. The numbers come from SQLite's file format, section
-    /// 1.6.
+    /// Returns how many of a payload's `bytes` stay in its own row. See SQLite's file format, section 1.6.
     fn row_bytes(self, bytes: usize) -> usize {
         let leaf_min = (self.page_bytes - 12) * 32 / 255 - 23;
         let overflow_bytes = self.page_bytes - 4;

@@ -71,8 +71,7 @@ fn counts_for(rows: &BTreeMap<String, RetentionRow>, settings: &JobSettings) -> 
     rows.keys().filter(|name| *name != GENERAL).eq(settings.queues.keys())
 }
 
-/// Returns the rules for a database with `stored` finished jobs. Returns none until [`count_for`] has run with these
-/// settings.
+/// Returns the rules for a database with `stored` finished jobs, or none until [`count_for`] has seen these settings.
 pub(crate) fn rules<'a>(db: &impl Database, settings: &'a JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule<'a>>> {
     let mut rows = read_table(db)?;
     if !counts_for(&rows, settings) {

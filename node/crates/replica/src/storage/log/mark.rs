@@ -146,8 +146,7 @@ struct Slots {
     writing: usize,
     /// True if the `writing` slot has unsynced content.
     is_dirty: bool,
-    /// True after a failed sync. The content on disk is then unknown, and a later sync could succeed without writing
-    /// it.
+    /// True after a failed sync. The disk content is then unknown, and a later sync could succeed without writing it.
     has_failed: bool,
 }
 

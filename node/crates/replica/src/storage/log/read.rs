@@ -244,7 +244,7 @@ impl LogRead {
 /// Reads each group's log, creating the tables if necessary. `bytes_max` limits each group's [`EntryMemory`].
 ///
 /// # Errors
-/// The file is in use, belongs to another node or has another number of groups, or the disk fails. Damage is not an error.
+/// The file is in use, belongs to another node or has a different group count, or the disk fails. Damage is no error.
 pub(crate) fn read_logs(
     conn: &mut Connection,
     groups: usize,
@@ -369,7 +369,7 @@ pub(crate) fn upgrade(conn: &Connection, groups: usize) -> Result<(), StorageErr
     tx.commit().map_err(&error)
 }
 
-/// Checks the pages that hold no rows, and the number of groups. Both must be right before anything is written to the file.
+/// Checks the pages that hold no rows, and the number of groups. Both must be right before we write to the file.
 fn check_file(conn: &Connection, wanted: usize) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let check: String = conn.query_row("pragma quick_check(1)", [], |r| r.get(0)).map_err(&error)?;
@@ -497,8 +497,7 @@ fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<Beginning>
     if crc == i64::from(beginning.checksum(group)) { Ok(Some(beginning)) } else { Err(corrupt()) }
 }
 
-/// Reads the rows starting at key `from`, and advances `from`. Stops reading a group at its first missing or corrupt
-/// entry.
+/// Reads the rows from key `from` on, and advances `from`. Stops reading a group at its first missing or corrupt entry.
 fn read_entries(
     conn: &Connection,
     first: GroupId,

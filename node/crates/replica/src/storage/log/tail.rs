@@ -43,8 +43,7 @@ impl Tail {
         Some(Tail { start, entries, owner: self.owner.clone() })
     }
 
-    /// Like [`Tail::after`], but if the state is older than the start of this log, tries to bridge the gap with
-    /// `others`.
+    /// Like [`Tail::after`], but if the state is older than this log's start, tries to bridge the gap with `others`.
     pub(crate) fn bridged_after(&self, state: &LogStart, owner: Option<&str>, others: &[Tail]) -> Option<Tail> {
         let through = |other: &Tail| {
             let mut bridge = other.after(state, owner)?;

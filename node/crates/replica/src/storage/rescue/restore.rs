@@ -134,8 +134,7 @@ fn restore_groups(
     })?;
     RestoredFrom::new(&headers, start.is_held).write(files)?;
     if headers[0].source() == BackupSource::Etcd {
-        // Skip nothing: clients rely on etcd's revisions, and know none of our ids. The other groups bootstrap as
-        // usual.
+        // Skip no ids: clients rely on etcd's revisions, and know none of our ids. Other groups bootstrap as usual.
         let term = take_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
         recovery::set_hold(&mut opened.groups[0].machine, start.is_held);
         begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?;

@@ -150,8 +150,7 @@ pub fn lacking(header: BackupHeader, losses: &Losses) -> BackupHeader {
     }
 }
 
-/// Makes an empty copy for a group that is completely lost at time `at_ms`. `known` is the highest index of another
-/// group.
+/// Makes an empty copy for a group that is completely lost at `at_ms`. `known` is the highest index of another group.
 ///
 /// Nobody knows which ids, tokens and revisions the group has issued, so we continue from a number that grows by ten
 /// per millisecond. Earlier restores added the same offset to all groups, and we take it from the lower digits of

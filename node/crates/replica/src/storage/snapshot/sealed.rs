@@ -72,8 +72,7 @@ pub fn freeze(conn: &Connection, files: &dyn Files) -> Result<u64, StorageError>
 pub fn thaw(conn: &Connection) -> Result<(), StorageError> {
     set_checkpoints(conn, true)?;
     checkpoint(conn)?;
-    // The seal may have found a corrupt page of which we have a good copy cached. A repair must see what is in the
-    // file.
+    // The seal may have found a corrupt page of which we have a good copy cached. A repair must see the file itself.
     drop_cache(conn)
 }
 

@@ -210,8 +210,7 @@ fn open_files(
         .try_for_each(|files| recovery::settle(&files).and_then(|()| snapshot::sweep(&files)))?;
     let id = read.owner.as_ref().map(|owner| owner.storage_id.clone()).or(known_id.clone());
     if read.owner.is_none() && known_id.as_ref().is_some_and(|known_id| generations.belongs_to_other(known_id)) {
-        // Under its stand-in's storage id, this directory would be trusted to keep promises that it knows nothing
-        // about.
+        // Under its stand-in's storage id, this directory would be trusted to keep promises that it never made.
         drop(log);
         return start_anew(files, &reads, identity, id, "an earlier data directory is back without its log");
     }
@@ -397,8 +396,7 @@ pub(super) fn is_new(files: &dyn Files) -> Result<bool, StorageError> {
     Ok(files.storage_id().map_err(&error)?.is_none())
 }
 
-/// Opens and reads `log.db`. Returns no connection if the file is missing or damaged, because it must not be written
-/// to.
+/// Opens and reads `log.db`. Returns no connection if the file is missing or damaged, as we must not write to it.
 pub(super) fn open_log(
     files: &dyn Files,
     groups: usize,
@@ -647,8 +645,7 @@ impl Plan {
         self.why.get_or_insert(why.to_owned());
     }
 
-    /// Takes the term and vote from the log or the mark, whichever is newer, and adds any newly lost entries to the
-    /// damage.
+    /// Takes the term and vote from the log or the mark, whichever is newer, and adds newly lost entries to the damage.
     fn settle_hard(&mut self, read: &LogRead, mark: &LogEnd, lost: Option<Index>) {
         let (stored, marked) = (read.hard.unwrap_or_default(), mark.hard);
         let mut hard = match stored.term.cmp(&marked.term) {
@@ -690,8 +687,7 @@ fn carry_out_log(
     owner: &Owner,
     plans: &[Plan],
 ) -> Result<(Connection, LogStore), StorageError> {
-    // An earlier start may have created this log and crashed before writing the mark. Don't overwrite what it set
-    // aside.
+    // An earlier start may have created this log and crashed before writing the mark. Keep what it set aside.
     let has_earlier = exists(files, &damaged(LOG))?;
     let stays = |(read, plan): (&LogRead, &Plan)| {
         !plan.replaces_log || (has_earlier && read.entries.is_empty() && read.beginning == plan.beginning)

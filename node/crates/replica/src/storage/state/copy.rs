@@ -24,8 +24,7 @@ const COPIED_BYTES_MAX: usize = 1 << 20;
 
 /// Copies a database like `vacuum into`, calling `between` every few rows. The copy is not synced.
 ///
-/// `live` lists the ids and digests of the unfinished jobs. If it is empty, an unreadable page in their table is an
-/// error.
+/// `live` lists the ids and digests of the unfinished jobs. Without it, an unreadable page in their table is an error.
 pub(crate) fn copy_rows(
     from: &Connection,
     to: &Connection,
@@ -66,8 +65,7 @@ impl<'a> Copying<'a> {
     fn begin(from: &'a Connection, to: &'a Connection, between: &'a dyn Fn()) -> rusqlite::Result<Self> {
         to.execute_batch("pragma auto_vacuum = incremental; pragma journal_mode = off; pragma synchronous = off")?;
         let copying = Copying { from, tx: Transaction::begin(to)?, between };
-        // Create indexes first, as building one later would scan a whole table without a break. Triggers must not fire
-        // yet.
+        // Create indexes first: building one later would scan a table without a break. Triggers must not fire yet.
         copying.make(["table", "index"])?;
         Ok(copying)
     }
@@ -127,8 +125,7 @@ impl<'a> Copying<'a> {
         }
     }
 
-    /// Copies the remaining live jobs one by one. An unreadable job gets its digest as its record, to verify a peer's
-    /// copy.
+    /// Copies the remaining live jobs. An unreadable job gets its digest as its record, to verify a peer's copy.
     fn rest_of_live(&self, live: &[(JobId, u64)]) -> Result<(), StorageError> {
         for (id, digest) in live {
             let id = id.0.cast_signed();

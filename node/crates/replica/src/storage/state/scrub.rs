@@ -71,8 +71,7 @@ pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: boo
     Ok(step.scrubbed)
 }
 
-/// Checks that a job is in the index by state. Indexes have no checksum, and a list or purge would silently miss the
-/// job.
+/// Checks that a job is in the state index. Indexes have no checksum, and a list or purge would silently miss the job.
 fn check_index(conn: &Connection, job: &Job) -> Result<(), StorageError> {
     if !job.state.is_final() || job.state.number() <= COMPLETED {
         return Ok(());

@@ -98,8 +98,7 @@ impl SalvagedCopy {
         Ok(Some(salvaged))
     }
 
-    /// Reads the rows `meta` and `position`. Either gives the applied index, but we prefer `position`, which checksums
-    /// it.
+    /// Reads the rows `meta` and `position`. Both hold the applied index, but only `position` checksums it.
     fn read_head(&mut self, conn: &Connection) -> Result<(), StorageError> {
         let meta = conn.first_row("select storage_id, applied, record from meta", [], |row| {
             <(String, i64, Vec<u8>)>::try_from(row)
@@ -164,8 +163,7 @@ impl Schema {
             .with_statement("select name, rootpage from sqlite_schema where type = 'table'", |select| {
                 select.query_map([], |row| row.try_into())?.collect()
             })?;
-        // Tables created in the same order have the same root pages. This lets us find tables whose schema rows are
-        // lost.
+        // Tables created in the same order have the same root pages, so we can find tables whose schema rows are lost.
         let has_same_roots = own.iter().all(|(table, root)| self.roots.get(table).is_none_or(|found| found == root));
         let with_root = |(table, own_root): (String, u32)| {
             let root = self.roots.get(&table).copied();
@@ -241,8 +239,7 @@ impl<'a> TableCopy<'a> {
         Ok(())
     }
 
-    /// Copies a job and returns its key, if the row is good. We only trust the record, as the other columns have no
-    /// checksum.
+    /// Copies a job and returns its key, if the row is good. We only trust the record, which has a checksum.
     fn add_job(&mut self, id: Option<i64>, values: &[Value]) -> rusqlite::Result<Option<Value>> {
         let is_live = self.table == "live";
         let [.., Value::Blob(record), Value::Integer(crc)] = values else { return Ok(None) };

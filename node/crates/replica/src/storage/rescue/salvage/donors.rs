@@ -65,8 +65,7 @@ impl Donors<'_> {
         Ok(())
     }
 
-    /// Copies the finished jobs that the base lacks. `missing` has those that `finish_order` lists, with their
-    /// positions.
+    /// Copies the finished jobs that the base lacks. `missing` has those listed in `finish_order`, with positions.
     pub(super) fn fill_finished(
         &self,
         tx: &Transaction<'_>,

@@ -98,8 +98,7 @@ fn copy_name(output: &str, number: usize) -> String {
     format!("{output}.{number}")
 }
 
-/// Ids and indexes are only comparable between logs with the same origin. A state has no origin before its first
-/// client.
+/// Ids and indexes are only comparable between logs with the same origin. A state has none before its first client.
 fn may_share_history(one: Origin, other: Origin) -> bool {
     one == other || !one.is_recorded() || !other.is_recorded()
 }
@@ -221,8 +220,7 @@ impl Salvage {
             self.cluster_ids.extend(log.owner.as_ref().map(|owner| owner.identity.cluster_id.clone()));
         }
         if log.trouble.is_some() {
-            // A corrupt entry does not matter if a state has applied it, so also read the log from each state's
-            // position.
+            // A corrupt entry is harmless if a state has applied it, so also read the log from each state's position.
             let positions = self.states.iter().filter_map(|state| state.position.clone());
             let rests = positions.filter_map(|position| read_after(&conn, group, position, &log).ok());
             self.logs.extend(rests.filter(|rest| !rest.entries.is_empty()).map(LogRead::into_tail));
@@ -274,8 +272,7 @@ impl Salvage {
         }
     }
 
-    /// Returns the candidates, best first: those whose entries reach furthest, and then those that need the fewest
-    /// entries.
+    /// Returns the candidates, best first: by how far their entries reach, and then by how few entries they need.
     fn candidates(&self, goal: Goal<'_>) -> Vec<Candidate<'_>> {
         let states = self.states.iter().filter(|state| may_share_history(state.origin, self.origin()));
         let with_tail = |base: Option<_>| Some(Candidate { base, tail: self.tail_of(base, goal)? });
@@ -319,8 +316,7 @@ impl Salvage {
         remove(scratch, &draft)?;
         let (mut state, mut losses) = match candidate.base {
             Some(base) => {
-                // A single salvaged copy is only needed once. Rename it, so that a running node needs space for only
-                // one copy.
+                // A lone salvaged copy is only needed once. Rename it, so that a running node needs room for one copy.
                 if self.states.len() == 1 {
                     scratch.rename(&base.name, &draft).map_err(StorageError::io(STATE))?;
                 } else {

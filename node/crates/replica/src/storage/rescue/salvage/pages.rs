@@ -75,8 +75,7 @@ impl<'a> Pages<'a> {
         Pages::read(files, name, BadFrame::EndsLog)
     }
 
-    /// Like `open`, but keeps reading past a corrupt frame in the write-ahead log. Returns `None` if there is no such
-    /// frame.
+    /// Like `open`, but reads past a corrupt frame in the write-ahead log. Returns `None` if there is no such frame.
     pub(super) fn past_bad_frame(files: &'a dyn Files, name: &'a str) -> Result<Option<Pages<'a>>, StorageError> {
         let pages = Pages::read(files, name, BadFrame::IsRead)?;
         Ok(pages.has_bad_frame.then_some(pages))
