@@ -1,12 +1,12 @@
-//! The kinds of actions on a cluster: lines of a scenario, faults of a seed, and commands of an operator.
+//! Classifies actions on a cluster: scenario lines, faults that a simulation seed injects, and operator commands.
 
 use serde::{Deserialize, Serialize};
 
-/// What an action does to the cluster. The names in recordings are those of the first release.
+/// What an action does to the cluster. Recordings keep using the names from the first release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ActionKind {
-    /// Nothing: it is a comment.
+    /// A comment, which does nothing.
     Comment,
     /// Time passes, or a client sends a request.
     #[serde(rename = "life")]

@@ -1,5 +1,5 @@
-//! Checks the conditions of a scenario, from what nodes report about themselves. So they mean the same on a simulated and on
-//! a real cluster.
+//! Checks a scenario's expectations against what the nodes report about themselves, so that they mean the same on a
+//! simulated and a real cluster.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::{
     world::{Nodes, World},
 };
 
-/// The leader of the highest term among the nodes that are up.
+/// Returns the leader with the highest term among the nodes that are up.
 pub(crate) fn leader(nodes: &Nodes) -> Option<NodeId> {
     up(nodes).filter(|(_, status)| leads(status)).max_by_key(|(_, status)| status.term).map(|(id, _)| id)
 }

@@ -1,4 +1,4 @@
-//! What a scenario can say about the groups of a cluster that has several.
+//! Lets a scenario inspect the groups of a cluster that has several.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub struct GroupRow {
     pub state: String,
 }
 
-/// The groups that a scenario counts.
+/// Selects the groups that a scenario counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupFilter {
     State(String),
@@ -28,7 +28,7 @@ pub enum GroupFilter {
 }
 
 impl GroupFilter {
-    /// Parses the words after `groups`. Returns the words that are left, too.
+    /// Parses the words after `groups`. Also returns the remaining words.
     pub(crate) fn parse<'a>(words: &'a [&'a str]) -> Result<(GroupFilter, &'a [&'a str]), String> {
         match words {
             ["on", node, rest @ ..] => Ok((GroupFilter::On(words::node(node)?), rest)),
@@ -52,7 +52,7 @@ pub(crate) fn leader(groups: &GroupRows, id: GroupId) -> Result<NodeId, String> 
     groups.get(&id).ok_or_else(|| format!("there is no {id}"))?.leader.ok_or_else(|| format!("{id} has no leader"))
 }
 
-/// The first replica that does not lead.
+/// Returns the group's first replica that is not the leader.
 pub(crate) fn follower(groups: &GroupRows, id: GroupId) -> Result<NodeId, String> {
     let leader = leader(groups, id)?;
     groups[&id].replicas.iter().copied().find(|node| *node != leader).ok_or_else(|| format!("{id} has no follower"))

@@ -1,6 +1,6 @@
-//! Lessons: scenarios that also have texts, questions and places to look at, in steps.
+//! A lesson is a scenario that is divided into steps, with explanations, questions and views to look at.
 //!
-//! Invariant: a lesson is a valid scenario. Its parts are for its reader, and change nothing in the cluster.
+//! Invariant: a lesson is a valid scenario. The extra parts are only for the reader, and do not affect the cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Scenario {
-    /// The same scenario with so much time before each step, as if a reader stopped there.
+    /// Returns the scenario with a pause before each step, as if a reader stopped there.
     #[must_use]
     pub fn with_pauses(&self, pause: Duration) -> Scenario {
         let us = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
@@ -21,7 +21,8 @@ impl Scenario {
         Scenario { lines: lines.collect() }
     }
 
-    /// The same scenario with some time between commands and texts, as on real nodes: then a text has a moment of its own.
+    /// Returns the scenario with short pauses between commands and texts, as on real nodes, so that each text gets its
+    /// own timestamp.
     #[must_use]
     pub fn with_moments(&self) -> Scenario {
         let mut lines: Vec<Line> = Vec::new();
@@ -43,15 +44,15 @@ impl Scenario {
     }
 }
 
-/// The time after a command until a text about it, and after a text until the next command.
+/// The pause between a command and a text about it, and between a text and the next command.
 const SEEN_AFTER_US: u64 = 200_000;
 const READ_AFTER_US: u64 = 2_000;
 
-/// A lesson.
+/// A scenario with a title, divided into steps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lesson {
     pub title: String,
-    /// Why it runs only in the simulator, if so.
+    /// Set if the lesson only runs in the simulator, with the reason.
     pub simulated: Option<String>,
     /// What to do before the first step.
     pub setup: Vec<Line>,
@@ -65,14 +66,14 @@ pub struct Step {
     pub lines: Vec<Line>,
 }
 
-/// Words that a reader reads in a minute, and looks at what they are about.
+/// The assumed reading speed, including time to look at what the words describe.
 const WORDS_A_MINUTE: usize = 60;
 
 impl Lesson {
     /// Parses a lesson.
     ///
     /// # Errors
-    /// The first line that is not valid, or not in its place.
+    /// Returns the first line that is invalid or misplaced.
     pub fn parse(text: &str) -> Result<Lesson, ParseError> {
         Lesson::of(Scenario::parse(text)?)
     }
@@ -80,7 +81,7 @@ impl Lesson {
     /// Divides a scenario into steps.
     ///
     /// # Errors
-    /// A part of the lesson is missing, or not in its place.
+    /// A part of the lesson is missing or misplaced.
     pub fn of(scenario: Scenario) -> Result<Lesson, ParseError> {
         let last = scenario.lines.last().map_or(1, |line| line.number);
         let (mut title, mut simulated) = (None, None);
@@ -114,14 +115,14 @@ impl Lesson {
         Ok(Lesson { title, simulated, setup, steps })
     }
 
-    /// Whether its cluster has a clock that can be stopped.
+    /// Returns whether the lesson's cluster runs in slow motion, with a clock that can be stopped.
     #[must_use]
     pub fn is_slow_motion(&self) -> bool {
         let mut commands = self.setup.iter().filter_map(|line| line.command.as_ref());
         commands.any(|command| matches!(command, Statement::Cluster { timing, .. } if timing.is_slow_motion()))
     }
 
-    /// How long it takes, in minutes.
+    /// Estimates how many minutes the lesson takes.
     #[must_use]
     pub fn minutes(&self) -> usize {
         let lines = self.steps.iter().flat_map(|step| &step.lines);
@@ -134,12 +135,12 @@ fn is_text(line: &Line) -> bool {
     matches!(line.command, Some(Statement::Lesson(_)))
 }
 
-/// The number of choices of the question that has no answer yet.
+/// Counts the choices of the current question. `None` if no question is waiting for its answer.
 #[derive(Debug, Default)]
 struct Question(Option<u8>);
 
 impl Question {
-    /// Checks that a part of a question is in its place.
+    /// Checks that the parts of a question come in the right order.
     fn check(&mut self, part: &Part) -> Result<(), String> {
         let letter = |choice: u8| char::from(b'a' + choice);
         match (part, self.0) {

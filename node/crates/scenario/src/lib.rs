@@ -1,7 +1,8 @@
-//! The language of scenarios and lessons. It runs on a simulated cluster and on a real one.
+//! The language of scenarios and lessons, which run on both simulated and real clusters.
 //!
-//! A [`statement::Scenario`] is parsed from text. A [`player::Player`] runs its statements on a [`world::World`], which is what a cluster must offer
-//! for that. A [`lesson::Lesson`] is a scenario with texts and questions for its reader. [`observer`] is how a simulation shows itself.
+//! A [`statement::Scenario`] is parsed from text. A [`player::Player`] runs its statements on a [`world::World`], the
+//! interface that a cluster must implement. A [`lesson::Lesson`] is a scenario with explanations and questions for a
+//! reader. [`observer`] defines what a simulation reports while it runs.
 
 pub mod action;
 pub mod expect;

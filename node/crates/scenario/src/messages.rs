@@ -1,17 +1,17 @@
-//! What a scenario can do to the messages between nodes.
+//! The ways in which a scenario can interfere with messages between nodes.
 
 /// A kind of forged message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forgery {
-    /// A request for a vote in the highest term that can be written.
+    /// A vote request with the highest possible term.
     Term,
     /// An append that replaces the last committed entry.
     Entry,
-    /// An append of an entry that is no command.
+    /// An append of an entry that is not a valid command.
     Garbage,
 }
 
-/// The messages that a cut or a clog concerns.
+/// The messages that a cut or a clog affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Traffic {
     /// All messages.
@@ -22,7 +22,7 @@ pub enum Traffic {
     Entries,
     /// Heartbeats and their answers.
     Heartbeats,
-    /// Requests to campaign, in a transfer of leadership.
+    /// Orders to campaign during a leadership transfer.
     Orders,
 }
 

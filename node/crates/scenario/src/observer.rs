@@ -1,4 +1,4 @@
-//! What an observer of a simulated cluster gets.
+//! The updates that an observer of a simulated cluster receives.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -7,7 +7,7 @@ use raftdeck_types::NodeId;
 
 use crate::action::ActionKind;
 
-/// Takes each frame, and returns whether to continue.
+/// A callback that receives each frame and returns whether to continue.
 pub type Observer = Arc<dyn Fn(Frame) -> ControlFlow<()> + Send + Sync>;
 
 /// Everything that changed since the last frame.
@@ -35,7 +35,7 @@ pub enum Update {
     Observed(Box<wire::Observation>),
     /// A node sent a message.
     Sent(wire::SentMessage),
-    /// A line of the scenario, or a fault of the seed.
+    /// A scenario line was run, or the seed injected a fault.
     Action(String, ActionKind),
     /// The answer to a client.
     Answer(String),
@@ -45,15 +45,15 @@ pub enum Update {
 #[derive(Clone, Debug)]
 pub struct NodeView {
     pub status: Box<wire::NodeStatus>,
-    /// Each with the peer that it concerns, if any.
+    /// The faults, each with the affected peer, if any.
     pub faults: Vec<(Option<NodeId>, String)>,
 }
 
-/// The end of an observed run.
+/// The result of an observed run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
     /// No invariant was broken, and every expectation held.
     pub ok: bool,
-    /// A description; it names the broken invariant, if there is one.
+    /// Describes the result, naming the broken invariant if there is one.
     pub message: String,
 }

@@ -1,6 +1,6 @@
 //! Parses the scenario language, which `docs/reference/scenarios.md` describes. Each command is one arm of a match.
 //!
-//! A scenario file also has the transcript of its run: the lines that begin with two spaces. They are skipped here.
+//! A scenario file also contains the transcript of its run, as lines that begin with two spaces. We skip those.
 
 use std::cmp::Ordering;
 
@@ -25,30 +25,30 @@ use crate::{
     words::{group, node, number},
 };
 
-/// The largest number of nodes in a scenario.
+/// Maximum number of nodes in a scenario.
 const NODES_MAX: u64 = 50;
 
-/// The largest number of requests in one `submit`.
+/// Maximum number of requests in one `submit`.
 const SUBMIT_MAX: u64 = 10_000;
 
-/// The largest number of jobs a second of `load`.
+/// Maximum rate of `load`, in jobs per second.
 const LOAD_MAX: u64 = 100;
 
-/// The longest time in a command.
+/// Maximum duration in a command.
 const TIME_US_MAX: u64 = 1_000 * 3_600_000_000;
 
-/// How long `until` waits if the scenario does not say.
+/// The default timeout of `until`.
 const UNTIL_US: u64 = 30_000_000;
 
 impl Scenario {
     /// Parses a scenario.
     ///
     /// # Errors
-    /// The first line that is not a valid command.
+    /// Returns the first line that is not a valid command.
     pub fn parse(text: &str) -> Result<Scenario, ParseError> {
         let (mut lines, mut samples) = (Vec::new(), Samples::default());
         let mut has_cluster = false;
-        // `kill leader` ends a node, unless a program has that name.
+        // `kill leader` kills the leading node, unless a program is named `leader`.
         let mut has_program_leader = false;
         for (number, text) in (1..).zip(text.lines()).filter(|(_, text)| !text.starts_with("  ")) {
             let wrong = |message: String| ParseError { line: number, message };
@@ -73,10 +73,10 @@ impl Scenario {
         if has_cluster { Ok(Scenario { lines }) } else { Err(ParseError { line: 1, message: FIRST.into() }) }
     }
 
-    /// Returns the lines that read as statements, but are skipped because they are indented.
+    /// Returns a warning for each line that looks like a statement but is skipped because it is indented.
     #[must_use]
     pub fn warnings(text: &str) -> Vec<ParseError> {
-        // The values of a skipped line have no meaning, so any that fits will do.
+        // A skipped line's values may be undefined, so substitute any value that parses.
         let is_statement = |line: &str| {
             let mut samples = Samples::default();
             let mut reads_with =
@@ -90,10 +90,10 @@ impl Scenario {
 }
 
 impl Line {
-    /// Returns the line with values in place of the braces. `value` gets the words between them.
+    /// Replaces each `{...}` in the line with its value. `value` is called with the words between the braces.
     ///
     /// # Errors
-    /// A value is unknown, or the command is not valid with it.
+    /// A value is unknown, or makes the command invalid.
     pub fn fill(&self, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Line, String> {
         let code = code(&self.text);
         if !code.contains('{') || shell::is_quoted(code) {
@@ -106,12 +106,12 @@ impl Line {
 
 const FIRST: &str = "expected a cluster as the first command, such as: cluster 3";
 
-/// A line without its comment.
+/// Strips the comment from a line.
 fn code(text: &str) -> &str {
     text.split('#').next().unwrap_or_default()
 }
 
-/// Parses a whole line. `value` gets the words between each pair of braces.
+/// Parses a whole line. `value` is called with the words between each pair of braces.
 fn with_values(text: &str, value: impl FnMut(&[&str]) -> Result<String, String>) -> Result<Option<Statement>, String> {
     if shell::is_quoted(code(text)) {
         return Ok(Some(Statement::Shell(ShellLine::parse(text)?)));
@@ -325,7 +325,7 @@ fn timing(words: &[&str]) -> Option<Timing> {
     match words {
         [] => Some(Timing::default()),
         ["slow-motion"] => Some(Timing::slow_motion()),
-        // The files of earlier releases count on fast messages.
+        // Scenario files from earlier releases use `slow`, and rely on messages staying fast.
         ["slow"] => Some(Timing::slow()),
         _ => None,
     }

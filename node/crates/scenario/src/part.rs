@@ -1,4 +1,4 @@
-//! The lines of a lesson that address its reader: texts, questions and places to look at.
+//! The lines of a lesson that address the reader: explanations, questions and views to look at.
 
 use raftdeck_types::NodeId;
 
@@ -8,7 +8,7 @@ use crate::words;
 pub const VIEWS: [&str; 9] =
     ["cluster", "messages", "election", "jobs", "queues", "log", "faults", "keys", "placement"];
 
-/// Panes of its cluster view.
+/// The panes of the console's cluster view.
 pub const PANES: [&str; 5] = ["nodes", "logs", "links", "events", "groups"];
 
 /// A part of a lesson.
@@ -31,7 +31,7 @@ pub enum Part {
         pane: Option<String>,
         nodes: Vec<NodeId>,
     },
-    /// Shows what the commands of the step have caused, event by event.
+    /// Replays the effects of the step's commands, event by event.
     Replay,
     /// Something that the reader can try.
     Try(String),
@@ -50,7 +50,7 @@ const TITLE_MAX: usize = 40;
 const TEXT_MAX: usize = 300;
 const CHOICE_MAX: usize = 70;
 
-/// Parses the words of a line; `None` if it is no part of a lesson.
+/// Parses the words of a line. Returns `None` if the line is not a lesson part.
 pub(crate) fn part(words: &[&str]) -> Option<Result<Part, String>> {
     let text = |words: &[&str], max| text(words, max);
     Some(match words {

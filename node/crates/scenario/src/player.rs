@@ -11,11 +11,11 @@ use crate::{
     world::{Stop, World},
 };
 
-/// How long `lead` tries, and how long it waits for each attempt.
+/// The total timeout of `lead`, and the timeout of each attempt.
 const LEAD_US: u64 = 60_000_000;
 const LEAD_TRY_US: u64 = 10_000_000;
 
-/// How long `spawn` waits until a program is ready.
+/// How long `spawn` waits for a program to become ready.
 const READY_US: u64 = 30_000_000;
 
 /// Runs the lines of a scenario on a cluster.
@@ -25,12 +25,12 @@ pub struct Player<W> {
     programs: Programs,
     names: Names,
     clients: u64,
-    /// When the last command began that changed something, and how long after that the last `until` held.
+    /// When the last action started, and how long after that the last `until` was satisfied.
     acted_us: u64,
     waited_us: u64,
 }
 
-/// How far a [`Player`] is, to run some lines again.
+/// A saved position of a [`Player`], from which lines can be run again.
 #[derive(Clone, Debug, Default)]
 pub struct Checkpoint {
     programs: Vec<Program>,
@@ -49,7 +49,7 @@ impl<W: World> Player<W> {
         Checkpoint { programs: self.programs.all(), names: self.names.clone(), clients: self.clients }
     }
 
-    /// Gives names and requests the meaning that they had at a mark, and starts the programs of that time again.
+    /// Restores the names and request numbers of a checkpoint, and restarts the programs that were running then.
     ///
     /// # Errors
     /// A program does not start.
@@ -60,10 +60,10 @@ impl<W: World> Player<W> {
         self.spawn(&mark.programs).map(drop)
     }
 
-    /// Returns a line with its values as they are now.
+    /// Returns the line with its current values filled in.
     ///
     /// # Errors
-    /// There is no such value now.
+    /// A value is not available at the moment.
     pub fn fill(&mut self, line: &Line) -> Result<Line, Stop> {
         let (nodes, groups) =
             &if line.text.contains('{') { (self.world.nodes(), self.world.groups()) } else { Default::default() };
@@ -123,7 +123,7 @@ impl<W: World> Player<W> {
         }
     }
 
-    /// Waits until something is so. Returns the events, and what was found instead if it was not so in time.
+    /// Waits until an expectation holds. Returns the events and, after a timeout, what was found instead.
     fn until(&mut self, expect: &Expect, timeout_us: u64) -> Result<(Vec<String>, Result<(), String>), Stop> {
         let (until_us, mut lines) = (self.world.now_us() + timeout_us, Vec::new());
         loop {
@@ -180,7 +180,7 @@ impl<W: World> Player<W> {
 }
 
 impl Statement {
-    /// What a command does to the cluster; `None` if it changes nothing, or if that depends on its outcome.
+    /// Returns what a command does to the cluster. `None` if it changes nothing or its effect depends on the outcome.
     #[must_use]
     pub fn action(&self) -> Option<ActionKind> {
         match self {
@@ -218,7 +218,7 @@ impl Statement {
     }
 }
 
-/// The nodes in a command that must exist.
+/// Returns the nodes named in a command that must already exist.
 fn named(command: &Statement) -> Vec<NodeId> {
     match command {
         Statement::Ask(node, Request::Transfer(other)) => vec![*node, *other],

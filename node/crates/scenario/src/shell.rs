@@ -1,6 +1,6 @@
-//! Lines in the words of the command line, such as `cut n1,n2 / n3 --for 5s`.
+//! Scenario lines in command-line syntax, such as `cut n1,n2 / n3 --for 5s`.
 //!
-//! This only recognizes them. Their arguments are checked by the parser of the command line, which also runs them on real nodes.
+//! This module only recognises such lines. The command-line parser checks their arguments, and runs them on real nodes.
 
 use crate::{action::ActionKind, words};
 
@@ -21,7 +21,7 @@ const VERBS: [(&str, ActionKind); 10] = [
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellLine {
-    /// From its verb on.
+    /// The words of the line, starting with the verb.
     words: Vec<String>,
     pub action: ActionKind,
 }
@@ -53,7 +53,7 @@ impl ShellLine {
         self.words.iter().map(String::as_str).collect()
     }
 
-    /// Whether it is the request of a client, which has a number.
+    /// Returns whether the line is a client request, and so gets a client number.
     #[must_use]
     pub fn is_submit(&self) -> bool {
         self.verb() == "submit"
@@ -70,8 +70,8 @@ impl ShellLine {
     }
 }
 
-/// Whether words that are no statement of the scenario language are meant for the command line. Some verbs are in both, and a
-/// mistake in a statement should get the error of that statement.
+/// Returns whether a line that is not a valid statement was meant as command-line syntax. Some verbs exist in both, and
+/// a mistyped statement should get that statement's error.
 pub(crate) fn is_meant(words: &[&str]) -> bool {
     let has_form_of_shell = |word: &&str| word.starts_with("--") || word.contains(',') || *word == "leader";
     match words {
@@ -83,7 +83,7 @@ pub(crate) fn is_meant(words: &[&str]) -> bool {
     }
 }
 
-/// Whether a line, up to its first `#`, has quotes of the shell. Its braces and its `#` may then be those of a payload.
+/// Returns whether a line has shell quotes before its first `#`. If so, its braces and `#` may be part of a payload.
 pub(crate) fn is_quoted(code: &str) -> bool {
     code.contains(['"', '\'']) && is_meant(&Vec::from_iter(code.split_whitespace()))
 }
@@ -92,7 +92,7 @@ pub(crate) fn is_quoted(code: &str) -> bool {
 mod tests {
     use crate::statement::{Scenario, Statement};
 
-    /// The words of the last line, if it is for the command line.
+    /// Returns the words of the last line, if it is in command-line syntax.
     fn words(lines: &str) -> Option<String> {
         let line = Scenario::parse(&format!("cluster 3\n{lines}\n")).unwrap().lines.pop().unwrap();
         match line.fill(|_| Ok("n2".into())).unwrap().command {

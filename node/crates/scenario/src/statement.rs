@@ -1,4 +1,4 @@
-//! The commands of the scenario language as values. `parse` reads them, `play` runs them on a simulated or a real cluster,
+//! The parsed commands of the scenario language. `parse` reads them, `player` runs them on a simulated or real cluster,
 //! and `docs/reference/scenarios.md` describes them.
 //!
 //! ```text
@@ -40,36 +40,36 @@ pub enum Statement {
     /// Starts a cluster.
     Cluster {
         nodes: u64,
-        /// The largest number of entries in an append.
+        /// Maximum number of entries in an append.
         batch: Option<usize>,
         timing: Timing,
-        /// If there are several groups.
+        /// Set if there are several groups.
         groups: Option<GroupSettings>,
     },
-    /// Lets so many microseconds pass.
+    /// Lets this many microseconds pass.
     Run(u64),
-    /// Lets time pass until something is so, at most so many microseconds.
+    /// Waits until an expectation holds, with a timeout in microseconds.
     Until(Expect, u64),
     /// Makes a node the leader.
     Lead(NodeId),
-    /// Names a node in the placement table as the leader of a group.
+    /// Makes a node the leader of a group in the placement table.
     MoveLeader(GroupId, NodeId),
-    /// From now on a client submits so many jobs a second to the leader.
+    /// Submits this many jobs per second to the leader from now on.
     Load(u64),
-    /// Starts programs, each when the one before it is ready.
+    /// Starts programs one after another, waiting for each to become ready.
     Spawn(Vec<Program>),
-    /// Ends programs. A lease that is not revoked has to expire.
+    /// Stops programs. Without `revoke`, their leases are left to expire.
     End { names: Vec<String>, revoke: bool },
-    /// Gives a name to a value: `{name}` in a later line stands for it.
+    /// Names a value, so that later lines can refer to it as `{name}`.
     Let(String, String),
     /// Sends a request to a node. The answer comes later.
     Ask(NodeId, Request),
-    /// Loses messages of a kind between two sides.
+    /// Drops one kind of message between two sets of nodes.
     Cut {
         left: Vec<NodeId>,
-        /// Empty: all other nodes.
+        /// If empty, all other nodes.
         right: Vec<NodeId>,
-        /// Only messages from left to right.
+        /// Whether to drop only the messages from left to right.
         one_way: bool,
         traffic: Traffic,
     },
@@ -77,17 +77,17 @@ pub enum Statement {
     Shell(ShellLine),
     /// Ends all cuts, and the faults of [`Statement::Shell`].
     Heal,
-    /// Lets messages from one node to another wait on their way.
+    /// Holds back the messages from one node to another.
     Clog(NodeId, NodeId, Traffic),
-    /// Delivers the messages that waited.
+    /// Releases the messages that were held back.
     Unclog(NodeId, NodeId, Arrival),
-    /// Delivers a message that no correct node sends, in the name of the first node.
+    /// Delivers a message that no correct node would send, as if from the first node.
     Forge(NodeId, NodeId, Forgery),
     /// Changes a condition of the network.
     Network(Condition),
     /// Does something to each of these nodes.
     Do(NodeAction, Vec<NodeId>),
-    /// Each write of a node's log takes so many microseconds from now on.
+    /// Makes each of a node's log writes take this many microseconds from now on.
     Disk(NodeId, u64),
     /// Sets a node's clock.
     Clock(NodeId, ClockSetting),
@@ -95,7 +95,7 @@ pub enum Statement {
     Age(NodeId, u64),
     /// Prints a part of the state.
     Show(View),
-    /// Stops the scenario if something is not so.
+    /// Stops the scenario unless an expectation holds.
     Expect(Expect),
     /// A part of a lesson, for its reader.
     Lesson(Part),
@@ -104,16 +104,16 @@ pub enum Statement {
 /// A request of a client or an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Submit so many jobs, with a request each.
+    /// Submit this many jobs, each in its own request.
     Submit(u64),
     Read,
     /// Open a session for the client with this name.
     Session(String),
     /// Submit a job, as the next call of the client's session.
     Call(String),
-    /// Send a call of the client's session again: the last one, or the one with this number.
+    /// Retry a call of the client's session: the call with this number, or else the last one.
     Again(String, Option<u64>),
-    /// Claim a job for a worker, with a lease of so many milliseconds.
+    /// Claim a job for a worker, with a lease of this many milliseconds.
     Claim(String, u64),
     /// Report the job that a worker claimed last as done.
     Ack(String),
@@ -133,42 +133,42 @@ pub enum Request {
     Compact,
 }
 
-/// Something that is done to a node.
+/// An action on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeAction {
-    /// Its election timeout expires now.
+    /// The node's election timeout expires now.
     Timeout,
-    /// Its process ends, with everything that its disk had not finished.
+    /// The process dies, losing all unfinished disk writes.
     Crash,
-    /// The connections of the others to it are reset.
+    /// The other nodes' connections to this node are reset.
     Reset,
-    /// Its process starts.
+    /// The process starts.
     Start,
-    /// Its process is paused, and its inputs wait.
+    /// The process is paused, and its inputs queue up.
     Pause,
-    /// Its process continues.
+    /// The process continues.
     Resume,
-    /// Its disk accepts writes and completes none.
+    /// The disk accepts writes but never completes them.
     Hold,
-    /// Its disk works again.
+    /// The disk completes writes again.
     Release,
-    /// It starts for the first time and is no member of the group.
+    /// The node starts for the first time, without being a member of the group.
     Join,
-    /// It is low on disk space.
+    /// The disk is low on space.
     Fill,
-    /// Its disk has room again.
+    /// The disk has room again.
     Free,
-    /// The next sync of its disk fails.
+    /// The disk's next sync fails.
     Fail,
-    /// It crashes, and its log loses what was not checkpointed into its database.
+    /// The node crashes, and its log loses everything that was not checkpointed.
     Tear,
-    /// It crashes, and a page of its state database becomes corrupt that a start does not read: that of the finished jobs.
+    /// The node crashes, and a page of finished jobs in its state database is corrupted. Startup does not read it.
     Corrupt,
-    /// A bit flips in each job that its state database has, while it runs.
+    /// While the node runs, a bit flips in each job in its state database.
     Flip,
-    /// It crashes, and its data directory is emptied. The storage id beside the directory stays.
+    /// The node crashes, and its data directory is emptied. The id file next to the directory remains.
     Wipe,
-    /// It crashes and gets a new disk.
+    /// The node crashes and gets a new disk.
     Lose,
 }
 
@@ -190,7 +190,7 @@ pub enum Condition {
 pub enum ClockSetting {
     /// How many milliseconds the wall clock is ahead; negative if it is behind.
     Ahead(i64),
-    /// The speed in percent of the others' speed.
+    /// The clock's speed, as a percentage of the other clocks' speed.
     Rate(u64),
 }
 
@@ -207,7 +207,7 @@ pub enum View {
     Followers(NodeId),
 }
 
-/// Something that may be so or not.
+/// A condition that `expect` checks and `until` waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expect {
     /// This node is the leader of the highest term.
@@ -216,11 +216,11 @@ pub enum Expect {
     LeaderOtherThan(NodeId),
     /// This node leads a group.
     LeaderOf(GroupId, NodeId),
-    /// There are so many groups of a kind.
+    /// The number of groups that match a filter.
     Groups(GroupFilter, Count),
     ALeader,
     NoLeader,
-    /// So many nodes take themselves for the leader.
+    /// The number of nodes that believe they are the leader.
     Leaders(Count),
     /// A node has this role.
     Role(NodeId, Role),
@@ -228,10 +228,10 @@ pub enum Expect {
     Up(NodeId, bool),
     /// These nodes, or all that are up, have the same log, commit index and state.
     Equal(Vec<NodeId>),
-    /// Every node that is up has so many unfinished jobs.
+    /// The number of unfinished jobs on every node that is up.
     Jobs(Count),
     Term(NodeId, Count),
-    /// The corrupt records that a node has repaired.
+    /// The number of corrupt records that a node has repaired.
     Repaired(NodeId, Count),
     LogIndex(LogIndex, NodeId, Count),
     /// These are the voters in a node's log, and no change is in flight.
@@ -250,7 +250,7 @@ pub enum Expect {
     Figure(Figure, String, Count),
 }
 
-/// A number, or all above or below it.
+/// A comparison with a number: equal, greater or less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Count {
     pub is: Ordering,
@@ -258,14 +258,14 @@ pub struct Count {
 }
 
 impl Count {
-    /// Whether a number is one of these.
+    /// Returns whether `found` satisfies the comparison.
     #[must_use]
     pub fn admits(self, found: u64) -> bool {
         found.cmp(&self.than) == self.is
     }
 }
 
-/// An index of a node.
+/// One of a node's log indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogIndex {
     /// The last index of its log.
@@ -280,11 +280,11 @@ pub enum LogIndex {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestState {
     Done,
-    /// It was certainly not executed.
+    /// The request was definitely not executed.
     Refused,
-    /// It may have been executed or not.
+    /// The request may or may not have been executed.
     Unknown,
-    /// It has no answer yet.
+    /// The request has no answer yet.
     Waiting,
 }
 
@@ -305,10 +305,10 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Checks that the simulator can run it.
+    /// Checks that the simulator can run this scenario.
     ///
     /// # Errors
-    /// It needs real nodes.
+    /// The scenario needs real nodes.
     pub fn check_simulated(&self) -> Result<(), ParseError> {
         let has_groups = |line: &&Line| matches!(line.command, Some(Statement::Cluster { groups: Some(_), .. }));
         let message = "a scenario with several groups runs only on real nodes, not in the simulator".into();
@@ -319,10 +319,10 @@ impl Scenario {
 /// A line of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Its number in the file, from 1.
+    /// The line number in the file, starting at 1.
     pub number: usize,
     pub text: String,
-    /// Its command, if it has one. If the line has values in braces, the command has samples of them:
-    /// [`Line::fill`] returns the command to run.
+    /// The line's command, if any. Values in braces are filled with placeholders here, so call [`Line::fill`] to get
+    /// the command to run.
     pub command: Option<Statement>,
 }

@@ -1,4 +1,4 @@
-//! Values in the lines of a scenario, such as `{leader}`: the same file then runs where elections are random.
+//! Substitutes values such as `{leader}` in scenario lines, so that a scenario works whichever node wins an election.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -37,7 +37,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) programs: &'a Programs,
     /// The number of the last request.
     pub(crate) client: u64,
-    /// How long after the last command the last `until` held.
+    /// How long after the last command the last `until` was satisfied.
     pub(crate) waited_us: u64,
 }
 
@@ -69,7 +69,7 @@ impl Facts<'_> {
         leader(self.nodes).ok_or_else(|| "there is no leader".into())
     }
 
-    /// The followers are numbered in the order of their names.
+    /// Returns the follower with this number. Followers that are up are numbered from 1, in order of their names.
     fn follower(&self, number: u64) -> Result<String, String> {
         let leader = leader(self.nodes);
         let mut followers = self.nodes.iter().filter(|(id, status)| status.is_some() && Some(**id) != leader);
@@ -127,11 +127,11 @@ fn seconds(us: u64) -> String {
     }
 }
 
-/// Samples of the values in a file, to check its lines before anything runs. Samples of two nodes are two nodes.
+/// Placeholder values for checking a file's lines before anything runs. Different nodes get different placeholders.
 #[derive(Debug, Default)]
 pub(crate) struct Samples(Names);
 
-/// Nodes with these numbers are only samples.
+/// The first node number used for placeholders.
 const SAMPLE_FIRST: usize = 51;
 
 impl Samples {
@@ -157,7 +157,7 @@ impl Samples {
         }
     }
 
-    /// A line gives a name to a value.
+    /// Records that a line has given a name to a value.
     pub(crate) fn name(&mut self, name: &str, value: &str) {
         if words::node(value).is_ok() {
             self.node(name);
@@ -176,7 +176,7 @@ fn is_number(what: &str) -> bool {
     matches!(what, "term" | "jobs") || LogIndex::parse(what).is_ok()
 }
 
-/// Whether a word has a meaning of its own between braces.
+/// Returns whether a word has a built-in meaning between braces.
 pub(crate) fn is_reserved(word: &str) -> bool {
     matches!(word, "leader" | "follower" | "client" | "waited") || is_number(word)
 }

@@ -5,7 +5,7 @@ use raftdeck_types::{GroupId, NodeId};
 /// Parses the name of a node.
 ///
 /// # Errors
-/// It is none of `n1` to `n99`.
+/// The word is not one of `n1` to `n99`.
 pub fn node(word: &str) -> Result<NodeId, String> {
     let id = word.strip_prefix('n').and_then(|digits| digits.parse().ok()).filter(|id| (1..=99).contains(id));
     id.map(NodeId).ok_or_else(|| format!("expected a node such as n1, got {word:?}"))

@@ -26,30 +26,30 @@ pub struct Answer {
 /// Why a command stops a scenario.
 #[derive(Debug, Error)]
 pub enum Stop {
-    /// The simulator has seen an invariant break.
+    /// The simulator has detected a broken invariant.
     #[error("{0}")]
     Violation(String),
     #[error("{0}")]
     Unexpected(String),
 }
 
-/// A cluster on which scenarios run, simulated or real. A `Player` runs the commands that are the same on both.
+/// A simulated or real cluster on which scenarios run. `Player` implements the commands that are the same for both.
 pub trait World {
     type Host: Host;
 
-    /// The machine of a node, for a program to run on.
+    /// Returns a node's machine, for a program to run on.
     ///
     /// # Errors
     /// The address of the node is unknown.
     fn host(&mut self, node: NodeId) -> Result<Self::Host, Stop>;
 
-    /// Runs a command that is about the cluster. Returns what it prints, and the events that it caused.
+    /// Runs a command on the cluster. Returns what it prints, and the events that it caused.
     ///
     /// # Errors
-    /// It cannot be executed.
+    /// The command cannot be executed.
     fn act(&mut self, command: &Statement) -> Result<Vec<String>, Stop>;
 
-    /// Lets time pass until something happens, at most until this time. Returns the events.
+    /// Lets time pass until something happens, but no later than `until_us`. Returns the events.
     ///
     /// # Errors
     /// The cluster broke an invariant.
@@ -66,7 +66,7 @@ pub trait World {
         GroupRows::new()
     }
 
-    /// The answer to the request with this number, if there is one yet.
+    /// Returns the answer to the request with this number, if it has arrived.
     fn answer(&mut self, client: u64) -> Option<Answer>;
 
     /// The time at which the answer arrived; `None` if this cluster does not record it.

@@ -1,6 +1,7 @@
-//! Election by flooding: each program passes on the highest id that it has heard, and leads if that is its own.
+//! Election by flooding: each program passes on the highest id that it has heard, and leads if that id is its own.
 //!
-//! It uses no keys and no quorum. The ids pass through memory, but only between programs whose nodes have a working link.
+//! Flooding uses no keys and no quorum. The ids are passed in memory, but only between programs whose nodes have a
+//! working link.
 
 use std::cmp::Reverse;
 
@@ -8,7 +9,7 @@ use super::{Host, Process, locked};
 
 const ROUND_US: u64 = 100_000;
 
-/// An id, which is the name of a program, and the number of links that it has crossed.
+/// An id (a program's name) and the number of links that it has crossed.
 pub(super) type Highest = (String, Reverse<usize>);
 
 impl<H: Host> Process<H> {
@@ -20,7 +21,7 @@ impl<H: Host> Process<H> {
                 let running = &locked(&self.board).running;
                 let heard = running.iter().filter(|other| reached.contains(&other.program.node));
                 let heard = heard.filter_map(|other| other.belief.flooded.clone());
-                // An id that has crossed more links than there are programs only circles: its owner is gone.
+                // An id that has crossed as many links as there are programs is only circling: its owner is gone.
                 let alive = heard.filter(|(_, links)| links.0 < running.len());
                 alive
                     .map(|(id, links)| (id, Reverse(links.0 + 1)))

@@ -10,9 +10,9 @@ pub enum Changes {
     Deletions,
 }
 
-/// The machine of a node, as a program on it sees it. The program sends all requests to that node.
+/// A node's machine, as seen by a program running on it. The program sends all its requests to that node.
 ///
-/// A request returns `None` if it failed. It may have had its effect nevertheless.
+/// A request returns `None` if it failed, although it may still have taken effect.
 pub trait Host: Clone + Send + Sync + 'static {
     /// Runs a task in the background.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
@@ -22,17 +22,17 @@ pub trait Host: Clone + Send + Sync + 'static {
 
     fn sleep_until(&self, at_us: u64) -> impl Future<Output = ()> + Send;
 
-    /// The nodes to which this one has a working link.
+    /// Returns the nodes to which this node has a working link.
     fn neighbours(&self) -> impl Future<Output = Vec<NodeId>> + Send;
 
     fn grant(&self, lease: LeaseId, ttl_s: i64) -> impl Future<Output = Option<()>> + Send;
 
-    /// Fails if the lease has ended.
+    /// Renews a lease. Fails if the lease has expired or was revoked.
     fn renew(&self, lease: LeaseId) -> impl Future<Output = Option<()>> + Send;
 
     fn revoke(&self, lease: LeaseId) -> impl Future<Output = Option<()>> + Send;
 
-    /// Fails if the key `fence` has been deleted.
+    /// Writes a key. Fails if the key `fence` has been deleted.
     fn put(
         &self,
         key: &str,

@@ -5,7 +5,7 @@ use raftdeck_keys::{KeyValue, LeaseId, Span, lock_value};
 use super::{Changes, Host, Process, Recipe};
 
 impl<H: Host> Process<H> {
-    /// Waits for the lock that is named after the recipe. Returns the program's key; the revision that created it is the token.
+    /// Acquires the lock named after the recipe. Returns the program's key, whose creation revision is the token.
     pub(super) async fn acquire(&self, lease: LeaseId) -> KeyValue {
         let recipe = self.program.recipe;
         let limit = if let Recipe::Lock(limit) = recipe { limit } else { 1 };
@@ -25,7 +25,7 @@ impl<H: Host> Process<H> {
             }
             let watched = match recipe {
                 Recipe::Herd => vec![all.clone()],
-                // The program cannot hold while all of these exist.
+                // Watch only our nearest predecessors. We cannot get the lock until one of them is deleted.
                 _ => queue[ahead - limit..ahead].iter().map(|key| Span::one(key.key.clone())).collect(),
             };
             self.wait(watched, revision, Changes::Deletions).await;

@@ -1,7 +1,7 @@
-//! Programs: clients that coordinate with each other in the background of a scenario, such as those that wait for a lock.
+//! Programs are background clients in a scenario that coordinate with each other, for example through a lock.
 //!
-//! Invariant: a program knows only what its requests return. Expectations are about what the programs believe, so they can find two
-//! holders of one lock.
+//! Invariant: a program only knows what its requests return. Expectations check what the programs believe, so they can
+//! catch two programs that both think they hold a lock.
 
 mod flood;
 mod host;
@@ -25,7 +25,7 @@ pub use self::host::{Changes, Host};
 /// What a program does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipe {
-    /// Waits for a lock with so many holders, and watches as many predecessors.
+    /// Waits for a lock that admits this many holders, and watches the same number of predecessors.
     Lock(usize),
     /// Waits for a lock, and watches its whole queue.
     Herd,
@@ -60,10 +60,10 @@ pub struct Program {
     pub recipe: Recipe,
 }
 
-/// A number that each program has.
+/// A per-program number that a scenario can check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Figure {
-    /// How often a watch has woken it since a program was last stopped or killed.
+    /// How often a watch has woken the program since any program was last stopped or killed.
     Wakeups,
     Token,
     Tasks,
@@ -83,9 +83,9 @@ impl Figure {
 /// What a program believes.
 #[derive(Clone, Debug, Default)]
 struct Belief {
-    /// It has its place in a queue or in the registry.
+    /// True once the program has joined a lock's queue or the registry.
     is_ready: bool,
-    /// It holds its lock, or leads.
+    /// True if the program holds its lock, or leads.
     holds: bool,
     lease: Option<LeaseId>,
     token: u64,
@@ -100,7 +100,7 @@ struct Running {
     belief: Belief,
 }
 
-/// What the programs share with their scenario.
+/// The state that the programs share with their scenario.
 #[derive(Debug, Default)]
 struct Board {
     /// In the order in which they were started.
@@ -112,7 +112,7 @@ pub fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().expect("no holder panics")
 }
 
-/// The programs of a scenario. They end when this is dropped.
+/// The programs of a scenario. Dropping this value stops them.
 #[derive(Debug, Default)]
 pub(crate) struct Programs {
     board: Arc<Mutex<Board>>,
@@ -151,7 +151,7 @@ impl Programs {
         locked(&self.board).running.iter().any(|one| one.program.name == name && one.belief.is_ready)
     }
 
-    /// The programs of a recipe that believe that they hold its lock, or lead; by name.
+    /// Returns the sorted names of a recipe's programs that believe they hold its lock, or lead.
     pub(crate) fn holders(&self, recipe: Recipe) -> Vec<String> {
         let board = locked(&self.board);
         let holders = board.running.iter().filter(|one| one.program.recipe.name() == recipe.name() && one.belief.holds);
@@ -160,7 +160,7 @@ impl Programs {
         names
     }
 
-    /// The figure of a program, or the sum for the programs of a recipe.
+    /// Returns a program's figure or, if `name` is a recipe, the sum over its programs.
     pub(crate) fn figure(&self, figure: Figure, name: &str) -> Result<u64, String> {
         let board = locked(&self.board);
         let named = board.running.iter().filter(|one| one.program.name == name || one.program.recipe.name() == name);

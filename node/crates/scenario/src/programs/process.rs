@@ -1,4 +1,5 @@
-//! A running program: it follows its recipe as long as it can renew its lease, and then starts over with a new one.
+//! A running program. It follows its recipe while it can renew its lease, and starts over with a new lease when it
+//! cannot.
 
 use std::{
     future::pending,
@@ -14,10 +15,10 @@ use super::{Belief, Board, Changes, Host, Program, Recipe, locked};
 const TTL_S: i64 = 3;
 const TTL_US: u64 = TTL_S.unsigned_abs() * 1_000_000;
 
-/// The time until a failed request is sent again.
+/// The delay before a failed request is retried.
 const RETRY_US: u64 = 100_000;
 
-/// Leases are a1, a2, and so on: short, and not to be confused with tokens.
+/// Lease ids are a1, a2 and so on in hex, which is short and easy to tell from tokens.
 const LEASES_AFTER: i64 = 0xa0;
 
 pub(super) struct Process<H> {
@@ -50,7 +51,7 @@ impl<H: Host> Process<H> {
         }
     }
 
-    /// Each attempt takes a new number, because another client may have the last one.
+    /// Requests a lease. Each attempt uses a new id, because another client may have taken the last one.
     async fn grant(&self) -> Option<(LeaseId, u64)> {
         let lease = {
             let mut board = locked(&self.board);
@@ -61,7 +62,8 @@ impl<H: Host> Process<H> {
         self.host.grant(lease, TTL_S).await.map(|()| (lease, asked_us))
     }
 
-    /// Returns when the lease may have ended. Its time counts from the request, so the program gives up before the cluster does.
+    /// Keeps renewing a lease, and returns once it may have expired. We count from when the request was sent, so that
+    /// the program gives up before the cluster does.
     async fn keep_alive(&self, lease: LeaseId, mut renewed_us: u64) {
         loop {
             self.host.sleep_until(renewed_us + TTL_US / 6).await;

@@ -1,4 +1,5 @@
-//! A master and its workers. Workers register below `services/`; the elected master writes the worker of each task below `tasks/`.
+//! A master and its workers. Workers register under `services/`. The elected master assigns each task to a worker under
+//! `tasks/`.
 
 use bytes::Bytes;
 use raftdeck_keys::{KeyValue, LeaseId, Span};
@@ -16,7 +17,7 @@ impl<H: Host> Process<H> {
             let (revision, workers) = self.list(&Span::prefix(WORKERS)).await;
             let (_, tasks) = self.list(&Span::prefix(TASKS)).await;
             match next_assignment(&workers, &tasks) {
-                // Without a lease, the assignment outlives this master.
+                // Use no lease, so that the assignment outlives this master.
                 Some((task, worker)) => self.retry(|| self.host.put(&task, &worker, LeaseId::NONE, Some(&fence))).await,
                 None => self.wait(vec![Span::prefix(WORKERS)], revision, Changes::All).await,
             }
@@ -35,7 +36,7 @@ impl<H: Host> Process<H> {
     }
 }
 
-/// A task without a registered worker, and the worker that has the fewest tasks.
+/// Returns a task that has no registered worker, and the worker with the fewest tasks.
 fn next_assignment(workers: &[KeyValue], tasks: &[KeyValue]) -> Option<(String, String)> {
     let names: Vec<Bytes> = workers.iter().map(|worker| worker.key.slice(WORKERS.len()..)).collect();
     let is_assigned = |key: &String| tasks.iter().any(|task| task.key == *key && names.contains(&task.value));
