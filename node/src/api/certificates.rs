@@ -1,7 +1,7 @@
-//! Brings client certificates into the log of group 1, and lists them.
+//! Records client certificates in group 1's log, and lists them.
 //!
-//! Both ways lead through `Access.RecordCertificates`: `raftdeck cert` reports what it has issued, and each node reports what
-//! clients have presented to it.
+//! `Access.RecordCertificates` has two callers: `raftdeck cert` reports the certificates that it issues, and each node
+//! reports those that clients present to it.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -26,13 +26,13 @@ use crate::{
     handle::Proposal,
 };
 
-/// Pause between two reports, so that a burst of connections becomes one batch.
+/// Delay between reports, so that a burst of connections is reported in one batch.
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Pause after a report that has failed, as it does without a quorum.
+/// Delay before retrying a failed report, for example when there is no quorum.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Reports the certificates that clients present to this node. Ends with the replica.
+/// Reports the certificates that clients present to this node. Runs until the replica stops.
 pub(super) async fn report_presented(context: Arc<GroupContext>, tls: Arc<Tls>, client: Client) {
     let mut state = context.handle.replica_state();
     loop {
@@ -59,7 +59,7 @@ async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Res
     for (name, certificate) in &batch {
         let users = context.handle.users();
         let recorded = users.certificates();
-        // A name for which there is no room is dropped, and the list says that it is full.
+        // Drop names that do not fit. The certificate list shows that it is full.
         if recorded.lacks(name, *certificate, now_ms) && recorded.find_room(name, certificate.kind, now_ms).is_ok() {
             missing.push(to_wire(name, *certificate));
         }
@@ -71,7 +71,7 @@ async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Res
     Ok(())
 }
 
-/// Proposes the certificates that the log lacks.
+/// Proposes the reported certificates that are not in the log yet.
 pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCertificate]) -> Result<(), Status> {
     if reported.len() > RECORDED_AT_ONCE_MAX {
         return Err(Status::invalid_argument(format!(
@@ -79,7 +79,7 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
             reported.len()
         )));
     }
-    // Only a confirmed leader answers, even if nothing needs to be written.
+    // Confirm that we are the leader, even if there turns out to be nothing to write.
     call::until_readable(context, 0).await?;
     let now_ms = wall_ms();
     let mut proposals = Vec::new();
@@ -94,7 +94,7 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
     Ok(())
 }
 
-/// A record changes no right, so it has no entry in the audit log.
+/// Proposes a certificate record. It is not audited, because it changes no permissions.
 async fn propose(context: &GroupContext, op: Op) -> Result<u64, Status> {
     let proposal = Proposal::of(group::Op::Users(Box::new(op)));
     index_of(call::with_timeout(context, call::CHANGE_MAX, context.handle.request(proposal)).await?)
@@ -108,7 +108,7 @@ pub(super) fn list(context: &GroupContext, tls: &Tls) -> Vec<wire::ClientCertifi
         all.push((name.as_str().into(), certificate));
     }
     all.retain(|(_, certificate)| certificate.expires_ms > now_ms);
-    // Of two with the same name and kind, the one that lasts longer is inserted last.
+    // Sort by expiry, so that the longest-lived certificate for each name and kind overwrites the others.
     all.sort_by_key(|(_, certificate)| certificate.expires_ms);
     let mut listed = BTreeMap::new();
     for (name, certificate) in &all {

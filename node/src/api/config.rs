@@ -1,4 +1,4 @@
-//! The service `Configuration`: reads and changes the settings of the cluster and the addresses of its members.
+//! The `Configuration` service, which reads and changes the cluster's settings and its members' addresses.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use crate::{
     context::{GroupContext, NodeContext},
 };
 
-/// Settings with the maximum of queues take less than half of this.
+/// Maximum size of the settings. Even with the maximum number of queues, they need less than half of this.
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
 
 type Answer<T> = Result<Response<T>, Status>;
 
-/// Has the context of group 1.
+/// The service, which holds group 1's context.
 #[derive(Debug)]
 pub(super) struct ConfigService(pub(super) Arc<GroupContext>);
 
@@ -40,7 +40,7 @@ impl Configuration for ConfigService {
             wire::MemberConfig { address: Some(context.book.moved(node).unwrap_or(known)), file }
         };
         let members = context.book.members().into_iter().map(member).collect();
-        // A cluster from before the size bound has no default for it.
+        // Clusters created before the size limit on finished jobs existed do not get a default for it.
         let has_default = context.handle.query(|replica, _| {
             let machine = replica.machine();
             machine.is_unused() || machine.began_with(Feature::RetentionBytes)
@@ -119,7 +119,7 @@ fn changed_member(context: &NodeContext, request: wire::SetAddressesRequest) -> 
     Ok(new)
 }
 
-/// Checks that each address of a node is valid, and that neither it nor another member uses it already.
+/// Checks that each of a node's addresses is valid, and is not used twice by this node or by another member.
 pub(super) fn check_addresses(node: &MemberAddress, members: &[MemberAddress]) -> Result<(), String> {
     for (_, address) in node.ports() {
         Address::try_from(address.to_owned())?;
@@ -134,7 +134,7 @@ pub(super) fn check_addresses(node: &MemberAddress, members: &[MemberAddress]) -
     Ok(())
 }
 
-/// Returns the log index of the change.
+/// Proposes a configuration change and returns its log index.
 async fn propose(
     context: &GroupContext,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! Searches what this node has of the audit log: the entries in its replicas, and those in its own files.
+//! Searches this node's copy of the audit log, both the replicated entries and the node-local files.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -24,26 +24,26 @@ use crate::{
 
 const AUDIT_ROWS_MAX: u32 = 1000;
 
-/// Maximum of the entries that are read in one step.
+/// Maximum number of entries to read in one step.
 const STEP_ENTRIES_MAX: usize = 256;
 
-/// Whose requests a search finds.
+/// Which nodes' requests to include in a search.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Asked {
     AnyNode,
-    /// For a client that joins the replies of all nodes without comparing ids.
+    /// Only requests made to this node, for clients that merge all nodes' replies without deduplicating them.
     ThisNode,
 }
 
 struct Search {
     context: Arc<GroupContext>,
     asked: Asked,
-    /// The groups of which the reader may see all keys.
+    /// The groups in which the caller may read all keys.
     readable: BTreeSet<u64>,
     page: Page,
 }
 
-/// `stores` has the keys of each group.
+/// Searches the audit log. `stores` holds each group's key-value store.
 pub(super) async fn search(
     context: &Arc<GroupContext>,
     stores: &[Store],
@@ -106,7 +106,7 @@ impl Search {
     }
 
     fn add(&mut self, mut entry: Observation) {
-        // Keys are hidden first, because a filter would tell their names.
+        // Hide keys before filtering, or a filter could be used to guess their names.
         if let Some(What::Operator(asked)) = &mut entry.what
             && !self.readable.contains(&entry.group)
         {
@@ -118,7 +118,7 @@ impl Search {
     }
 }
 
-/// Memory is read first: what has left it is in the state database by then.
+/// Returns a batch of entries before a position. Checks memory first: anything evicted is already in the database.
 async fn entries_before(handle: &Handle, trail: Trail, before: u64) -> Result<Vec<(u64, Entry)>, Status> {
     let in_memory = handle.query(move |replica, _| {
         let log = &replica.machine().service().audit;

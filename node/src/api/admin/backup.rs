@@ -1,7 +1,7 @@
-//! Backups: the state database, frozen as for a follower that lags, and sent to the caller.
+//! Serves backups. We freeze the state database, as for a snapshot to a lagging follower, and stream it to the caller.
 //!
-//! Without a quorum, the end of the log must be added. That needs a copy in the data directory, which is removed when the caller
-//! has it or has gone.
+//! A backup without a quorum must also include the tail of the log. For that we make a temporary copy in the data
+//! directory, and remove it once the caller has received it or disconnected.
 
 use std::{sync::Arc, time::Duration};
 
@@ -36,19 +36,19 @@ use crate::{
 
 pub(super) type Parts = ReceiverStream<Result<BackupPart, Status>>;
 
-/// Time for the state database to reach the wanted entry. It is written every 250 ms.
+/// How long to wait for the state database to reach the requested index. It is written every 250 ms.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for the caller to take a part. One that has stopped must not keep the database frozen.
+/// How long the caller has to accept each part. A stalled caller must not keep the database frozen.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time to remove the copy of a backup.
+/// Timeout for removing the temporary copy.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Parts that wait for the caller.
+/// Maximum number of parts buffered for the caller.
 const WAITING_MAX: usize = 2;
 
-/// Makes the backups of this node, one at a time.
+/// Serves this node's backups, one at a time.
 #[derive(Debug)]
 pub(super) struct Backups {
     context: Arc<GroupContext>,
@@ -71,7 +71,7 @@ impl Backups {
     }
 }
 
-/// A backup in flight. It ends by itself when the caller has gone.
+/// A backup in progress. It stops by itself if the caller disconnects.
 struct Backup {
     context: Arc<GroupContext>,
     state_db: StateDb,
@@ -82,7 +82,7 @@ struct Backup {
 impl Backup {
     async fn run(self, request: BackupRequest) {
         let done = self.make_and_send(request).await;
-        // The disk may hang. The next start removes the file, too.
+        // Use a timeout in case the disk hangs. The file is also removed on the next start.
         let _ = timeout(REMOVE_TIMEOUT, self.on_disk(|files| Ok(files.remove(BACKUP)))).await;
         if let Err(status) = done {
             let _ = self.parts.try_send(Err(status)); // The caller may have gone.
@@ -98,6 +98,7 @@ impl Backup {
         if !timeout(self.context.limit(CATCH_UP_TIMEOUT), caught_up).await.is_ok_and(|is| is) {
             return Err(Status::unavailable(format!("its state has not reached entry {min_index}")));
         }
+        // Seal a consistent copy of the state: with the log tail applied if requested, otherwise as it is.
         let (sealed, losses) = if with_log {
             let losses = self.salvage(log_node).await?;
             if !losses.is_empty() && !without_corrupt_jobs {
@@ -124,9 +125,10 @@ impl Backup {
             source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
             ..backup::lacking(header, &losses)
         };
+        // Group 1's backup also carries the cluster's settings.
         if self.context.group == GroupId::FIRST {
             let mut settings = ClusterFile::clone(&self.context.effective_file());
-            // The data directory may decide this, and the backup does not have that directory.
+            // Make the scope explicit. It may come from a marker in the data directory, which is not backed up.
             if self.context.config.borrow().settings().retention_scope() == RetentionScope::Group {
                 settings.jobs.keep_finished_per = Some(RetentionScope::Group);
             }
@@ -145,7 +147,7 @@ impl Backup {
     async fn freeze(&self) -> Result<Arc<Sealed>, Status> {
         match self.context.handle.freeze().await {
             Ok(sealed) => Ok(sealed),
-            // Only an index or the list of free pages may be corrupt. A copy has new ones.
+            // The corruption may be confined to an index or the free list, both of which a copy rebuilds.
             Err(RequestError::Refused(Refused::NotNow(_)))
                 if self.context.handle.replica_state().borrow().health.is_corrupt =>
             {
@@ -175,7 +177,8 @@ impl Backup {
         copied.map_err(|error| failed(&error))
     }
 
-    /// The logs are read first: the state database only advances, so there is no gap between them and the state.
+    /// Copies the state and applies the log tails to it. We read the logs first: the state only moves forward, so this
+    /// leaves no gap between the two.
     async fn salvage(&self, log_node: Option<u64>) -> Result<Losses, Status> {
         let group = self.context.group;
         let own = self.context.handle.query(|replica, _| Tail::of(replica.raft())).await;
@@ -214,7 +217,7 @@ impl Backup {
         }
     }
 
-    /// Works with the files on a thread that may block.
+    /// Runs file operations on the blocking thread pool.
     async fn on_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn Files) -> Result<T, StorageError> + Send + 'static,

@@ -1,20 +1,20 @@
-//! Log entries in words.
+//! Describes log entries as text.
 
 use raftdeck_jobs::NewJob;
 use raftdeck_raft::EntryKind;
 use raftdeck_replica::group::{Command, Op};
 
-/// Most calls that the summary of an entry names.
+/// Maximum number of calls named in an entry's summary.
 const NAMED_MAX: usize = 3;
 
-/// Most lines of the details of an entry.
+/// Maximum number of lines in an entry's details.
 const LINES_MAX: usize = 500;
 
-/// How much of an entry a reader gets.
+/// How much of an entry a reader is allowed to see.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Shown {
     Nothing,
-    /// Its bytes may have the hash of a token, or the salt of a password.
+    /// Only the description. The raw bytes may contain a token hash or a password salt.
     Words,
     All,
 }
@@ -54,7 +54,7 @@ pub(super) fn summary(kind: &EntryKind) -> String {
     }
 }
 
-/// A line for each call, and below it one for each of its jobs. Payloads and results are left out.
+/// Returns a line for each call, followed by a line for each of its jobs. Omits payloads and results.
 pub(super) fn details(kind: &EntryKind) -> Vec<String> {
     let bytes = match kind {
         EntryKind::Noop => return Vec::new(),

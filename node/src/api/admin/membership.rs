@@ -1,7 +1,7 @@
-//! Changes of the cluster: members that join or leave, leadership transfer, compaction of the log.
+//! Cluster changes: adding and removing members, transferring leadership, and compacting the log.
 //!
-//! Every call ends by its deadline. A change that has begun continues without its caller: the leader promotes the
-//! learner and ends the joint membership.
+//! Every call has a timeout, but a change that has started continues even if the call times out. The leader promotes
+//! the learner and leaves the joint configuration by itself.
 
 use raftdeck_placement::State;
 use raftdeck_raft::{GroupId, Index, Membership, NodeId, PeerView, RoleKind};
@@ -28,7 +28,7 @@ use crate::{
     net::transport::Links,
 };
 
-/// The members of the group, as the leader knows them.
+/// Returns the group's members as the leader sees them.
 pub(super) async fn members(context: &GroupContext) -> Result<wire::MembersReply, Status> {
     let reply = with_timeout(context, READ_MAX, async {
         context.handle.control(Control::Read).await?;
@@ -38,7 +38,6 @@ pub(super) async fn members(context: &GroupContext) -> Result<wire::MembersReply
     Ok(reply.await?.to_wire(context))
 }
 
-/// Adds a member.
 pub(super) async fn add(
     context: &GroupContext,
     request: wire::AddMemberRequest,
@@ -48,15 +47,15 @@ pub(super) async fn add(
     change(context, Control::GuardedChange(addition, ChangeMode::Apply)).await
 }
 
-/// Validates the request to add a member.
+/// Validates a request to add a member, and converts it to a membership change.
 fn addition(context: &GroupContext, request: wire::AddMemberRequest) -> Result<Change, Status> {
     let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request;
     if node == 0 {
         return Err(Status::invalid_argument("node id 0: ids start at 1"));
     }
     check_name("node name", &name).map_err(Status::invalid_argument)?;
-    // Only the leader's list of members is current; on another node, the change below is refused with the leader's
-    // address.
+    // Only check for conflicts on the leader, whose member list is up to date. Other nodes redirect the change to the
+    // leader anyway.
     let leads = context.handle.replica_state().borrow().leads;
     let members = if leads { context.book.members() } else { Vec::new() };
     if let Some(known) = members.iter().find(|known| known.node != node && known.name == name) {
@@ -76,7 +75,6 @@ fn addition(context: &GroupContext, request: wire::AddMemberRequest) -> Result<C
     Ok(Change::Add { node: NodeId(node), address, promote })
 }
 
-/// Removes a member.
 pub(super) async fn remove(
     context: &GroupContext,
     request: wire::RemoveMemberRequest,
@@ -86,13 +84,13 @@ pub(super) async fn remove(
     if context.handles.len() > 1 && context.group == GroupId::FIRST {
         with_timeout(context, READ_MAX, context.handle.control(Control::Read)).await?;
         check_may_leave(context, node)?;
-        // Leaving cannot be undone, so a refusal must come before it.
+        // Marking the node as leaving cannot be undone, so first check that the removal would be accepted.
         if !request.force {
             change(context, Control::GuardedChange(Change::Remove { node }, ChangeMode::DryRun)).await?;
         }
         with_timeout(context, CHANGE_MAX, context.handle.request(Proposal::of(raftdeck_placement::Op::Leave(node))))
             .await?;
-        check_may_leave(context, node)?; // A move to it may have begun in between. None can begin now.
+        check_may_leave(context, node)?; // A replica may have started moving to the node meanwhile. No more can.
     }
     let removal = Change::Remove { node }.with_note(note);
     let control =
@@ -100,7 +98,7 @@ pub(super) async fn remove(
     change(context, control).await
 }
 
-/// The dry run of [`add`] and [`remove`].
+/// Performs a dry run of [`add`] or [`remove`].
 pub(super) async fn check(
     context: &GroupContext,
     request: wire::CheckMemberChangeRequest,
@@ -112,7 +110,7 @@ pub(super) async fn check(
         Some(Asked::Remove(node)) if !has_replicas(NodeId(node)) => {
             Control::GuardedChange(Change::Remove { node: NodeId(node) }, ChangeMode::DryRun)
         }
-        // Neither a drained node nor a new one has a vote, so the present majority is enough.
+        // New and drained nodes have no vote, so we only need to confirm that the current quorum works.
         Some(Asked::Remove(_)) | None => Control::Read,
     };
     with_timeout(context, CHANGE_MAX, async {
@@ -130,7 +128,8 @@ pub(super) async fn check(
     .await
 }
 
-/// A node must be empty before it leaves. A lost node may leave earlier, and stays in the table until its replicas are replaced.
+/// Checks that a node has no replicas left. A draining node that is disconnected may leave anyway, and stays in the
+/// placement table until its replicas have been replaced.
 fn check_may_leave(context: &NodeContext, node: NodeId) -> Result<(), Status> {
     let Some(table) = &*context.table.borrow() else {
         return Err(Status::failed_precondition("the groups are not placed yet"));
@@ -194,7 +193,7 @@ pub(super) async fn snapshot(context: &GroupContext) -> Result<wire::SnapshotRep
     Ok(wire::SnapshotReply { first: now.next().0, cut: now.0 - before.0 })
 }
 
-/// What the leader's replica knows about the members.
+/// The leader's view of the members.
 struct MemberView {
     applied: u64,
     term: u64,
@@ -246,7 +245,7 @@ impl MemberView {
         let learner = learners.get(&node);
         let role = match learner {
             _ if voters.contains(&node) => MemberRole::Voter,
-            // Also one that stays as a learner once the change is complete.
+            // This includes a voter that remains as a learner once the change completes.
             _ if self.membership.is_voter(node) => MemberRole::Outgoing,
             _ => MemberRole::Learner,
         };

@@ -1,4 +1,4 @@
-//! The admin service: status, log ranges, faults, and changes of the cluster (see [`membership`]).
+//! The admin service: status, log inspection, fault injection and cluster changes (see [`membership`]).
 
 mod audit;
 mod backup;
@@ -42,7 +42,7 @@ use crate::{
 
 const LOG_ROWS_MAX: u32 = 1000;
 
-/// Most bytes of log entries with payloads in one reply. An entry that is larger comes alone, and still fits a message.
+/// Maximum size of the log entries in a reply with payloads. A larger entry is sent alone, and still fits in a message.
 const LOG_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub(super) struct AdminService {
     backups: Backups,
     readers: Readers,
     keys: Store,
-    /// The keys of all groups.
+    /// The key-value stores of all groups.
     stores: Arc<[Store]>,
 }
 
@@ -149,7 +149,7 @@ impl Admin for AdminService {
             })
         };
         if self.context.faults.enabled() && matches!(spec.fault, Some(wire::fault_spec::Fault::Kill(_))) {
-            // Nothing can be recorded after a kill.
+            // Record the outcome up front, since nothing runs after the kill.
             record.end(&self.context, Some(Outcome::Done(String::new())));
             self.context.audit.flush().await;
             return inject.await;
@@ -166,7 +166,8 @@ impl Admin for AdminService {
         Ok(Response::new(wire::HealFaultsReply { healed }))
     }
 
-    /// It has no audit entry, because a console changes the speed at each sentence and renews its setting every second.
+    /// Not audited, because the console changes the speed for each narrated sentence and renews the setting every
+    /// second.
     async fn set_clock(&self, request: Request<wire::ClusterClock>) -> Result<Response<wire::SetClockReply>, Status> {
         match cluster_time::set(request.into_inner()) {
             Ok(()) => Ok(Response::new(wire::SetClockReply {})),
@@ -278,7 +279,7 @@ impl Admin for AdminService {
         request: Request<wire::AddMemberRequest>,
     ) -> Result<Response<wire::ChangeReply>, Status> {
         let wire::AddMemberRequest { node, name, peer, api, learner_only, etcd, http } = request.get_ref().clone();
-        // The entry is written before the request is checked.
+        // Truncate the fields, because the audit entry is written before the request is validated.
         let [name, peer, api, etcd, http] = [name, peer, api, etcd, http].map(|text| format!("{text:.300}"));
         let asked = Asked::AddMember(wire::MemberAddress { node, name, peer, api, etcd, http, moved: false });
         let mut record = self.record(&request, asked, Vec::from_iter(learner_only.then(|| "learner=true".into())));

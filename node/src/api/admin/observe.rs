@@ -1,7 +1,7 @@
-//! Streams of statuses and observations, for consoles and `watch`.
+//! Streams statuses and observations to consoles and `watch`.
 //!
-//! All of this runs on the thread that also sends heartbeats. So the number of readers is limited, they share the statuses that
-//! are made, and the more there are, the less often each gets a message.
+//! This runs on the thread that also sends heartbeats, so it has to stay cheap. We limit the number of readers, share
+//! statuses between them, and send less often as more readers connect.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,45 +26,47 @@ use crate::{
     handle::{ReplicaState, RequestError},
 };
 
-/// The readers together get at most one status, and one message with observations, in this time.
+/// Across all readers, we send at most one status and one batch of observations per this interval.
 const MESSAGE_EVERY: Duration = Duration::from_millis(10);
 
-/// With more readers than this, each gets only the newest [`CROWDED_PAGE_MAX`] observations at a time, and loses the others.
+/// With more readers than this, each batch only has the newest [`CROWDED_PAGE_MAX`] observations. The rest are dropped.
 const CROWDED_FROM: u32 = 16;
 const CROWDED_PAGE_MAX: u64 = 128;
 const CROWDED_MESSAGE_EVERY: Duration = Duration::from_millis(40);
 
-/// Shortest interval between two statuses. A status is sent when something changed, and at least every second unless there are very many readers.
+/// Minimum interval between statuses. We send one on every change, and at least once a second unless there are very
+/// many readers.
 const STATUS_EVERY: Duration = Duration::from_millis(100);
 const STATUS_AT_LEAST_EVERY: Duration = Duration::from_secs(1);
 
-/// Shortest interval between two statuses if the logs have only grown. Under any steady load they grow all the time, and a status
-/// costs both ends more than an entry does.
+/// Minimum interval between statuses if the only change is that the logs grew. That happens constantly under load, and
+/// a status costs both sides more than a log entry does.
 const PROGRESS_STATUS_EVERY: Duration = Duration::from_millis(250);
 
-/// [`STATUS_AT_LEAST_EVERY`] in a cluster for demonstrations, where one watches the election timers run down.
+/// Replaces [`STATUS_AT_LEAST_EVERY`] in demo clusters, where users watch the election timers count down.
 const SLOW_STATUS_AT_LEAST_EVERY: Duration = Duration::from_millis(150);
 
-/// A status that was made for one reader is also sent to others that need one within this time.
+/// How long a status built for one reader can be reused for others.
 const STATUS_SHARED_FOR: Duration = Duration::from_millis(20);
 
-/// Longest time without a message, to within one of the intervals above. A reader could not distinguish an idle node
-/// that sends nothing from one that has stopped.
+/// Maximum time between messages, give or take one of the intervals above. Without these keepalives, a reader could not
+/// tell an idle node from a hung one.
 const STILL_HERE_EVERY: Duration = wire::STILL_HERE_EVERY.saturating_sub(STATUS_EVERY);
 
-/// Shortest interval between two messages with observations: a busy node makes thousands a second, and a message for
-/// each would cost both ends more than its content. After a pause, the first observation is sent at once.
+/// Minimum interval between batches of observations. A busy node produces thousands per second, too many to send
+/// individually. After a quiet period, the first observation is sent immediately.
 const OBSERVATIONS_EVERY: Duration = Duration::from_millis(20);
 
-/// Most observations in one message.
+/// Maximum number of observations per message.
 const PAGE_MAX: usize = 512;
 
-/// Most messages that wait for a slow reader. Beyond that, it loses the oldest observations.
+/// Maximum number of messages buffered for a slow reader. A reader that falls further behind loses the oldest
+/// observations.
 const WAITING_MAX: usize = 8;
 
 pub(super) type Events = ReceiverStream<Result<wire::ObserveEvent, Status>>;
 
-/// The readers of this node.
+/// The readers that are observing this node.
 #[derive(Debug)]
 pub(super) struct Readers(Arc<Shared>);
 
@@ -75,11 +77,11 @@ struct Shared {
     last: Mutex<Option<Made>>,
 }
 
-/// A status, and when it was made.
+/// A cached status, and when it was built.
 #[derive(Clone, Debug)]
 struct Made {
     at: Instant,
-    /// The status has at least this.
+    /// The replica states just before the status was built. The status is at least this recent.
     pulses: Vec<ReplicaState>,
     status: wire::NodeStatus,
 }
@@ -89,7 +91,7 @@ impl Readers {
         Readers(Arc::new(Shared { context, slots: Slots::default(), last: Mutex::default() }))
     }
 
-    /// Begins a stream, which ends when its reader disconnects or loses its slot.
+    /// Starts a stream, which runs until the reader disconnects or is evicted.
     pub(super) fn begin(
         &self,
         request: wire::ObserveRequest,
@@ -114,7 +116,7 @@ impl Readers {
 }
 
 impl Shared {
-    /// Shortest interval between two messages of a kind to one reader.
+    /// Returns the minimum interval between two messages of the same kind to one reader.
     fn pause(&self) -> Duration {
         self.count() * if self.count() > CROWDED_FROM { CROWDED_MESSAGE_EVERY } else { MESSAGE_EVERY }
     }
@@ -123,12 +125,12 @@ impl Shared {
         self.slots.count().max(1) as u32
     }
 
-    /// A status shows all groups, so it changes with the replica state of any.
+    /// Returns the state of every replica. A status covers all groups, so it is outdated if any of these changes.
     fn pulses(&self) -> Vec<ReplicaState> {
         self.context.handles.iter().map(|handle| *handle.replica_state().borrow()).collect()
     }
 
-    /// A recent status with everything up to observation `seen`.
+    /// Returns a recent status that reflects at least the observations up to `seen`.
     async fn status(&self, seen: u64) -> Result<Made, RequestError> {
         let mut last = self.last.lock().await;
         let is_new = |made: &&Made| made.at.elapsed() < STATUS_SHARED_FOR && made.status.observation_seq >= seen;
@@ -142,7 +144,7 @@ impl Shared {
     }
 }
 
-/// How long after a status the next one is due, given the states of the replicas in that status and now.
+/// Returns the delay before the next status, given the replica states in the last one (`sent`) and the current ones.
 fn status_interval(sent: &[ReplicaState], now: &[ReplicaState], is_slow: bool) -> Duration {
     if sent == now {
         return if is_slow { SLOW_STATUS_AT_LEAST_EVERY } else { STATUS_AT_LEAST_EVERY };
@@ -152,14 +154,14 @@ fn status_interval(sent: &[ReplicaState], now: &[ReplicaState], is_slow: bool) -
     if has_only_progressed && !is_slow { PROGRESS_STATUS_EVERY } else { Duration::ZERO }
 }
 
-/// Waits for the next messages that the node sends, at least until a time. Returns `None` at once if the reader wants none.
+/// Waits until `not_before`, then for the next Raft messages that this node sends. Returns `None` if there is no tap.
 async fn sent_messages(
     tap: Option<&mut broadcast::Receiver<wire::SentMessage>>,
     not_before: Instant,
 ) -> Option<Vec<wire::SentMessage>> {
     let tap = tap?;
     sleep_until(not_before).await;
-    // An error means that this reader has missed some. They are a sample anyway.
+    // An error means that the reader missed some messages. That is fine, since they are only a sample.
     let first = tap.recv().await.ok();
     Some(first.into_iter().chain(std::iter::from_fn(|| tap.try_recv().ok())).take(PAGE_MAX).collect())
 }
@@ -171,24 +173,24 @@ struct Reader {
     _permit: Option<Permit>,
     request: wire::ObserveRequest,
     events: mpsc::Sender<Result<wire::ObserveEvent, Status>>,
-    /// When the last message was sent. Observations that were filtered out do not count.
+    /// When we last sent a message. Observations that were filtered out do not count.
     sent_at: Instant,
 }
 
 impl Reader {
-    /// Sends events until the reader disconnects. A slow reader never delays the node: it loses observations.
-    /// `position` counts the readers before this one: it staggers the messages of readers that connect at the same time.
+    /// Sends events until the reader disconnects. A slow reader loses observations instead of slowing down the node.
+    /// `position` is the number of earlier readers, and is used to stagger readers that connect at the same time.
     async fn run(mut self, position: u32, caller: wire::Origin) {
         let mut newest = self.context.observer.newest();
         let same_boot = self.request.boot_id == self.context.observer.boot_id();
         let mut next = match self.request.from_seq {
             Some(seq) if same_boot => seq.clamp(1, *newest.borrow() + 1),
-            // The reader knows an earlier run of this node, and no observation of this one.
+            // The reader's position is from before a restart, so it has seen nothing from this run.
             Some(_) => 1,
             None => *newest.borrow_and_update() + 1,
         };
         let mut pulses = Vec::new();
-        // Past observations are sent now: on an idle node, the next one may be far away.
+        // Send past observations right away, since an idle node may not produce another for a long time.
         let snapshot = |status| Event::Snapshot(wire::NodeStatus { caller: Some(caller), ..status });
         if !self.send_status(snapshot, next, &mut pulses).await || !self.send_observations(&mut next).await {
             return;
@@ -232,7 +234,7 @@ impl Reader {
         }
     }
 
-    /// Sends a status with everything before observation `next`.
+    /// Sends a status that reflects all observations before `next`. Returns false if the stream should end.
     async fn send_status(
         &mut self,
         wrap: impl FnOnce(wire::NodeStatus) -> Event,
@@ -244,7 +246,7 @@ impl Reader {
         self.send(wrap(status)).await
     }
 
-    /// Skips all but the newest observations up to `last` if there are many readers, and tells the reader how many it lost.
+    /// If there are many readers, skips ahead to the newest observations and tells the reader how many it missed.
     async fn skip_if_crowded(&mut self, next: &mut u64, last: u64) -> bool {
         let surplus = (last + 1).saturating_sub(*next + CROWDED_PAGE_MAX);
         if surplus == 0 || self.readers.count() <= CROWDED_FROM {
@@ -266,11 +268,11 @@ impl Reader {
             }
             *next += observations.len() as u64;
             if observations.len() == PAGE_MAX {
-                tokio::task::yield_now().await; // A reader of the whole ring must not delay heartbeats.
+                tokio::task::yield_now().await; // Reading the whole backlog must not delay heartbeats.
             }
             let topics = &self.request.topics;
             let is_wanted = |o: &wire::Observation| {
-                // Observations of the process have no group.
+                // Group 0 marks observations about the process as a whole.
                 [0, self.context.group.0].contains(&o.group)
                     && (topics.is_empty() || o.what.as_ref().is_some_and(|what| topics.contains(&kind(what).1.into())))
             };

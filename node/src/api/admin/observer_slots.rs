@@ -1,7 +1,7 @@
-//! The slots for observers of a node.
+//! Limits the number of observers on a node, and shares the slots fairly.
 //!
-//! One client may use all of them while nobody else needs one. When they are taken, a new observer gets a slot of the host that
-//! has the most, or else of the connection of its own host that has the most.
+//! A single client may use all slots while nobody else needs one. When they run out, a new observer evicts one from the
+//! host that holds the most. Failing that, it evicts one from the connection on its own host that holds the most.
 
 use std::{
     collections::BTreeMap,
@@ -11,10 +11,10 @@ use std::{
 
 use tokio::sync::oneshot;
 
-/// Most observers at a time.
+/// Maximum number of concurrent observers.
 pub(super) const OBSERVERS_MAX: usize = 256;
 
-/// The connection of an observer.
+/// An observer's connection, identified by its remote address.
 type Client = Option<SocketAddr>;
 
 #[derive(Clone, Debug, Default)]
@@ -23,11 +23,11 @@ pub(super) struct Slots(Arc<Mutex<Taken>>);
 #[derive(Debug, Default)]
 struct Taken {
     last: u64,
-    /// By age. To drop the sender tells the observer that it has lost its slot.
+    /// The occupied slots, oldest first. Dropping a sender tells its observer that it was evicted.
     slots: BTreeMap<u64, (Client, oneshot::Sender<()>)>,
 }
 
-/// Frees its slot when it is dropped.
+/// An observer's slot, which is freed on drop.
 #[derive(Debug)]
 pub(super) struct Slot {
     slots: Slots,
@@ -44,7 +44,7 @@ impl Slots {
         self.lock().slots.len()
     }
 
-    /// `None` if all are taken, and this client has its share.
+    /// Takes a slot. Returns `None` if all slots are taken and this client already has its fair share.
     pub(super) fn take(&self, client: Client) -> Option<Slot> {
         let mut taken = self.lock();
         if taken.slots.len() >= OBSERVERS_MAX {
@@ -63,7 +63,7 @@ impl Slots {
     }
 }
 
-/// The newest slot of the holder that has the most, if that leaves it no fewer than `asking` then has.
+/// Picks a slot to evict: the newest slot of the largest holder, provided that it has at least two more than `asking`.
 fn surplus<H: Ord>(slots: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<u64> {
     let mut held: BTreeMap<H, (usize, u64)> = BTreeMap::new();
     for (number, holder) in slots {
@@ -75,9 +75,9 @@ fn surplus<H: Ord>(slots: impl Iterator<Item = (u64, H)>, asking: &H) -> Option<
 }
 
 impl Slot {
-    /// Waits until another observer has got this slot.
+    /// Waits until this observer is evicted.
     pub(super) async fn lost(&mut self) {
-        let _ = (&mut self.lost).await; // Nothing is ever sent.
+        let _ = (&mut self.lost).await; // Completes when the sender is dropped.
     }
 }
 

@@ -1,6 +1,7 @@
-//! Checks that the voters can elect a successor before the leader removes itself.
+//! Before the leader removes itself, checks that the remaining voters can elect a successor.
 //!
-//! The leader's heartbeats show only its own links, and it may be the only node that connects the others.
+//! Heartbeats are not enough, since they only test the leader's own links. The others may be unable to reach each
+//! other.
 
 use std::time::Duration;
 
@@ -13,14 +14,14 @@ use tokio::time::timeout;
 
 use crate::{context::GroupContext, handle::RequestError};
 
-/// Together with the roll call that follows, this stays below the timeout of a client's attempt.
+/// This timeout plus the roll call that follows must stay below the client's timeout for one attempt.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn check(context: &GroupContext) -> Result<(), RequestError> {
     let read = |replica: &Replica| (replica.raft().role(), replica.raft().membership().voters.clone());
     let (role, mut voters) = context.handle.query(move |replica, _| read(replica)).await?;
     voters.remove(&context.node);
-    // The replica refuses these requests with a better reason.
+    // Let the replica refuse these cases, since it gives a better error.
     if role != RoleKind::Leader || voters.is_empty() {
         return Ok(());
     }

@@ -1,6 +1,7 @@
-//! Records the requests of operators: in the audit log, in the node's own log, and as observations.
+//! Records operator requests in the audit log, in the process log, and as observations.
 //!
-//! Invariant: a request is recorded before or together with its effect, so its entry needs neither its caller nor this process to last.
+//! Invariant: a request is recorded before its effect or atomically with it, so the entry survives even if the caller
+//! or this process dies.
 
 use std::time::Duration;
 
@@ -21,10 +22,10 @@ use crate::{
     context::{GroupContext, NodeContext},
 };
 
-/// Time for an entry without an operation to commit. After it, this node keeps the entry in its own file.
+/// How long to wait for a standalone audit entry to commit. After that, we write it to the local file instead.
 pub(crate) const RECORD_MAX: Duration = Duration::from_secs(1);
 
-/// The entry of one request, until its outcome is known.
+/// The audit entry for a request that is in progress.
 #[derive(Debug)]
 pub(crate) struct Record {
     at_ms: u64,
@@ -49,12 +50,13 @@ impl Record {
         Record { at_ms, trail: trail(&asked, caller), asked, is_replicated: false }
     }
 
-    /// Keeps it among the rare entries, whoever has asked.
+    /// Moves the entry to the low-volume administration trail, regardless of who made the request.
     pub(crate) fn into_administration(self) -> Record {
         Record { trail: Trail::Administration, ..self }
     }
 
-    /// Returns the note that the operation must carry; `None` if this node keeps the entry, because a member is older.
+    /// Returns the note to attach to the operation, which replicates the entry. Returns `None` if a member is too old
+    /// for that, in which case the entry is stored locally.
     pub(crate) fn replicate(&mut self, context: &GroupContext) -> Option<Box<Note>> {
         self.is_replicated = context.handle.replica_state().borrow().replicates_audit;
         self.is_replicated.then(|| Box::new(self.note(context)))
@@ -65,13 +67,13 @@ impl Record {
     }
 
     pub(crate) fn note(&self, context: &GroupContext) -> Note {
-        // The log gives it a time and an id.
+        // The time and ID are assigned by the Raft log.
         let asked = OperatorRequest { id: String::new(), ..self.asked.clone() };
         let request = Observation { at_ms: 0, ..self.entry(context, asked) }.encode_to_vec();
         Note { trail: self.trail, request, records_refusal: self.records_refusal(context) }
     }
 
-    /// To be called before the request is executed.
+    /// Writes the entry locally, unless it is replicated. Call this before executing the request.
     pub(crate) async fn begin(&self, context: &GroupContext) {
         if !self.is_replicated {
             self.write(context, Some(Outcome::Unknown));
@@ -79,7 +81,7 @@ impl Record {
         }
     }
 
-    /// `outcome` is `None` if the request was not executed.
+    /// Records the outcome, which is `None` if the request was not executed.
     pub(crate) fn end(&self, context: &GroupContext, outcome: Option<Outcome>) {
         let outcome =
             outcome.filter(|outcome| !matches!(outcome, Outcome::Refused(_)) || self.records_refusal(context));
@@ -91,7 +93,7 @@ impl Record {
         }
     }
 
-    /// Tells the node's log and its observers. Every viewer reads both, so they get no names of keys.
+    /// Reports the request to the process log and observers. Any viewer can read those, so key names are hidden.
     pub(crate) fn announce(&self, context: &GroupContext, outcome: Outcome) {
         if deletes_keys(&self.asked) {
             return;
@@ -104,7 +106,7 @@ impl Record {
         context.observer.record(entry.what.expect("an entry has a request"));
     }
 
-    /// Executes a request that is no operation of the log.
+    /// Executes and audits a request that does not go through the Raft log as an operation.
     pub(crate) async fn around<T>(
         &self,
         context: &GroupContext,
@@ -118,9 +120,9 @@ impl Record {
 
     fn records_refusal(&self, context: &NodeContext) -> bool {
         match self.asked.request {
-            // A wrong name or id may be a secret in the wrong place.
+            // A mistyped name or ID might be a secret pasted in the wrong place.
             Some(Request::ChangeUser(_)) => false,
-            // Every group gets it, and those without the schedule refuse it.
+            // This is sent to every group, so refusals from groups that lack the schedule are just noise.
             Some(Request::ChangeSchedule(_)) => context.handles.len() <= 2,
             _ => true,
         }
@@ -141,7 +143,7 @@ impl Record {
     }
 }
 
-/// Returns `None` if the request was certainly not executed.
+/// Returns the audit outcome for an error, or `None` if the request was definitely not executed.
 pub(crate) fn outcome_of_error(status: &Status) -> Option<Outcome> {
     matches!(status.code(), Code::Unknown | Code::Unavailable).then_some(Outcome::Unknown)
 }

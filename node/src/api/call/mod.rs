@@ -1,14 +1,14 @@
-//! The path of a call on jobs, keys, users or placement. Each step is in one place:
+//! The request pipeline for calls on jobs, keys, users and placement. Each step is implemented in one place:
 //!
-//! 1. identity and role: [`Caller::enter`], for each request, and [`Caller::check`] for each call on a stream;
-//! 2. routing: the listener picks the services of the group that the header names. For jobs, the request decides otherwise;
-//! 3. scope: [`scope`] confines a user to its queues and its sessions;
-//! 4. quota and deadline: [`Call::begin`];
-//! 5. the replica decides, and [`refusal`] has the status for each of its reasons;
-//! 6. audit: the operation carries its [`Record`], and [`Call::end`] announces it.
+//! 1. Identity and role: [`Caller::enter`] checks each request, and [`Caller::check`] each call on a stream.
+//! 2. Routing: the listener picks the group named in the header. Job calls can also be routed by their contents.
+//! 3. Scope: [`scope`] restricts a user to its own queues and sessions.
+//! 4. Quota and deadline: [`Call::begin`].
+//! 5. Execution: the replica accepts or refuses the call, and [`refusal`] maps each refusal to a gRPC status.
+//! 6. Audit: the operation carries its [`Record`], and [`Call::end`] announces the outcome.
 //!
-//! Keys have the permissions and the audit entries that etcd prescribes. Calls on the node itself, such as faults and backups, need
-//! only step 1 and an audit entry.
+//! Key-value calls follow etcd's rules for permissions and audit entries. Calls on the node itself, such as faults and
+//! backups, only need step 1 and an audit entry.
 
 pub(super) mod audit;
 pub(super) mod peer_error;
@@ -34,23 +34,22 @@ use crate::{
 
 pub(super) use self::audit::Record;
 
-/// Time limit of a change, after which its outcome is unknown. The caller's own deadline may be shorter.
+/// Timeout for a write, after which its outcome is unknown. The caller's own deadline may be shorter.
 pub(super) const CHANGE_MAX: Duration = Duration::from_secs(5);
 
-/// Time limit of a linearizable read. A client waits two seconds for a node.
+/// Timeout for a linearizable read. It is below the two seconds that a client waits for a node.
 pub(super) const READ_MAX: Duration = Duration::from_millis(1500);
 
-/// A change that was let in, until its outcome is known.
+/// An admitted write whose outcome is not known yet.
 #[derive(Debug)]
 pub(super) struct Call {
-    /// Its time limit.
     pub(super) timeout: Duration,
     audit: Option<Box<Record>>,
     _quota: Option<Permit>,
 }
 
 impl Call {
-    /// Takes the `bytes` of a request from the quota of its caller.
+    /// Starts a call, charging the request's size in `bytes` to the caller's quota.
     pub(super) fn begin(
         context: &NodeContext,
         caller: &Caller,
@@ -64,17 +63,17 @@ impl Call {
         })
     }
 
-    /// Extends the time limit of a call that may wait, such as a claim.
+    /// Extends the timeout for a call that may wait, such as a claim.
     pub(super) fn waiting(self, wait: Option<Duration>) -> Call {
         Call { timeout: self.timeout + wait.unwrap_or_default(), ..self }
     }
 
-    /// Whether its entry must be written before it is proposed, which only [`Call::run`] does.
+    /// Returns whether the audit entry must be written locally before proposing. Only [`Call::run`] does that.
     pub(super) fn is_audited_here(&self) -> bool {
         self.audit.as_ref().is_some_and(|record| !record.is_replicated())
     }
 
-    /// Waits for the outcome until the time limit, and ends the call.
+    /// Waits for the outcome or the timeout, then ends the call.
     pub(super) async fn run<R>(
         self,
         context: &GroupContext,
@@ -88,7 +87,7 @@ impl Call {
         self.end(context, applied, outcome)
     }
 
-    /// Records the outcome if an operator asked for the call, and returns its quota.
+    /// Records the outcome if the call is audited, and releases its quota.
     pub(super) fn end<R>(
         self,
         context: &GroupContext,
@@ -103,7 +102,7 @@ impl Call {
     }
 }
 
-/// Takes an operation on users or placement along the whole path. `answer` converts its reply, which may be a refusal.
+/// Runs a user or placement operation through the pipeline. `answer` converts the reply, which may be a refusal.
 pub(super) async fn propose<T>(
     context: &GroupContext,
     caller: &Caller,
@@ -113,7 +112,7 @@ pub(super) async fn propose<T>(
     answer(propose_recorded(context, caller, op, Record::of(context, caller, audit, Vec::new())).await?)
 }
 
-/// As [`propose`], with a ready entry for the audit log.
+/// Like [`propose`], but takes a prepared audit record.
 pub(super) async fn propose_recorded(
     context: &GroupContext,
     caller: &Caller,
@@ -126,7 +125,7 @@ pub(super) async fn propose_recorded(
     call.run(context, applied, audited::outcome).await
 }
 
-/// Waits for an answer of the replica, as one step of a call or for the node itself.
+/// Waits for the replica's answer with a timeout, and converts any error to a gRPC status.
 pub(super) async fn with_timeout<T>(
     context: &GroupContext,
     limit: Duration,
@@ -136,8 +135,8 @@ pub(super) async fn with_timeout<T>(
     timeout(limit, pin!(answer)).await.ok_or_else(|| unconfirmed(limit))?.map_err(|error| refused(context, &error))
 }
 
-/// Waits until a majority has confirmed this leader after the call, and both what was committed then and `min_index` are
-/// applied. The caller may have that index from another node.
+/// A read barrier. Waits until a majority has confirmed our leadership, and we have applied everything committed before
+/// the call. Also waits for `min_index`, which the caller may have got from another node.
 pub(super) fn until_readable(context: &GroupContext, min_index: u64) -> BoxFuture<'_, Result<(), Status>> {
     Box::pin(async move {
         let (mut state, limit) = (context.handle.replica_state(), context.limit(READ_MAX));

@@ -1,5 +1,5 @@
-//! Converts between gRPC's status and the error of [`raftdeck_cross_group`]. A status keeps its code, text and headers on the way
-//! through the algorithms.
+//! Converts between gRPC statuses and [`raftdeck_cross_group`] errors. The round trip preserves a status's code,
+//! message and headers.
 
 use raftdeck_cross_group::{Cause, NotDone, PeerError, Refusal, Unknown};
 use raftdeck_jobs::Reply;
@@ -24,12 +24,12 @@ pub(crate) fn from_status(status: Status) -> PeerError {
     PeerError { headers: headers.collect(), ..PeerError::new(cause_of(&status), status.message()) }
 }
 
-/// Whether nothing was done, and another attempt may succeed.
+/// Returns whether the call had no effect and is worth retrying.
 pub(crate) fn is_not_done(status: &Status) -> bool {
     matches!(cause_of(status), Cause::NotDone(_))
 }
 
-/// The status for a reply that does not belong to its operation.
+/// Returns the status for a reply that does not match its operation.
 pub(crate) fn unexpected(reply: &Reply) -> Status {
     to_status(raftdeck_cross_group::unexpected(reply))
 }

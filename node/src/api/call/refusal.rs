@@ -1,4 +1,4 @@
-//! The errors of all services: one code and one text for each reason.
+//! Maps refusals to gRPC statuses, so that all services use the same code and message for each reason.
 //!
 //! | code | meaning |
 //! |---|---|
@@ -29,7 +29,7 @@ use tonic::{
 
 use crate::{context::GroupContext, handle::RequestError};
 
-/// The status of a request that has no reply.
+/// Returns the status for a failed request. With several groups, adds headers that help the client route its retry.
 pub(crate) fn refused(context: &GroupContext, error: &RequestError) -> Status {
     if matches!(error, RequestError::QueueFull) {
         context.observer.counts.refusals.overloaded();
@@ -45,15 +45,15 @@ pub(crate) fn refused(context: &GroupContext, error: &RequestError) -> Status {
     status
 }
 
-/// The status of a request with a value out of bounds.
+/// Returns the status for a request with an invalid value.
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
 pub(crate) fn invalid(value: Invalid) -> Status {
     invalid_value(value.what.name(), value.to_string())
 }
 
-/// Makes the refusal of a check final.
+/// Converts a refusal from a dry run into an error that clients will not retry.
 ///
-/// For a call that may be repeated, a client takes `ABORTED` for a change of the leader, and retries until its timeout.
+/// On an idempotent call, clients treat `ABORTED` as a leader change and retry until they time out.
 pub(crate) fn as_final(status: Status) -> Status {
     if status.code() == Code::Aborted { Status::invalid_argument(status.message()) } else { status }
 }
@@ -70,7 +70,7 @@ fn status(context: &GroupContext, error: &RequestError) -> Status {
         RequestError::Refused(Refused::Superseded | Refused::NotNow(_)) => Status::aborted(error.to_string()),
         RequestError::Refused(Refused::LosesQuorum(shortfall)) => {
             let voters = shortfall.describe(|node| book.name_of(node));
-            // The `remove --force` of earlier releases sends the same request as their `remove`.
+            // Older clients send the same request with and without `remove --force`, so they cannot force a removal.
             Status::aborted(format!(
                 "the change would leave {voters}; a removal can be forced, but not by a client of release 0.5.0 or earlier"
             ))
@@ -112,18 +112,18 @@ fn not_leader(book: &AddressBook, here: NodeId, leader: Option<NodeId>) -> Statu
     Status::with_metadata(Code::FailedPrecondition, message, header)
 }
 
-/// The status of a request that was not confirmed within its time limit.
+/// Returns the status for a request that was not confirmed before its timeout.
 pub(crate) fn unconfirmed(timeout: Duration) -> Status {
     let timeout = timeout.as_millis();
     Status::unknown(format!("no majority confirmed the request within {timeout} ms; its outcome is unknown"))
 }
 
-/// The status of a read on a node that stops.
+/// Returns the status for a read on a node that is shutting down.
 pub(crate) fn stopping() -> Status {
     Status::unavailable("the node is stopping")
 }
 
-/// The status of a call that its session does not allow. A header names the reason.
+/// Returns the status for a call that its session refused, with the reason in a header.
 pub(crate) fn session_refused(refusal: SessionRefusal) -> Status {
     let reason = match refusal {
         SessionRefusal::Expired { .. } => SESSION_EXPIRED,

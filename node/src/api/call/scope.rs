@@ -1,4 +1,4 @@
-//! Confines a user to its own sessions, and to the queues that it may use.
+//! Restricts a user to its own sessions and its permitted queues.
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::{NewJob, Op, limits::NAME_BYTES_MAX};
@@ -9,7 +9,7 @@ use tonic::Status;
 
 use crate::{access::Principal, handle::Proposal};
 
-/// Checks the queues that a request names.
+/// Checks that the principal may use the queues named in a request.
 pub(crate) fn check_queues(queues: Queues<'_>, principal: &Principal) -> Result<(), Status> {
     let check = |queue: &str| check_queue(queue, principal);
     match queues {
@@ -28,15 +28,15 @@ pub(crate) fn check_queues(queues: Queues<'_>, principal: &Principal) -> Result<
     }
 }
 
-/// A fence tells whether a lock is held, so its sender must be able to read the keys of that lock.
+/// Checks that the principal may read a lock's keys, since fencing a job on the lock reveals whether it is held.
 fn check_lock(lock: &str, principal: &Principal) -> Result<(), Status> {
     let Some(spans) = principal.key_spans() else { return Ok(()) };
     let checked = Rights::within(&spans).check(&Span::prefix(format!("{lock}/")), Access::Read);
     checked.map_err(|_| principal.beyond_prefixes("use this lock"))
 }
 
-/// Checks the session of a valid request, and marks what it creates as the property of the user. A claim that names no queue gets
-/// those of the user.
+/// Checks that a validated request's session belongs to the user, and makes the user the owner of anything it creates.
+/// A claim that names no queues is restricted to the user's queues.
 pub(crate) fn confine(proposal: &mut Proposal, principal: &Principal) -> Result<(), Status> {
     let Some(user) = principal.user() else { return Ok(()) };
     if let Some(call) = proposal.session.filter(|call| call.session.owner() != SessionOwner::named(user)) {
@@ -52,7 +52,7 @@ pub(crate) fn confine(proposal: &mut Proposal, principal: &Principal) -> Result<
     Ok(())
 }
 
-/// Checks the queue of a request. An empty name stands for all queues.
+/// Checks that the principal may use a queue. An empty name means all queues.
 pub(crate) fn check_queue(queue: &str, principal: &Principal) -> Result<(), Status> {
     match queue {
         _ if principal.may_use(queue) => Ok(()),
@@ -62,7 +62,7 @@ pub(crate) fn check_queue(queue: &str, principal: &Principal) -> Result<(), Stat
     }
 }
 
-/// Checks the queues that a query names. One that names none gets those of the user.
+/// Checks the queues named in a query. A query that names none is restricted to the user's queues.
 pub(crate) fn confine_query(query: Query, principal: &Principal) -> Result<Query, Status> {
     let named = query.queues();
     named.iter().try_for_each(|queue| check_queue(queue, principal))?;
@@ -72,14 +72,14 @@ pub(crate) fn confine_query(query: Query, principal: &Principal) -> Result<Query
     })
 }
 
-/// Removes the queues of other users from a status.
+/// Removes information about other users' queues from a status.
 pub(crate) fn confine_status(status: &mut wire::NodeStatus, principal: &Principal) {
     status.problems.retain(|problem| problem.queue.is_empty() || principal.may_use(&problem.queue));
     if principal.queues().is_some() {
-        // The text of a refusal may name any queue.
+        // A refusal's message may mention any queue.
         let is_own = |user: &str| user.is_empty() || principal.certified_name() == Some(user);
         status.problems.retain(|problem| Kind::of(problem) != Kind::LimitReached && is_own(&problem.user));
-        // So may that of a backlog, as its cause.
+        // A backlog's message may also mention another queue as its cause.
         for problem in status.problems.iter_mut().filter(|problem| Kind::of(problem) == Kind::Backlog) {
             "the workers do not keep up".clone_into(&mut problem.detail);
         }

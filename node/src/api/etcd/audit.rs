@@ -1,4 +1,4 @@
-//! Which calls on keys are in the audit log: those that administer the store, and deletions of ranges.
+//! Audit entries for key-value calls. We audit administrative calls and range deletions.
 
 use bytes::Bytes;
 use raftdeck_keys::{Action, AuthChange, Op, Span};
@@ -7,18 +7,18 @@ use raftdeck_shared::wire::{EtcdCall, operator_request::Request};
 use super::{cluster::alarm_type, store::Store};
 use crate::{access::Caller, api::call::Record};
 
-/// Maximum of the ranges that an entry names, and of the bytes that it has of a key.
+/// Maximum number of ranges listed in an entry. Each key is truncated to `KEY_BYTES_MAX`.
 const RANGES_MAX: usize = 16;
 const KEY_BYTES_MAX: usize = 200;
 
 impl Store {
-    /// Makes the entry for a call. `keys` are shown only to readers who may see all keys.
+    /// Creates the audit entry for a call. `keys` are only shown to readers who may see all keys.
     pub(super) fn record(&self, caller: &Caller, method: &str, arguments: Vec<String>, keys: Vec<String>) -> Record {
         let user = self.sender.name().unwrap_or_default().escape_debug().to_string();
         Record::of(&self.context, caller, Request::Etcd(EtcdCall { method: method.into(), arguments, user }), keys)
     }
 
-    /// Makes the entry for an operation, if it has one.
+    /// Creates the audit entry for an operation, or returns `None` if it is not audited.
     pub(super) fn record_of(&self, op: &Op) -> Option<Record> {
         let caller = self.caller.as_ref()?;
         let mut keys = Vec::new();
@@ -62,7 +62,7 @@ impl Store {
     }
 }
 
-/// Adds the ranges of both branches of a transaction, because its entry is made before it runs.
+/// Collects the ranges that an action deletes. Includes both transaction branches, since we do not know which will run.
 fn add_deleted_ranges<'a>(action: &'a Action, spans: &mut Vec<&'a Span>) {
     match action {
         Action::Delete(delete) if delete.span.single().is_none() => spans.push(&delete.span),
@@ -83,7 +83,7 @@ fn range(span: &Span) -> String {
     }
 }
 
-/// Returns the call that makes a change, and the names in it.
+/// Returns the etcd method that makes a change, and the user and role names involved.
 fn auth_call(change: &AuthChange) -> (&'static str, Vec<String>) {
     let (method, names) = match change {
         AuthChange::Enable => ("AuthEnable", vec![]),

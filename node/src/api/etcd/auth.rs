@@ -1,4 +1,4 @@
-//! The Auth service: users and roles. The rules are in `raftdeck_keys::Auth`.
+//! etcd's Auth service, which manages users and roles. The rules are implemented in `raftdeck_keys::Auth`.
 
 use raftdeck_keys::{Access, Auth, AuthChange, Op, Refusal, Span};
 use raftdeck_platform::clock::wall_ms;
@@ -11,7 +11,7 @@ use crate::access::Caller;
 type Answer<T = pb::AuthResponse> = Result<Response<T>, Status>;
 
 impl Store {
-    /// Makes the change that a request asks for, and records it in the audit log.
+    /// Applies the requested change and records it in the audit log.
     async fn change<T>(&self, request: Request<T>, change: impl FnOnce(T) -> AuthChange) -> Answer {
         let store = self.enter(&request).await?;
         let change = change(request.into_inner());
@@ -19,7 +19,7 @@ impl Store {
         Ok(Response::new(pb::AuthResponse { header: self.header(reply?.revision) }))
     }
 
-    /// Returns the current users and roles to root, or to a user for whom `is_own` holds.
+    /// Returns the current users and roles. The sender must be root, or `is_own` must return true for it.
     async fn read<T>(&self, request: &Request<T>, is_own: impl FnOnce(&Auth, &str) -> bool) -> Result<Auth, Status> {
         self.catch_up().await?;
         let store = self.enter(request).await?;
@@ -57,7 +57,7 @@ impl auth_server::Auth for Store {
         let stored = group.key_auth().users.get(&name).and_then(|user| user.password);
         let token = self.logins.log_in(&name, password, stored, wall_ms).await?;
         let Some(token) = token else {
-            // An unknown name may be a password in the wrong place.
+            // Do not log an unknown name, which might be a password typed in the wrong field.
             let user = if stored.is_some() { format!("{name:?}") } else { "that is unknown or has none".into() };
             self.refusals.log(caller.address, &format!("wrong password for an etcd user {user}"));
             return Err(refused(Refusal::WrongPassword));
@@ -66,7 +66,7 @@ impl auth_server::Auth for Store {
     }
 
     async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answer {
-        self.enter_as_root(&request).await?; // Hashing is expensive.
+        self.enter_as_root(&request).await?; // Check permissions first, since hashing is expensive.
         let pb::AuthUserAddRequest { password, options, .. } = request.get_ref();
         let has_password = !password.is_empty() && !options.is_some_and(|options| options.no_password);
         let password = if has_password {
@@ -148,7 +148,7 @@ impl auth_server::Auth for Store {
         let span = Span { key: permission.key, end: permission.range_end };
         if span.key.is_empty() || !span.contains(&span.key) {
             self.enter_as_root(&request).await?;
-            return Err(refused(Refusal::RootIsNeeded)); // etcd has one error for both.
+            return Err(refused(Refusal::RootIsNeeded)); // etcd returns the same error for an invalid range.
         }
         self.change(request, |grant| AuthChange::GrantPermission { role: grant.name, span, access }).await
     }

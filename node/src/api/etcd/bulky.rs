@@ -1,6 +1,7 @@
-//! Encodes large responses on another thread, because the replicas share theirs with the services.
+//! Encodes large responses on a blocking thread, since the services share their thread with the replicas.
 //!
-//! A response is encoded when its body is polled. So a handler marks what is large, and [`offload`] polls the body elsewhere.
+//! tonic encodes a response when its body is polled. Handlers therefore mark large responses, and [`offload`] polls
+//! their bodies on another thread.
 
 use std::{
     pin::Pin,
@@ -14,24 +15,24 @@ use http_body::{Body as HttpBody, Frame};
 use raftdeck_shared::etcd::etcdserverpb::KeyValue;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-/// A response with more keys than this is large. Each KiB counts as one more key.
+/// A response with more keys than this counts as large. Each KiB of data counts as one extra key.
 pub(super) const INLINE_KEYS_MAX: usize = 5_000;
 
-/// An extension of a response. A large message waits in its body for as long as there is a clone.
+/// A response extension for streams. While a clone of it exists, a large message is waiting in the body.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bulky(Arc<()>);
 
-/// Marks the messages of a stream.
+/// Marks a stream's large messages.
 pub(super) struct Marker(std::sync::Weak<()>);
 
 impl Marker {
-    /// Returns what must travel with a message of this weight, until the body takes it.
+    /// Returns a token if `weight` is large. Keep the token with the message until the body takes it.
     pub(super) fn mark(&self, weight: usize) -> Option<Bulky> {
         self.0.upgrade().filter(|_| weight > INLINE_KEYS_MAX).map(Bulky)
     }
 }
 
-/// The extension of a response whose only message is large.
+/// A response extension that marks a single-message response as large.
 #[derive(Clone)]
 struct AllBulky;
 
@@ -44,12 +45,12 @@ struct Elsewhere {
     polling: Option<JoinHandle<(Body, Polled)>>,
 }
 
-/// The size of keys with their values, in the unit of [`INLINE_KEYS_MAX`]. It stops counting at about that limit.
+/// Returns the size of the keys and values, in the unit of [`INLINE_KEYS_MAX`]. Stops counting once past that limit.
 pub(super) fn weight<'a>(keys: impl IntoIterator<Item = &'a KeyValue>) -> usize {
     keys.into_iter().take(INLINE_KEYS_MAX + 1).map(|kv| 1 + (kv.key.len() + kv.value.len()) / 1024).sum()
 }
 
-/// A response with one message of this weight.
+/// Creates a single-message response, and marks it if `weight` is large.
 pub(super) fn respond<T>(weight: usize, message: T) -> tonic::Response<T> {
     let mut response = tonic::Response::new(message);
     if weight > INLINE_KEYS_MAX {

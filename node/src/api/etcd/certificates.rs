@@ -1,7 +1,7 @@
-//! Verifies the certificates of clients of etcd, which name their user in the common name.
+//! Verifies etcd client certificates, whose common name is the user name.
 //!
-//! They come from the cluster's authorities, or from those that a setting names. One that has nothing but a common name is often of X.509
-//! version 1, which rustls refuses. It is taken if one of the authorities has signed it directly.
+//! They may be issued by the cluster's own CAs or by those in `tls.etcd_authorities`. Certificates with only a common
+//! name are often X.509 version 1, which rustls rejects. We accept those if a trusted CA signed them directly.
 
 use std::{path::Path, sync::Arc};
 
@@ -53,7 +53,7 @@ fn has_signed(
     })
 }
 
-/// Returns the common name of a certificate, or an empty one.
+/// Returns a certificate's common name, or an empty string if it has none.
 #[must_use]
 pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> String {
     let name = parse(certificate)
@@ -102,10 +102,10 @@ impl CertificateAuthorities {
 }
 
 impl ClientCertificates {
-    /// Reads the files with the cluster's authorities, and with those that a setting names.
+    /// Reads the cluster's own CAs, and the additional CAs named in the settings, if any.
     ///
     /// # Errors
-    /// Names the file, and what is wrong with it.
+    /// The error names the file and says what is wrong with it.
     pub(crate) fn read(own: &Path, named: Option<&Path>) -> Result<ClientCertificates, String> {
         let (own, named) = (CertificateAuthorities::read(own)?, named.map(CertificateAuthorities::read).transpose()?);
         let subjects = named
@@ -117,13 +117,13 @@ impl ClientCertificates {
         Ok(ClientCertificates { own, named, subjects, algorithms: provider().signature_verification_algorithms })
     }
 
-    /// Whether a chain that has passed the handshake comes from the cluster's authorities.
+    /// Returns whether a chain that passed the handshake was issued by the cluster's own CAs.
     #[must_use]
     pub(crate) fn is_own(&self, chain: &[CertificateDer<'_>]) -> bool {
         self.named.is_none() || self.own.have_issued(chain)
     }
 
-    /// Whether it comes from those that the setting names.
+    /// Returns whether a chain was issued by the additional CAs named in the settings.
     #[must_use]
     pub(crate) fn is_named(&self, chain: &[CertificateDer<'_>]) -> bool {
         self.named.as_ref().is_some_and(|named| named.have_issued(chain))

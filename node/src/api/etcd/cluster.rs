@@ -1,4 +1,4 @@
-//! Members, the state of this node, and maintenance.
+//! etcd's Cluster and Maintenance services.
 
 use raftdeck_keys::{Alarm, AlarmKind, Op, Outcome, Refusal};
 use raftdeck_raft::NodeId;
@@ -27,7 +27,7 @@ impl Store {
         let scheme = if self.context.cluster.tls.is_some() { "https" } else { "http" };
         let url = |address: &str| format!("{scheme}://{address}");
         let member = |known: raftdeck_shared::wire::MemberAddress| {
-            // A node without a port for clients of etcd serves them on its api port, except over HTTP/1.1.
+            // A node without an etcd port serves etcd clients on its API port, though only over gRPC.
             let client = if known.etcd.is_empty() { known.api } else { known.etcd };
             pb::Member {
                 id: known.node,
@@ -46,20 +46,20 @@ impl Store {
             let (now, compacted) = self.query(|keys| (keys.revision(), keys.compacted())).await?;
             let as_of = if revision == 0 { now } else { revision };
             match reader::hash(self.handle(), as_of).await? {
-                Err(Refusal::Compacted) if revision == 0 => {} // The compaction came between two pieces.
+                Err(Refusal::Compacted) if revision == 0 => {} // A compaction happened mid-scan, so retry.
                 hash => return Ok((now, u32::try_from(hash.map_err(refused)? >> 32).unwrap_or(0), compacted)),
             }
         }
     }
 
-    /// Lists the alarms that operators have raised, and one for this node if the store is full.
+    /// Lists the alarms raised by operators, plus a NOSPACE alarm for this node if the store is full.
     async fn alarms(&self) -> Result<Vec<Alarm>, Status> {
         self.catch_up().await?;
         let full = self.full().await?.map(|_| Alarm { member: self.context.node.0, kind: AlarmKind::NoSpace });
         self.query(move |keys| keys.alarms().chain(full).collect()).await
     }
 
-    /// Raises or clears an alarm. Returns it, unless there was none to clear.
+    /// Raises or clears an alarm, and returns it. Returns an empty list if there was no such alarm to clear.
     async fn set_alarm(&self, caller: &Caller, alarm: Alarm, is_raised: bool) -> Result<Vec<Alarm>, Status> {
         caller.check(CHANGE_ALARM)?;
         if is_raised && alarm.member != 0 && self.context.book.find(NodeId(alarm.member)).is_none() {
@@ -147,7 +147,7 @@ impl Maintenance for Store {
         request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         self.enter_as_root(&request).await?;
-        Ok(Response::new(pb::DefragmentResponse { header: None })) // etcd sends none either.
+        Ok(Response::new(pb::DefragmentResponse { header: None })) // etcd sends no header either.
     }
 
     async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {

@@ -1,4 +1,5 @@
-//! Compacts the history of the keys, says in the log when the store is full, and turns pieces on. Only the leader does.
+//! The leader's background tasks for the key-value store. They compact its history, log when it is full, and enable
+//! pieces (applying large operations in several steps).
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -13,15 +14,16 @@ use super::{leader::execute, store::Store};
 
 const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 
-/// The same, while a store without pieces grows.
+/// How often to check whether pieces are needed, while the store is changing and they are still disabled.
 const GROWTH_LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
 
-/// Members of an older release cannot read an operation with a sender.
+/// Returns the store for the node's own operations. Omits the sender unless auth is on, since old releases cannot read
+/// it.
 fn as_node(store: &Store) -> Store {
     store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous })
 }
 
-/// Turns pieces on as soon as the store needs them and all members can read that entry. Ends then, or with the node.
+/// Enables pieces once the store needs them and all members support them. Returns when done, or when the node stops.
 pub(super) async fn turn_pieces_on(store: Store) {
     let mut revisions = store.handle().revision();
     loop {
@@ -31,7 +33,7 @@ pub(super) async fn turn_pieces_on(store: Store) {
             continue;
         }
         let looked = store.handle().query(|replica, _| {
-            // A member that is down may run an older release. The format is raised only once it is known that none does.
+            // A member that is down may run an older release. The log format only advances once we know that none does.
             let (keys, all_can_read) =
                 (&replica.machine().service().keys, replica.machine().format().has(Feature::KeyPieces));
             (keys.has_pieces(), keys.wanted_pieces().filter(|_| all_can_read))
@@ -45,7 +47,7 @@ pub(super) async fn turn_pieces_on(store: Store) {
     }
 }
 
-/// Ends with the node.
+/// Periodically compacts the history while we are the leader. Runs until the node stops.
 pub(super) async fn run(store: Store) {
     let mut ages = Ages { keep_for: Duration::ZERO, seen: VecDeque::new() };
     let mut clock = interval(LOOKED_AT_EVERY);
@@ -78,14 +80,14 @@ pub(super) async fn run(store: Store) {
     }
 }
 
-/// The revisions that this node has had, at every twentieth of the time for which changes are kept.
+/// Tracks the age of revisions, by sampling the current revision 20 times per retention period.
 struct Ages {
     keep_for: Duration,
     seen: VecDeque<(Instant, i64)>,
 }
 
 impl Ages {
-    /// Returns the newest revision that is old enough, if changes are kept for a time.
+    /// Records the current revision. Returns the newest revision older than `keep_for`, if retention is time-based.
     fn note(&mut self, now: Instant, revision: i64) -> Option<i64> {
         if self.keep_for.is_zero() {
             return None;
@@ -99,7 +101,8 @@ impl Ages {
     }
 }
 
-/// Returns the revision to compact at: if the history is older, or twice as long, as it is to be, or the store is almost full.
+/// Returns the revision to compact at, if a compaction is due. It is due when the history is too old, when it is twice
+/// as long as configured, or when the store is nearly full.
 fn due(keys: &Keys, settings: &KeySettings, aged: Option<i64>, memory: MemoryUse) -> Option<i64> {
     let aged = aged.filter(|revision| *revision > keys.compacted().max(1));
     let keep = if settings.keep_for_s > 0 { u64::MAX } else { settings.keep_changes };
@@ -108,7 +111,7 @@ fn due(keys: &Keys, settings: &KeySettings, aged: Option<i64>, memory: MemoryUse
 
 fn due_by_count(keys: &Keys, keep: u64, bytes_max: u64, memory: MemoryUse) -> Option<i64> {
     let old_changes = (keys.change_count() - keys.len()) as u64;
-    // A short history stays, however much memory the jobs take.
+    // Do not compact a small history just because jobs are using up the memory.
     let is_tight = |percent| {
         memory.reaches_percent(percent) && keys.memory_bytes() >= memory.limit / 32
             || keys.bytes() >= bytes_max / 100 * percent

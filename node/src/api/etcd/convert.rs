@@ -1,4 +1,4 @@
-//! Conversions between the messages of etcd's protocol and the values of the store.
+//! Converts between etcd's protocol messages and the key-value store's types.
 
 use raftdeck_keys::{
     Action, Bounds, Compare, Delete, Done, Event, Found, KeyValue, LeaseId, Outcome, Put, Range, Refusal, Relation,
@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::errors::refused;
 
-/// A revision below 0 stays so: in a transaction, it counts as compacted.
+/// Converts a range request. A negative revision is preserved, because transactions treat it as compacted.
 pub(crate) fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     let unknown = |_| Status::invalid_argument("etcdserver: invalid sort option");
     let order = SortOrder::try_from(request.sort_order).map_err(unknown)?;
@@ -82,7 +82,7 @@ fn compare(compare: pb::Compare) -> Result<Compare, Status> {
         CompareResult::Greater => Relation::Greater,
         CompareResult::Less => Relation::Less,
     };
-    // The target decides. A value that is missing, or is for another target, counts as zero.
+    // `target` selects the field to compare. If the value is missing or is for another target, we use zero.
     let union = compare.target_union;
     let target = match CompareTarget::try_from(compare.target).map_err(unknown)? {
         CompareTarget::Version => {
@@ -113,13 +113,13 @@ pub(crate) fn event(Event { change, previous }: Event) -> pb::Event {
     pb::Event { r#type: kind.into(), kv: Some(key_value(change)), prev_kv: previous.map(key_value) }
 }
 
-/// What an action did. Only the reply as a whole has a complete header.
+/// Converts an action's result. Only the outermost response gets a complete header.
 pub(crate) fn response(done: Done, header: pb::ResponseHeader) -> Response {
     let before = header.revision - i64::from(done.has_changed());
     part(done, Some(header), &mut [before, header.revision])
 }
 
-/// `revisions` are the one of the store so far, and the one from the first change on.
+/// `revisions` holds the revision to report for this part, and the revision to switch to at the first write.
 fn part(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]) -> Response {
     if !matches!(done, Done::Txn { .. }) && done.has_changed() {
         revisions[0] = revisions[1];
@@ -146,7 +146,7 @@ fn part(done: Done, header: Option<pb::ResponseHeader>, revisions: &mut [i64; 2]
     }
 }
 
-/// Whether a transaction has reads, all of which may be stale, and nothing else.
+/// Returns whether a transaction is non-empty and consists only of serializable (possibly stale) reads.
 #[must_use]
 pub(crate) fn is_serializable(txn: &pb::TxnRequest) -> bool {
     let mut all = txn.success.iter().chain(&txn.failure).peekable();
@@ -154,7 +154,7 @@ pub(crate) fn is_serializable(txn: &pb::TxnRequest) -> bool {
         && all.all(|op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable))
 }
 
-/// The action in a reply to one.
+/// Extracts an action's result from its reply.
 pub(crate) fn done(reply: Reply) -> Result<Done, Status> {
     match reply.outcome {
         Ok(Outcome::Done(done)) => Ok(done),

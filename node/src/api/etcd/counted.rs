@@ -1,4 +1,4 @@
-//! Counts and times the calls of the services, for the metrics that etcd has of them.
+//! Counts and times calls to the etcd services, for the etcd-compatible gRPC metrics.
 
 use std::{sync::Arc, time::Instant};
 
@@ -14,7 +14,7 @@ use tonic::{Code, Status, service::Routes};
 use super::{bulky, errors::as_in_go};
 use crate::context::GroupContext;
 
-/// A call that has got its reply, or the beginning of it. It is counted when this is dropped.
+/// A call whose response has started. It is counted as handled when this is dropped.
 struct Handled {
     context: Arc<GroupContext>,
     path: String,
@@ -32,14 +32,14 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
     let count = move |request: Request, next: Next| {
         let (context, path, began) = (Arc::clone(&context), request.uri().path().to_owned(), Instant::now());
         async move {
-            // A layer of its own would clone the service once more for each call.
+            // Offload here, because a separate layer would clone the service once more per call.
             let response = bulky::offload(next.run(request).await);
             let refused = Status::from_header_map(response.headers());
             let (code, response) = match refused.as_ref().and_then(as_in_go) {
                 Some(status) => (Some(status.code()), status.into_http()),
                 None => (refused.map(|status| status.code()), response),
             };
-            // Any path may come, and must not become a label.
+            // Do not count unknown paths, since clients could otherwise create arbitrary labels.
             if code == Some(Code::Unimplemented) {
                 return response;
             }
@@ -56,7 +56,7 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
             }
             response.map(|body| {
                 Body::new(body.map_frame(move |frame| {
-                    let handled = &mut handled; // The closure owns all of it.
+                    let handled = &mut handled; // Make the closure capture the whole struct, not just one field.
                     handled.code = frame
                         .trailers_ref()
                         .and_then(Status::from_header_map)

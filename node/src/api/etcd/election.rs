@@ -1,4 +1,4 @@
-//! Elections among clients.
+//! etcd's Election service, for leader election among clients.
 
 use futures_util::{
     StreamExt as _,
@@ -52,14 +52,14 @@ impl Election for Store {
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
         let store = self.enter(&request).await?;
         let name = request.into_inner().name;
-        // The last change that was sent, and the revision up to which the keys are known.
+        // The stream state is the revision of the last leader key sent, and the revision we have read up to.
         let leaders = stream::try_unfold((0, 0), move |(sent, seen)| {
             let (store, name) = (store.clone(), name.clone());
             async move {
                 let mut seen = seen;
                 loop {
                     let next = if seen > 0 { store.next_change(all(&name), seen).await? } else { None };
-                    // Read the leader as of that change, or the current one if that revision is compacted.
+                    // Read the leader as of that change. If that revision has been compacted, read the current leader.
                     let (revision, leader) = match (next, store.first(&name, next.unwrap_or(0)).await) {
                         (Some(_), Err(compacted)) if compacted.code() == Code::OutOfRange => {
                             store.first(&name, 0).await?

@@ -1,4 +1,5 @@
-//! Errors with the codes and texts of etcd. Clients recognize them by their text. Within the node, a status keeps its typed cause.
+//! Errors with etcd's codes and messages, since clients match on the text. Within the node, each status also keeps its
+//! typed cause.
 
 use std::{error::Error, sync::Arc};
 
@@ -52,12 +53,12 @@ pub(crate) fn refused(refusal: Refusal) -> Status {
     caused_by(code, refusal)
 }
 
-/// Whether an action was refused for its size, and can be done as a large one.
+/// Returns whether an action was refused for its size, in which case it can be retried as `Op::Large`.
 pub(crate) fn is_too_costly(status: &Status) -> bool {
     status.source().and_then(|cause| cause.downcast_ref()) == Some(&Refusal::TooCostly)
 }
 
-/// Puts the error of gRPC's library in Go in the place of tonic's, for a request that is far too large.
+/// Translates tonic's error for an oversized request into the error that grpc-go returns.
 pub(crate) fn as_in_go(status: &Status) -> Option<Status> {
     let sizes = status.message().strip_prefix("Error, decoded message length too large: found ")?;
     let (found, limit) = sizes.strip_suffix(" bytes")?.split_once(" bytes, the limit is: ")?;

@@ -1,4 +1,4 @@
-//! Shares the [`Watches`] of this node between the task that feeds them and the streams of clients.
+//! Shares this node's [`Watches`] between the client streams and the task that feeds them changes.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -14,24 +14,24 @@ use crate::handle::Handle;
 /// The size of the buffer of recent changes.
 const BUFFER_BYTES: u64 = 16 << 20;
 
-/// Most changes that are read at a time.
+/// Maximum number of changes to read at a time.
 const CHANGES_MAX: usize = 1_000;
 
-/// Most watches of this node.
+/// Maximum number of watches on this node.
 const WATCHES_MAX: usize = 1_000_000;
 
-/// After waking many watches, the feed pauses for a few times as long as their responses take. The next changes then share a response,
-/// and the writers of a much-watched key do not wait for its watchers.
+/// After waking many watches, the feed pauses for 1 ms per this many, a few times as long as their responses take. This
+/// batches the next changes, and keeps a key's watchers from slowing down its writers.
 const WATCHES_PER_MS: u64 = 16;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// The pause while there is no watch.
+/// How long the feed pauses between rounds when there are no watches.
 const UNWATCHED_PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(crate) struct Feed(Mutex<Watches<Arc<Notify>>>);
 
-/// A watch. It ends when this is dropped.
+/// A handle to a watch. Dropping it cancels the watch.
 #[derive(Debug)]
 pub(super) struct Watcher {
     feed: Arc<Feed>,
@@ -65,7 +65,7 @@ impl Feed {
         Ok(Watcher { feed: Arc::clone(self), id: watches.add(interest, start, Arc::clone(wake)) })
     }
 
-    /// The ranges of the first `maximum` watches, and the number of all watches.
+    /// Returns the ranges of up to `maximum` watches, and the total number of watches.
     pub(super) fn watched(&self, maximum: usize) -> (Vec<Span>, usize) {
         let watches = self.lock();
         (watches.spans().take(maximum).cloned().collect(), watches.spans().len())
@@ -92,7 +92,7 @@ impl Watcher {
         self.feed.lock().take(self.id, CHANGES_MAX)
     }
 
-    /// Returns a function that calls [`Watches::take_from_history`], for the task that owns the keys.
+    /// Returns a closure that calls [`Watches::take_from_history`], to be run on the task that owns the keys.
     pub(super) fn history_reader(&self) -> impl FnOnce(&Keys) -> Result<Events, i64> + use<> {
         let (feed, id) = (Arc::clone(&self.feed), self.id);
         move |keys| feed.lock().take_from_history(id, keys, CHANGES_MAX)
@@ -109,7 +109,7 @@ impl Drop for Watcher {
     }
 }
 
-/// Feeds the watches with changes as they are applied. Ends with the node.
+/// Feeds changes to the watches as they are applied. Runs until the node stops.
 pub(super) async fn run(feed: Arc<Feed>, handle: Handle) {
     let (mut revisions, mut next) = (handle.revision(), 1);
     while revisions.wait_for(|revision| *revision >= next).await.is_ok() {

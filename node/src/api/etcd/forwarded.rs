@@ -1,4 +1,4 @@
-//! Operations on keys that another node passes on to the leader.
+//! Serves key-value operations that another node has forwarded to us as the leader.
 
 use prost::Message as _;
 use raftdeck_shared::wire::{self, answer::Outcome};
@@ -12,7 +12,8 @@ use crate::{
     context::GroupContext,
 };
 
-/// The first node has confined the operation to the keys of its caller, charged its quota and made its note for the audit log.
+/// Executes a forwarded operation. The forwarding node has already restricted it to the caller's keys, charged the
+/// caller's quota and prepared the audit note.
 pub(crate) async fn serve_forwarded(
     context: &GroupContext,
     node: &Caller,

@@ -1,7 +1,7 @@
-//! The services as JSON over HTTP, for clients without gRPC.
+//! etcd's JSON gateway, for clients that use plain HTTP instead of gRPC.
 //!
-//! A request becomes the same call that a gRPC client would make, and passes the same checks. Messages are converted by their
-//! descriptors, so there is nothing to write for a new call but its path.
+//! Each request is translated to a gRPC call and goes through the same checks. Messages are converted using their
+//! Protobuf descriptors, so a new call only needs an entry in `CALLS`.
 
 use std::{
     convert::Infallible,
@@ -37,19 +37,19 @@ use crate::{
     status::metrics::{self, Source},
 };
 
-/// Most bytes of a request: values are a third longer in JSON.
+/// Maximum request size. Base64 makes values a third larger in JSON.
 const BODY_BYTES_MAX: usize = 8 << 20;
 
-/// Most messages in the body of a stream: all are decoded at once.
+/// Maximum number of messages in a streaming request's body, since they are all decoded at once.
 const JSON_MESSAGES_MAX: usize = 10_000;
 
-/// Maximum of the items in all lists of a body. Each takes about a kilobyte until it is converted.
+/// Maximum total number of list items in a body. Each takes about a kilobyte of memory during conversion.
 const GATEWAY_ITEMS_MAX: usize = 20_000;
 
-/// A larger request or reply is converted on another thread, so that it does not delay heartbeats.
+/// Larger requests and responses are converted on another thread, to avoid delaying heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// The calls, by their path behind `/v3/`.
+/// Each call's path under `/v3/`, with its gRPC service and method.
 const CALLS: &[(&str, &str, &str)] = &[
     ("kv/range", "etcdserverpb.KV", "Range"),
     ("kv/put", "etcdserverpb.KV", "Put"),
@@ -108,7 +108,7 @@ struct Gateway {
     store: Store,
 }
 
-/// Adds the paths of the gateway to those of the services that it calls.
+/// Adds the gateway's HTTP routes to the gRPC routes that it calls.
 pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Router {
     let (feed, gateway) = (Arc::clone(&store.feed), Gateway { grpc: grpc.clone(), store });
     let paths = Router::new()
@@ -126,7 +126,8 @@ pub(super) fn add_routes(grpc: Routes, store: Store, source: Source) -> Router {
     grpc.into_axum_router().merge(paths)
 }
 
-/// Whether the node knows a leader, unless the query has `serializable=true`, and there is no alarm but those that it names with `exclude`.
+/// Reports healthy if the node has a leader and no alarm is raised. In the query, `serializable=true` skips the leader
+/// check and `exclude` ignores an alarm.
 async fn health(State(Gateway { store, .. }): State<Gateway>, RawQuery(query): RawQuery) -> Response {
     let has = |pair: &str| query.iter().flat_map(|query| query.split('&')).any(|given| given == pair);
     let (alarms, full) =
@@ -165,7 +166,7 @@ async fn call(State(gateway): State<Gateway>, Path(path): Path<String>, request:
     })
 }
 
-/// Releases of etcd differ in where the text is.
+/// Formats an error. The text appears twice, because etcd releases differ in which field they use.
 fn error(status: &Status) -> Value {
     let text = raftdeck_shared::calls::cut_error(status.message());
     json!({ "error": text, "message": text, "code": i32::from(status.code()) })
@@ -185,9 +186,10 @@ impl Gateway {
         let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
         let body = body.map_err(|_| Status::invalid_argument("etcdserver: request is too large"))?;
         let (is_large, own) = (body.len() > INLINE_BYTES_MAX, method.clone());
-        // A transaction has three lists.
+        // A transaction has three lists: comparisons, success operations and failure operations.
         let items_max = GATEWAY_ITEMS_MAX.max(3 * self.store.context.cluster.keys.txn_operations_max);
         let read = move || read(&own, &body, items_max);
+        // Call the gRPC service in-process, on behalf of the same caller.
         let mut call = Request::new(stream::iter(if is_large {
             task::spawn_blocking(read).await.map_err(|_| stopped())?
         } else {
@@ -207,7 +209,7 @@ impl Gateway {
     }
 }
 
-/// The messages of a request: one, or several for a stream.
+/// Parses a request body into messages. Only client-streaming calls can have more than one.
 fn read(method: &MethodDescriptor, body: &[u8], items_max: usize) -> Result<Vec<DynamicMessage>, Status> {
     if let Some(why) = raftdeck_shared::parse_errors::text_before_json(body) {
         return Err(Status::invalid_argument(why));
@@ -231,7 +233,7 @@ fn read(method: &MethodDescriptor, body: &[u8], items_max: usize) -> Result<Vec<
     }
 }
 
-/// One reply a line, as long as there are more.
+/// Streams the replies as JSON, one per line.
 fn lines(descriptor: MessageDescriptor, replies: Streaming<Bytes>) -> Response {
     let replies = replies.and_then(move |reply| to_json(descriptor.clone(), reply));
     let lines = replies.map(|json| {
@@ -260,7 +262,7 @@ fn convert(descriptor: MessageDescriptor, reply: Bytes) -> Result<Vec<u8>, Statu
     Ok(json)
 }
 
-/// Encodes requests by their descriptors, and leaves replies encoded.
+/// A codec that encodes dynamic request messages and passes replies through as raw bytes.
 struct Dynamic;
 
 impl Codec for Dynamic {

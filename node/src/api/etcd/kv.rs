@@ -1,4 +1,4 @@
-//! Keys: reads, writes and transactions.
+//! etcd's KV service: reads, writes and transactions.
 
 use prost::Message as _;
 use raftdeck_keys::{Action, Done, Op, Outcome, Outline, Range, Scan};
@@ -26,19 +26,19 @@ impl Store {
         match self.run(Op::Do(action.clone())).await {
             Err(costly) if is_too_costly(&costly) => {
                 let large = Box::pin(self.act_large(action)).await;
-                // A member is older.
+                // If a member is too old for large operations, return the original error.
                 large.map_err(|status| if status.code() == Code::Unimplemented { costly } else { status })
             }
             reply => self.respond(reply?).await,
         }
     }
 
-    /// Executes a change whose reply does not fit into the log, and reads that reply from the history.
+    /// Executes a write whose reply is too large to build when it is applied, then reads the reply from the history.
     async fn act_large(&self, action: Action) -> Result<Reply, Status> {
         let reply = self.run(Op::Large(action.clone())).await?;
         let (revision, mut own) = (reply.revision, self.handle().revision());
         let outline = Outline { action, done: done(reply)?, revision };
-        // The change is done. No error may say that it was refused.
+        // The write has happened, so errors from here on must not suggest that it was refused.
         timeout(self.context.limit(CHANGE_MAX), own.wait_for(|own| *own >= revision))
             .await
             .map(drop)
@@ -61,7 +61,7 @@ impl Store {
         self.respond(raftdeck_keys::Reply { revision, outcome: Ok(Outcome::Done(whole)) }).await
     }
 
-    /// Reads a range on this node. If it continues a page, the keys beyond its limit are not counted again.
+    /// Reads a range locally. If it continues an earlier page, reuses the cached count of the remaining keys.
     async fn read_range(&self, range: Range) -> Result<Reply, Status> {
         let op = || Op::Do(Action::Range(range.clone()));
         let mut known = None;
@@ -154,7 +154,7 @@ impl Kv for Store {
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let store = self.enter(&request).await?;
         let (is_local, mut txn) = (is_serializable(request.get_ref()), txn(request.into_inner())?);
-        // An older member would apply such a read differently.
+        // Older members would apply a read at a negative revision differently, so read the current revision instead.
         if !txn.revisions_below_0().is_empty() && !store.is_upgraded().await? {
             txn.revisions_below_0().into_iter().for_each(|revision| *revision = 0);
         }

@@ -1,4 +1,4 @@
-//! The leader's part of an operation on keys, which may come from this node or another one.
+//! Executes key-value operations on the leader, whether they arrived at this node or were forwarded.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use tokio::{sync::MutexGuard, task::yield_now, time::timeout};
 use super::{reader, values};
 use crate::handle::{Control, Handle, Proposal, RequestError};
 
-/// After this time an operation is proposed although another is in flight. Only the log can say that it was not done: it may be a
-/// call that is sent again.
+/// How long to wait for a large operation in flight before proposing anyway. We cannot just refuse: the call may be a
+/// retry, and only the log can tell whether it has already been applied.
 const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Waits for the end of the operation in flight. Small operations go first then, and large ones follow one at a time.
+/// Waits for the large operation in flight to finish. Small operations then go first, and large ones follow in turn.
 async fn take_turn<'a>(handle: &'a Handle, op: &Op) -> Option<MutexGuard<'a, ()>> {
     let turn = if op.may_be_large() { Some(handle.keys_turn.lock().await) } else { None };
     let _ = handle
@@ -37,7 +37,7 @@ pub(crate) async fn execute(
 ) -> Result<Result<Reply, SessionRefusal>, RequestError> {
     if op.only_reads() {
         handle.control(Control::Read).await?;
-        // Nodes read ranges themselves, and forward only reads of leases.
+        // Only lease reads are forwarded here. Nodes serve range reads themselves.
         let reply = reader::read(handle, Scan::new(op), usize::MAX).await.ok().flatten();
         return with_values(handle, reply.ok_or(RequestError::Stopping)?).await.map(Ok);
     }
@@ -47,7 +47,7 @@ pub(crate) async fn execute(
         Ok(group::Reply::Keys(reply)) => with_values(handle, *reply).await.map(Ok),
         Ok(group::Reply::Jobs(raftdeck_jobs::Reply::SessionRefused(refusal))) => Ok(Err(refusal)),
         Ok(reply) => panic!("not the reply to an operation on keys: {reply:?}"),
-        // The limit is in the log of this node, see `etcd::compaction`. Clients know the error by its text.
+        // The detailed reason is logged by `etcd::compaction`. Clients need etcd's exact error text.
         Err(RequestError::Refused(Refused::Full(_) | Refused::LowDisks(_) | Refused::NoMemory(..))) => {
             Ok(Ok(Reply { revision: 0, outcome: Err(Refusal::NoSpace) }))
         }
@@ -55,7 +55,7 @@ pub(crate) async fn execute(
     }
 }
 
-/// The operation is done. So if a value cannot be read, no error may say that it was refused.
+/// Fills in the reply's values. The operation has already run, so a failure here must not look like a refusal.
 async fn with_values(handle: &Handle, mut reply: Reply) -> Result<Reply, RequestError> {
     match values::complete_reply(handle, &mut reply).await {
         Ok(true) => Ok(reply),

@@ -1,4 +1,4 @@
-//! Leases.
+//! etcd's Lease service.
 
 use futures_util::{
     StreamExt as _,
@@ -11,12 +11,12 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{bulky::respond, convert::unexpected, store::Store};
 
-/// Most renewals of a stream in one operation, and most such operations that wait for the leader at the same time.
+/// Maximum number of renewals per batch. A stream can have up to `OPERATIONS_MAX` batches in flight.
 const RENEWALS_MAX: usize = 1024;
 const OPERATIONS_MAX: usize = 8;
 
 impl Store {
-    /// Grants a lease. One that is shorter than an election would end whenever a leader fails.
+    /// Grants a lease. The TTL is raised to outlast an election, or the lease would expire on every leader failure.
     pub(super) async fn grant(&self, lease: i64, ttl_s: i64) -> Result<pb::LeaseGrantResponse, Status> {
         let least_s = (self.context.cluster.timing.election_max_ms * 3).div_ceil(2000);
         let ttl_s = ttl_s.max(least_s.try_into().unwrap_or(i64::MAX));
@@ -32,7 +32,7 @@ impl Store {
         Ok(pb::LeaseKeepAliveResponse { header: self.header(reply.revision), id: lease, ttl: ttl_s })
     }
 
-    /// Renews the leases that a stream has asked for at the same time. Returns a response for each request.
+    /// Renews a batch of leases from one stream. Returns a response for each request.
     async fn renew_all(
         self,
         requests: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
@@ -49,7 +49,7 @@ impl Store {
                         .collect();
                 }
                 Err(status) if status.code() == Code::Unavailable => return vec![Err(status)],
-                // One of them is refused, or a member is older.
+                // One renewal was refused, or a member is too old for batches. Renew them individually instead.
                 _ => {}
             }
         }
@@ -59,7 +59,7 @@ impl Store {
     }
 }
 
-/// A positive number that no other lease has.
+/// Returns a random positive lease ID.
 fn random_id() -> i64 {
     let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
     i64::try_from((high ^ low.rotate_left(32)) >> 1).unwrap_or(1).max(1)

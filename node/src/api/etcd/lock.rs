@@ -1,4 +1,4 @@
-//! Locks.
+//! etcd's Lock service.
 
 use bytes::Bytes;
 use raftdeck_keys::{Action, Delete, Op, Span};

@@ -1,5 +1,5 @@
-//! The queue behind a lock or an election: each client has a key `NAME/LEASE`. The client with the oldest key is the holder.
-//! Every other client watches its predecessor, so a deletion wakes one client.
+//! The wait queue behind a lock or an election. Each client creates a key `NAME/LEASE`, and the client with the oldest
+//! key is the holder. Every other client watches its predecessor, so a deletion only wakes one client.
 
 use std::sync::Arc;
 
@@ -14,27 +14,28 @@ use tonic::Status;
 
 use super::{convert::done, store::Store};
 
-/// The TTL of the lease that the node grants if the client brings none.
+/// The TTL of the lease that we grant if the client does not provide one.
 const TTL_S: i64 = 60;
 
-/// A place in the queue. If its client stops waiting, it is given up.
+/// A client's place in the queue. Dropping it before the lock is acquired removes it from the queue.
 pub(super) struct Place {
     store: Store,
     pub(super) key: Bytes,
     pub(super) lease: i64,
-    /// The revision that created it: greater for each later place, and never used again.
+    /// The revision that created the key. It orders the queue, and is never reused.
     pub(super) created: i64,
-    /// The revision at which this call wrote the key. A later call with the same lease writes it again, and owns it from then on.
+    /// The revision at which this call wrote the key. A later call with the same lease rewrites the key and takes it
+    /// over.
     written: i64,
     is_held: bool,
 }
 
-/// The keys of a queue.
+/// Returns the range that covers all of a queue's keys.
 pub(super) fn all(name: &[u8]) -> Span {
     Span::prefix([name, b"/"].concat())
 }
 
-/// Holds while the key is the one that this revision created.
+/// Returns a comparison that is true as long as `key` has not been deleted since revision `created`.
 pub(super) fn is_same(key: &Bytes, created: i64) -> Compare {
     Compare { span: Span::one(key.clone()), relation: Relation::Equal, target: Target::Created(created) }
 }
@@ -59,14 +60,15 @@ impl Store {
         }
     }
 
-    /// Returns the oldest key as of a revision; 0 is the current revision.
+    /// Returns the queue's oldest key as of `revision`, where 0 means the current revision.
     pub(super) async fn first(&self, name: &[u8], revision: i64) -> Result<(i64, Option<KeyValue>), Status> {
         let range = Range { revision, limit: 1, sort_by: SortBy::Created, ..Range::of(all(name)) };
         let (revision, found) = self.find(range).await?;
         Ok((revision, found.keys.into_iter().next()))
     }
 
-    /// Waits for the first change of these keys after a revision. Returns its revision; `None` if that is compacted.
+    /// Waits for the first change to `span` after `revision`. Returns the change's revision, or `None` if it was
+    /// compacted.
     pub(super) async fn next_change(&self, span: Span, revision: i64) -> Result<Option<i64>, Status> {
         let wake = Arc::new(Notify::new());
         let watcher = self.feed.watch(Interest { span, ..Interest::default() }, revision + 1, &wake)?;
@@ -88,7 +90,7 @@ impl Store {
 }
 
 impl Place {
-    /// Takes the next place, or the one that the lease has already. Its key then has this value.
+    /// Joins the queue, or reuses the lease's existing place. In both cases, sets the key to `value`.
     pub(super) async fn take(store: &Store, name: &[u8], lease: i64, value: Bytes) -> Result<Place, Status> {
         let lease = if lease == 0 { store.grant(0, TTL_S).await?.id } else { lease };
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
@@ -99,7 +101,7 @@ impl Place {
         Ok(Place { store: store.clone(), key, lease, created, written, is_held: false })
     }
 
-    /// Waits until no older key is left. Returns the revision.
+    /// Waits until no older key remains, so that we hold the lock. Returns the revision at which we saw that.
     pub(super) async fn hold(mut self, name: &[u8]) -> Result<(i64, Place), Status> {
         loop {
             let older = Range {
@@ -109,7 +111,7 @@ impl Place {
                 created: Bounds { min: 0, max: self.created },
                 ..Range::of(all(name))
             };
-            // The newest of them is this one, unless its lease has ended.
+            // The newest match is our own key, unless its lease has expired. The next one is our predecessor.
             let (revision, found) = self.store.find(older).await?;
             let mut keys = found.keys.into_iter();
             if keys.next().is_none_or(|own| own.key != self.key) {
@@ -136,7 +138,7 @@ impl Drop for Place {
             target: Target::Modified(self.written),
         }];
         let success = vec![Action::Delete(Delete { span: Span::one(key), ..Delete::default() })];
-        // If that fails, the place ends with its lease.
+        // If the deletion fails, the key is removed when its lease expires.
         task::spawn(async move { store.transact(Txn { compares, success, failure: Vec::new() }).await.map(drop) });
     }
 }

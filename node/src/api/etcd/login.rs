@@ -1,8 +1,10 @@
-//! The tokens of etcd clients.
+//! Login tokens for etcd clients.
 //!
-//! A token is `SIGNATURE:ISSUED:USER`. It is signed with the hash of the user's password, so a login needs no log entry, every node
-//! can verify it, and a new password invalidates it. On each node, a token expires when it was not used there for its TTL.
-//! The stored hash is therefore a secret: a reader of the disk or of a backup can make tokens.
+//! A token has the form `SIGNATURE:ISSUED:USER`, and is signed with the user's password hash. Logging in thus needs no
+//! log entry, any node can verify the token, and changing the password invalidates it. Each node expires a token that
+//! has not been used on that node within the TTL.
+//!
+//! This makes the stored hash a secret: anyone who can read the disk or a backup can forge tokens.
 
 use std::{collections::HashMap, sync::Mutex};
 
@@ -16,7 +18,7 @@ use super::passwords::Passwords;
 #[derive(Debug)]
 pub(crate) struct Logins {
     ttl_ms: u64,
-    /// When each token was last used, by its signature.
+    /// When each token was last used, keyed by signature.
     used_ms: Mutex<HashMap<blake3::Hash, u64>>,
     passwords: Passwords,
 }
@@ -28,12 +30,12 @@ impl Logins {
         Logins { ttl_ms: u64::from(settings.token_ttl_s) * 1000, used_ms: Mutex::default(), passwords }
     }
 
-    /// Hashes a new password. `is_upgraded`: no member runs release 0.2.0.
+    /// Hashes a new password. `is_upgraded` means that no member runs release 0.2.0.
     pub(crate) async fn hash(&self, password: String, is_upgraded: bool) -> Result<Password, Status> {
         self.passwords.hash(password, is_upgraded).await
     }
 
-    /// Returns a token if the password is the stored one. `now_ms` reads the clock.
+    /// Returns a new token if `password` matches the stored one. `now_ms` reads the clock.
     pub(crate) async fn log_in(
         &self,
         user: &str,
@@ -45,7 +47,8 @@ impl Logins {
         Ok(stored.filter(|_| is_right).map(|stored| issue(user, &stored, now_ms())))
     }
 
-    /// Returns the sender of a request with this token, or else this name in its certificate; `None` if the token is invalid.
+    /// Identifies a request's sender by its token, or else by its certificate name. Returns `None` if the token is
+    /// invalid.
     pub(crate) fn identify(
         &self,
         token: Option<&str>,
@@ -55,7 +58,7 @@ impl Logins {
     ) -> Option<Sender> {
         match (token, certified) {
             (Some(token), _) => self.verify(token, auth, now_ms()),
-            // Members of an older release cannot read an operation with a sender; they cannot have users either.
+            // Only name the sender if users exist. Older releases cannot read a sender, but cannot have users either.
             (None, Some(name)) if !auth.users.is_empty() => Some(Sender::Certified { name: name.to_owned() }),
             (None, _) => Some(Sender::Anonymous),
         }
@@ -72,7 +75,7 @@ impl Logins {
         if !is_recent(used_ms.get(&signature).copied().unwrap_or(issued_ms.parse().ok()?)) {
             return None;
         }
-        // Before the map would grow.
+        // Evict expired tokens just before the map would have to grow.
         if used_ms.insert(signature, now_ms).is_none() && used_ms.len() == used_ms.capacity() {
             used_ms.retain(|_, at_ms| is_recent(*at_ms));
         }

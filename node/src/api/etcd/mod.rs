@@ -1,7 +1,7 @@
-//! The services of etcd's protocol, for existing clients. They own no state: all of it is in the keys of the group.
+//! The etcd-compatible services. They keep no durable state of their own, only the group's key-value store.
 //!
-//! Every node serves them. What the leader must decide is passed on to it, as a call that takes effect once.
-//! A handler that uses keys begins with `Store::enter`, which establishes its sender.
+//! Any node can serve them. Writes are forwarded to the leader in a way that makes them take effect only once. Every
+//! handler that accesses keys starts with `Store::enter`, which identifies the sender.
 
 mod audit;
 mod auth;
@@ -58,10 +58,10 @@ use crate::{
 
 pub(crate) use self::{forwarded::serve_forwarded, store::Store};
 
-/// The release of etcd whose behaviour this is. Kubernetes looks at it before it uses a feature.
+/// The etcd version that we emulate. Kubernetes checks it before using certain features.
 const VERSION: &str = "3.5.21";
 
-/// Creates the store and starts its background tasks, which end with the node.
+/// Creates the store and starts its background tasks, which run until the node stops.
 pub(crate) fn start(context: Arc<GroupContext>, client: Client) -> Store {
     let store = Store::new(context, client);
     task::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
@@ -70,9 +70,9 @@ pub(crate) fn start(context: Arc<GroupContext>, client: Client) -> Store {
     store
 }
 
-/// The gRPC services.
+/// Returns the routes of the gRPC services.
 pub(crate) fn services(store: &Store) -> Routes {
-    // A request that is a little too large gets an error that names etcd, as it does there.
+    // Leave some slack, so that a slightly oversized request gets etcd's error rather than gRPC's, as in etcd.
     let request_bytes_max = store.context.cluster.keys.request_bytes_max + (512 << 10);
     let routes = Routes::default()
         .add_service(KvServer::new(store.clone()).max_decoding_message_size(request_bytes_max))
@@ -86,7 +86,7 @@ pub(crate) fn services(store: &Store) -> Routes {
     counted::layer(routes, Arc::clone(&store.context))
 }
 
-/// Serves the port for clients of etcd: gRPC, and JSON over HTTP. Ends as the api listener does.
+/// Serves the etcd client port, with both gRPC and JSON over HTTP. Shuts down the same way as the API listener.
 pub(crate) async fn serve(
     listener: TcpListener,
     store: Store,
@@ -95,7 +95,8 @@ pub(crate) async fn serve(
     stop: signal::Receiver<bool>,
 ) {
     let (cluster, router) = (Arc::clone(&store.context.cluster), gateway::add_routes(services(&store), store, metrics));
-    // From other machines, clients come under any name. A page cannot hide its origin from a call, because all are posted.
+    // Remote clients may use any host name, so only check it for local clusters. All calls are POSTs, so a web page
+    // cannot hide its origin either way.
     let hosts = (!cluster.is_remote_allowed()).then(|| cluster.hosts());
     let router = if gate.has_tls() { router } else { raftdeck_http::browser::keep_out(router, hosts) };
     let seconds = |seconds: u32| Some(Duration::from_secs(seconds.into()));

@@ -1,15 +1,15 @@
-//! Remembers how many keys follow a page.
+//! Caches the number of keys remaining after a page of a range read.
 //!
-//! Each reply has the count of its whole range. To count the rest for every page would take a time that grows with the square of the keys.
+//! Each reply includes the count of its entire range. Recounting for every page would make paging take quadratic time.
 
 use std::{collections::VecDeque, sync::Mutex};
 
 use raftdeck_keys::{Found, Range, Span};
 
-/// So many clients can read in pages at a time, before one must count again.
+/// Maximum number of cached counts. If more clients than this are paging at once, some must recount.
 const RESTS_MAX: usize = 256;
 
-/// The keys of a range that come after a page.
+/// The remainder of a range after a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rest {
     span: Span,
@@ -21,7 +21,8 @@ pub(crate) struct Rest {
 pub(crate) struct Pages(Mutex<VecDeque<Rest>>);
 
 impl Pages {
-    /// Returns what is known of a range, if it continues a page. For the current keys, that holds only if there was no change since.
+    /// Takes the cached remainder if `range` continues an earlier page. For a read at the current revision, the caller
+    /// must check that the store has not changed since.
     pub(crate) fn take(&self, range: &Range) -> Option<Rest> {
         let mut rests = range.is_page().then(|| self.0.lock().expect("no holder panics"))?;
         let place = rests
@@ -30,7 +31,7 @@ impl Pages {
         rests.remove(place)
     }
 
-    /// Notes the reply to a read. `now` is the revision of the store.
+    /// Caches the remainder of a read, if it has more pages. `now` is the store's current revision.
     pub(crate) fn note(&self, range: &Range, found: &Found, now: i64) {
         let Some(last) = found.keys.last().filter(|_| found.more && range.is_page()) else { return };
         let span = Span { key: [&last.key[..], b"\0"].concat().into(), end: range.span.end.to_vec().into() };

@@ -1,7 +1,7 @@
-//! Hashes and verifies passwords, on other threads.
+//! Hashes and verifies passwords on blocking threads.
 //!
-//! A new password is hashed with bcrypt, as etcd does it, so that users can move in both directions. Hashes of release 0.2.0 are from PBKDF2.
-//! A password that was right once is remembered in memory, under a key of this process: its next login costs nothing.
+//! New passwords use bcrypt, like etcd, so that users can be migrated in either direction. Release 0.2.0 used PBKDF2.
+//! Verified passwords are cached in memory, hashed with a per-process key, which makes later logins cheap.
 
 use std::{
     collections::HashMap,
@@ -19,36 +19,36 @@ use uuid::Uuid;
 
 use super::errors::{stopped, too_many};
 
-/// The rounds of PBKDF2. Stored hashes depend on this number.
+/// The number of PBKDF2 rounds. Changing it would invalidate stored hashes.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 
-/// bcrypt ignores the rest of a password.
+/// bcrypt ignores any bytes beyond this length.
 const BCRYPT_BYTES_MAX: usize = 72;
 
 const REMEMBERED_MAX: usize = 100_000;
 
-/// The memory of all logins that wait for their turn, and that of one without its password. Anybody may try to log in.
+/// Memory limit for queued logins, since anyone can attempt one. Each costs `LOGIN_BYTES` plus its password.
 const WAITING_BYTES_MAX: usize = 32 << 20;
 const LOGIN_BYTES: usize = 4 << 10;
 
 pub(crate) struct Passwords {
     bcrypt_cost: u8,
-    /// Permits one hash for each core.
+    /// Limits hashing to one password per core.
     hashing: Arc<Semaphore>,
     waiting: Semaphore,
     key: [u8; 32],
-    /// By the stored hash.
+    /// Keyed hashes of verified passwords, indexed by the stored hash.
     right: Mutex<HashMap<[u8; 32], blake3::Hash>>,
 }
 
-/// Leaves out the secrets.
+/// Omits the secrets.
 impl std::fmt::Debug for Passwords {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Passwords").finish_non_exhaustive()
     }
 }
 
-/// With bcrypt if there is a cost.
+/// Hashes a password with bcrypt if a cost is given, otherwise with PBKDF2.
 fn hash(password: &str, salt: [u8; 16], bcrypt_cost: Option<u8>) -> Password {
     let Some(cost) = bcrypt_cost else {
         let mut hash = [0; 32];
@@ -66,7 +66,7 @@ impl Passwords {
         Passwords { bcrypt_cost, hashing, waiting: Semaphore::new(WAITING_BYTES_MAX), key, right: Mutex::default() }
     }
 
-    /// Hashes a new password. `may_use_bcrypt` is false while a member may not know that.
+    /// Hashes a new password. `may_use_bcrypt` must be false while any member might not support bcrypt.
     pub(crate) async fn hash(&self, password: String, may_use_bcrypt: bool) -> Result<Password, Status> {
         let cost = (may_use_bcrypt && password.len() <= BCRYPT_BYTES_MAX).then_some(self.bcrypt_cost);
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
@@ -75,7 +75,7 @@ impl Passwords {
             .map_err(|_| stopped())
     }
 
-    /// Whether a password is the stored one. For an unknown user, that takes as long as for a wrong password.
+    /// Returns whether `password` matches the stored one. An unknown user takes as long as a wrong password.
     pub(crate) async fn verify(&self, password: String, stored: Option<Password>) -> Result<bool, Status> {
         let expected = stored.unwrap_or(Password::of_bcrypt(self.bcrypt_cost, [0; 16], &[0; 23]));
         // A `blake3::Hash` compares in constant time.
@@ -88,7 +88,7 @@ impl Passwords {
         let bytes = u32::try_from(LOGIN_BYTES + password.len()).unwrap_or(u32::MAX);
         let _room = self.waiting.try_acquire_many(bytes).map_err(|_| too_many())?;
         let permit = Arc::clone(&self.hashing).acquire_owned().await;
-        // Many logins of one user may have waited for the first.
+        // Check again, since another login by the same user may have filled the cache while we waited.
         if is_remembered() {
             return Ok(true);
         }

@@ -1,4 +1,4 @@
-//! Reads the keys of this node in pieces, so that a large read does not delay heartbeats.
+//! Reads the local key-value store in pieces, so that a large read does not delay heartbeats.
 
 use std::ops::ControlFlow;
 
@@ -14,17 +14,17 @@ use tonic::Status;
 use super::{errors::stopped, values};
 use crate::handle::Handle;
 
-/// Most keys in a piece.
+/// Maximum number of keys per piece.
 const PIECE_KEYS: usize = 1_000;
 
-/// Held for each piece after the first. So large reads take turns, and small reads never wait for them.
+/// Held while reading each piece but the first, so that large reads take turns and small reads never wait for them.
 static TURN: Mutex<()> = Mutex::const_new(());
 
-/// A read with more pieces than this needs a permit. That bounds the memory of unfinished replies.
+/// A read with more pieces than this needs a permit, which bounds the memory used by incomplete replies.
 const LONG_READ_PIECES: usize = 10;
 static LONG_READS: Semaphore = Semaphore::const_new(2);
 
-/// Answers an operation that only reads; the reply may lack values. Gives up when it has found more than `keys_max`.
+/// Runs a read-only operation. The reply may omit values that are on disk. Returns `None` after `keys_max` keys.
 pub(super) async fn read(handle: &Handle, scan: Scan, keys_max: usize) -> Result<Option<Reply>, Status> {
     let mut scan = match step(handle, scan).await? {
         ControlFlow::Continue(scan) => scan,
@@ -47,7 +47,7 @@ pub(super) async fn read(handle: &Handle, scan: Scan, keys_max: usize) -> Result
     .await
 }
 
-/// Reads the next piece, after the values by which it compares or sorts.
+/// Reads the next piece, first loading from disk any values that it needs to compare or sort by.
 async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan>, Status> {
     let (mut known, mut tried) = (Vec::<(u64, Bytes)>::new(), Vec::new());
     loop {
@@ -70,7 +70,7 @@ async fn step(handle: &Handle, mut scan: Scan) -> Result<ControlFlow<Reply, Scan
     }
 }
 
-/// Returns a hash of all keys as of a revision: the same on all replicas, whatever they have cleaned up.
+/// Returns a hash of all keys as of a revision. It is the same on all replicas, however far each has cleaned up.
 pub(super) async fn hash(handle: &Handle, revision: i64) -> Result<Result<u64, Refusal>, Status> {
     let handle = handle.clone();
     in_own_task(async move {
@@ -88,7 +88,8 @@ pub(super) async fn hash(handle: &Handle, revision: i64) -> Result<Result<u64, R
     .await
 }
 
-/// The first keys of a range as of a revision, with their values and the deletions of that revision; and the rest of the range.
+/// Returns the first page of a range as of `revision`, and the remainder of the range. The page includes values, and
+/// the keys that this revision deleted.
 pub(super) async fn page(
     handle: &Handle,
     span: Span,
@@ -108,14 +109,15 @@ pub(super) async fn page(
     Ok(page)
 }
 
-/// Reads a piece when the other large reads have had their turn. The caller must be a task of its own, see [`in_own_task`].
+/// Runs `read` after the other large reads have had their turn. Call this from a dedicated task: see [`in_own_task`].
 pub(super) async fn in_turn<T>(read: impl Future<Output = T>) -> T {
     let _turn = TURN.lock().await;
     yield_now().await;
     read.await
 }
 
-/// The call of a slow client may not be polled, so it must not hold the turn itself. The task ends if the call is dropped.
+/// Runs `work` in its own task, which is cancelled on drop. A slow client's call may stop being polled, and would block
+/// all other reads if it held the turn itself.
 async fn in_own_task<T: Send + 'static>(
     work: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<T, Status> {

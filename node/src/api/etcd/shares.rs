@@ -1,4 +1,5 @@
-//! Holds the keys under a user's prefixes to its share of memory. Keys have no owner, so a user with neither prefixes nor queues holds none.
+//! Limits the keys under a user's prefixes to that user's memory share. Keys have no owner, so a user without prefix or
+//! queue restrictions is not charged for any.
 
 use std::{
     collections::BTreeMap,
@@ -13,13 +14,13 @@ use tonic::Status;
 use super::errors::stopped;
 use crate::{access::Principal, handle::Handle};
 
-/// Maximum of the keys that one count looks at, while the replica waits.
+/// Maximum number of keys to scan for one count, since it blocks the replica.
 const COUNTED_MAX: usize = 300_000;
 
-/// A count stays valid for so many times as long as it has taken.
+/// A count is cached for this many times as long as it took to compute.
 const VALID_TIMES: u32 = 50;
 
-/// The last count of each user.
+/// The most recent memory count for each user.
 #[derive(Debug, Default)]
 pub(super) struct HeldKeys(Mutex<BTreeMap<Arc<str>, Count>>);
 
@@ -37,7 +38,7 @@ impl HeldKeys {
         refusals: &RecentRefusals,
     ) -> Result<(), Status> {
         let (Some(user), Some(mut spans)) = (principal.user(), principal.key_spans()) else { return Ok(()) };
-        // The keys of a prefix within another one count once.
+        // Skip prefixes nested in another prefix, to avoid counting their keys twice.
         spans.dedup_by(|inner, outer| outer.contains(&inner.key));
         let last = self.0.lock().expect("no holder panics").get(user).copied();
         let name = Arc::clone(user);
@@ -59,7 +60,7 @@ impl HeldKeys {
         if count.bytes < share {
             return Ok(());
         }
-        // The user is not named, because all other users may read the status.
+        // Do not name the user, because any other user can read the node's status.
         refusals.limit_reached("the keys of a user have reached its share of memory");
         let [held, share] = [count.bytes, share].map(size::format);
         Err(Status::resource_exhausted(format!(

@@ -1,4 +1,4 @@
-//! Exports the keys, leases and users as a snapshot that etcd and Raftdeck can restore. It has no history.
+//! Exports the keys, leases and users, without history, as a snapshot that both etcd and Raftdeck can restore.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 pub(super) type Chunks = BoxStream<'static, Result<SnapshotResponse, Status>>;
 
-/// Makes a snapshot in memory, and returns it in chunks.
+/// Builds a snapshot in memory and returns it as a stream of chunks.
 pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
     let permit = Arc::clone(&store.snapshots).try_acquire_owned();
     let permit = permit.map_err(|_| Status::resource_exhausted("another snapshot of this node is under way"))?;
@@ -31,7 +31,7 @@ pub(super) async fn export(store: &Store) -> Result<Chunks, Status> {
     let (mut bytes, bytes_max) = (0, store.context.budget.state_bytes);
     let mut rest = Some(Span::prefix(""));
     while let Some(span) = rest {
-        // With the deletions of this revision: a watch may continue from it, and must learn of them.
+        // The page includes this revision's deletions, because a watch that resumes from it must see them.
         let (page, after) = reader::page(store.handle(), span, revision).await?.map_err(refused)?;
         bytes += page.iter().map(|key| (key.key.len() + key.value.len()) as u64).sum::<u64>();
         if bytes > bytes_max {

@@ -1,4 +1,5 @@
-//! The access of the services to a group's keys: it identifies the sender, reads locally, and forwards writes to the leader.
+//! The etcd services' interface to a group's key-value store. It identifies the sender, serves reads locally, and
+//! forwards writes to the leader.
 
 use std::{
     ops::Deref,
@@ -47,30 +48,30 @@ use crate::{
     handle::{Control, Handle, ReplicaState, RequestError},
 };
 
-/// Time that a write waits for large operations of others.
+/// How long a write waits for other clients' large operations to finish.
 const PIECES_MAX: Duration = Duration::from_secs(60);
 
-/// In slow motion, how long a stopped clock may hold up a call to the leader.
+/// How long a paused slow-motion clock may delay a call to the leader.
 const STANDSTILL_MAX: Duration = Duration::from_secs(3600);
 
-/// Time that a call waits for a leader before it fails or continues without one.
+/// How long a call waits for a leader, before either failing or continuing without one.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Streams that require a leader end after this long without one.
 const NO_LEADER_MAX: Duration = Duration::from_secs(3);
 
-/// The memory of a key in a reply that is being made. Its name is shared with the store.
+/// The estimated memory per key in a reply under construction. The key's name is shared with the store.
 const REPLY_KEY_BYTES: u64 = 200;
 
-/// With this header, a request fails if the node knows no leader.
+/// If a request sets this header, it fails when the node has no leader.
 const NEEDS_LEADER: &str = "hasleader";
 
-/// The keys of the group, as one sender may use them.
+/// A handle to the group's key-value store, acting on behalf of one sender.
 #[derive(Clone, Debug)]
 pub(crate) struct Store {
     shared: Arc<Shared>,
     pub(super) sender: Sender,
-    /// `None` for what the node does by itself.
+    /// `None` for the node's own operations.
     pub(super) caller: Option<Arc<Caller>>,
 }
 
@@ -78,26 +79,26 @@ pub(crate) struct Store {
 pub(crate) struct Shared {
     pub(super) context: Arc<GroupContext>,
     pub(super) feed: Arc<Feed>,
-    /// Finds the leader.
+    /// A client for forwarding operations to the leader.
     client: Client,
     cluster_id: u64,
     pub(super) logins: Logins,
-    /// Logs wrong passwords, also without TLS.
+    /// Logs wrong passwords, even without TLS.
     pub(super) refusals: Refusals,
     pub(super) pages: Pages,
     pub(super) held: HeldKeys,
     /// Permits one snapshot at a time.
     pub(super) snapshots: Arc<Semaphore>,
-    /// The numbers of the last round of [`Store::catch_up`] that has started, and of the last that has succeeded.
+    /// The number of the last [`Store::catch_up`] round that started. `finished_round` is the last that succeeded.
     started_round: AtomicU64,
     finished_round: Mutex<u64>,
 }
 
-/// How an invalid login token is treated.
+/// How to treat an invalid login token.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tokens {
     MustBeValid,
-    /// It is ignored if authentication is off.
+    /// Ignore the token if authentication is off, since it may be left over from when it was on.
     MayBeLeftOver,
 }
 
@@ -138,7 +139,8 @@ impl Store {
         Store { sender, ..self.clone() }
     }
 
-    /// Returns the store for the sender of a request. Refuses an invalid token, and a request that needs a leader if there is none.
+    /// Identifies a request's sender, and returns a store that acts on its behalf. Fails if the token is invalid, or if
+    /// the request requires a leader and there is none.
     pub(super) fn enter<T>(&self, request: &Request<T>) -> impl Future<Output = Result<Store, Status>> {
         // The future must not hold the request, because a stream is not `Sync`.
         self.enter_as(Arc::new(Caller::of(request)), needs_leader(request))
@@ -162,13 +164,14 @@ impl Store {
             if let Ok(sender) = self.sender_of(&caller, Tokens::MustBeValid) {
                 return Ok(entered(sender));
             }
-            // The user may be newer than the state of this node.
+            // The user may have been created after our last applied entry, so catch up and try again.
             self.try_catch_up().await;
             self.sender_of(&caller, Tokens::MayBeLeftOver).map(entered).map_err(refused)
         })
     }
 
-    /// Establishes who a caller is to the keys of this group. It joins the prefixes of its user, etcd's users here, and the guard of group 1.
+    /// Determines the caller's identity in this group's store. This combines the caller's key prefixes, this group's
+    /// etcd users, and group 1's authentication (see [`Store::guarding_group`]).
     fn sender_of(&self, caller: &Caller, tokens: Tokens) -> Result<Sender, Refusal> {
         let sender = if let Some(first) = self.guarding_group() {
             let auth = first.key_auth();
@@ -188,7 +191,8 @@ impl Store {
         Ok(caller.principal.confine(sender))
     }
 
-    /// Asks the rights that a caller would have in a read. It is for what shows keys without reading them, such as the log.
+    /// Calls `may_see` with the caller's read rights. Used by features that reveal keys indirectly, such as the log
+    /// view.
     pub(crate) fn shows(&self, caller: &Caller, may_see: impl FnOnce(&Rights<'_>) -> bool) -> bool {
         let Ok(sender) = self.sender_of(caller, Tokens::MustBeValid) else { return false };
         // Without a replica, this node does not know the users of the group.
@@ -196,31 +200,32 @@ impl Store {
         has_replica && self.handle().key_auth().rights(&sender).is_ok_and(|rights| may_see(&rights))
     }
 
-    /// Returns `None` if the caller has an invalid token, or must be a user and is none.
+    /// Returns the caller's etcd identity, or `None` if its token is invalid or it is required to be a user and is not.
     fn identify(&self, caller: &Caller, auth: &Auth) -> Option<Sender> {
         let sender =
             self.logins.identify(caller.login_token.as_deref(), caller.principal.certified_name(), auth, wall_ms)?;
         (!caller.must_be_etcd_user() || auth.is_enabled && auth.rights(&sender).is_ok()).then_some(sender)
     }
 
-    /// For a call that needs no user. A caller that only etcd's authentication has let in must still be one.
+    /// Admits a call that needs no etcd user. If the caller was only let in through etcd auth, it must still be a user.
     pub(super) async fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         if Caller::of(request).must_be_etcd_user() { self.enter(request).await.map(drop) } else { Ok(()) }
     }
 
-    /// Returns group 1 if it has authentication and this group has none. Only its root may use this group's keys then.
+    /// Returns group 1 if it has authentication enabled and this group does not. In that case, only group 1's root may
+    /// use this group's keys.
     pub(super) fn guarding_group(&self) -> Option<&Handle> {
         let is_open = self.context.group != GroupId::FIRST && !self.handle().key_auth().is_enabled;
         self.context.handles.first().filter(|first| is_open && first.key_auth().is_enabled)
     }
 
-    /// Whether this node has the keys of this group. Every node has those of group 1.
+    /// Returns whether this node has a replica of this group. Every node has a replica of group 1.
     fn has_replica(&self, table: Option<&Table>) -> bool {
         let (group, node) = (self.context.group, self.context.node);
         group == GroupId::FIRST || table.is_some_and(|table| table.groups()[&group].replicas.contains(&node))
     }
 
-    /// The error that sends a client to another node. A header names one.
+    /// Returns an error that redirects the client to another node, which is named in a header.
     fn no_replica(&self) -> Status {
         let mut status = Status::unavailable(format!(
             "this node has no replica of group {}, and so no leader",
@@ -233,7 +238,8 @@ impl Store {
         status
     }
 
-    /// Waits until the replica has moved to another node, or this node was removed. A watch would wait in vain from then on.
+    /// Waits until our replica is moved away or this node is removed. After that, a watch would never see another
+    /// event.
     pub(super) async fn moved_away(&self) -> Status {
         let mut table = self.context.table.subscribe();
         let mut is_removed = self.context.is_removed.subscribe();
@@ -244,7 +250,7 @@ impl Store {
         self.no_replica()
     }
 
-    /// Like [`Store::enter`], for a call that needs the role `root` and is not checked as an operation.
+    /// Like [`Store::enter`], but requires the `root` role. For calls that are not checked as operations.
     pub(super) async fn enter_as_root<T>(&self, request: &Request<T>) -> Result<Store, Status> {
         self.try_catch_up().await;
         let store = self.enter(request).await?;
@@ -252,13 +258,13 @@ impl Store {
         Ok(store)
     }
 
-    /// Checks the rights of the sender as this node knows them.
+    /// Checks the sender's rights against our local state.
     pub(super) fn check(&self, check: impl FnOnce(&Rights<'_>) -> Result<(), Refusal>) -> Result<(), Status> {
         self.check_still_admitted()?;
         self.handle().key_auth().rights(&self.sender).and_then(|rights| check(&rights)).map_err(refused)
     }
 
-    /// A stream may outlast the authentication that let its caller in.
+    /// Checks that the caller is still admitted. A stream can outlive the authentication that let its caller in.
     fn check_still_admitted(&self) -> Result<(), Status> {
         self.caller.iter().try_for_each(|caller| caller.check_unchanged())?;
         let needs_it = self.caller.as_ref().is_some_and(|caller| caller.must_be_etcd_user());
@@ -266,7 +272,7 @@ impl Store {
         if has_ended { Err(refused(Refusal::Denied)) } else { Ok(()) }
     }
 
-    /// Executes an operation. A read is linearizable, and a write takes effect once, also if a leader fails meanwhile.
+    /// Executes an operation. Reads are linearizable, and writes take effect only once, even across a leader failure.
     pub(super) fn run(&self, op: Op) -> BoxFuture<'_, Result<Reply, Status>> {
         Box::pin(async move {
             if op.only_reads() {
@@ -282,10 +288,12 @@ impl Store {
                     _ => Ok(()),
                 })
             };
+            // Our copy of the permissions may be stale, so catch up before refusing.
             if check().is_err() {
                 self.catch_up().await?;
                 check()?;
             }
+            // Refuse operations that exceed a size limit or the user's share, before they reach the log.
             if let Op::Do(Action::Delete(Delete { span, .. })) = op.split().1
                 && span.single().is_none()
             {
@@ -307,6 +315,7 @@ impl Store {
             }
             let call = self.caller.as_ref().map(|caller| Call::begin(&self.context, caller, op.weight_bytes(), None));
             let _call = call.transpose().map_err(|_| too_many())?;
+            // Propose the write, wrapped in an audit entry if it needs one.
             let Some(mut record) = self.record_of(&op).map(Box::new) else {
                 return self.propose(op, None).await.and_then(accepted);
             };
@@ -322,7 +331,7 @@ impl Store {
         })
     }
 
-    /// Brings a change to the leader, and waits for its last piece.
+    /// Submits a write to the leader. If it is applied in pieces, waits for the last one.
     async fn propose(&self, op: Op, audit: Option<Box<Note>>) -> Result<Reply, Status> {
         let until = Instant::now() + PIECES_MAX;
         loop {
@@ -332,14 +341,14 @@ impl Store {
                 None => Box::pin(self.forward(&op, audit.as_deref(), self.caller.as_deref())).await?.0,
             };
             match reply.outcome {
-                Err(Refusal::Busy) if Instant::now() < until => {} // The leader lets it wait for its turn.
+                Err(Refusal::Busy) if Instant::now() < until => {} // Retry. The leader makes it wait for its turn.
                 Ok(Outcome::Begun { index }) => return Box::pin(self.reply_to(index)).await,
                 _ => return Ok(reply),
             }
         }
     }
 
-    /// Waits for the end of the operation that an entry began, for as long as this node applies entries.
+    /// Waits for the large operation that began at `index` to finish. Times out if this node stops applying entries.
     async fn reply_to(&self, index: u64) -> Result<Reply, Status> {
         let mut replica_state = self.handle().replica_state();
         loop {
@@ -357,7 +366,7 @@ impl Store {
         }
     }
 
-    /// Answers a read from the state of this node, which may be behind the leader.
+    /// Serves a read from local state, which may lag behind the leader.
     pub(super) fn read_here(&self, op: Op) -> BoxFuture<'_, Result<Reply, Status>> {
         Box::pin(async move { self.scan(op, Scan::new).await })
     }
@@ -373,7 +382,7 @@ impl Store {
             {
                 return Err(reply_too_large(done.bytes(), self.reply_bytes_max()));
             }
-            // After a compaction, the next attempt reads newer keys or is refused.
+            // If a compaction removed a value, retry. The next attempt either reads newer keys or is refused.
             if values::complete_reply(self.handle(), &mut reply).await? {
                 return Ok(reply);
             }
@@ -384,12 +393,13 @@ impl Store {
         self.context.cluster.keys.reply_bytes_max.min(self.values_bytes_max())
     }
 
-    /// Most bytes that are read from disk for one reply or revision.
+    /// Returns the maximum number of bytes to read from disk for one reply or revision.
     pub(super) fn values_bytes_max(&self) -> usize {
         self.context.budget.state_bytes as usize * 2
     }
 
-    /// More than the store can hold, so only a transaction that reads keys many times has them.
+    /// Returns the maximum number of keys in a reply. This is more than the store can hold, so only a transaction that
+    /// reads the same keys repeatedly can reach it.
     pub(super) fn reply_keys_max(&self) -> usize {
         (self.context.budget.state_bytes / REPLY_KEY_BYTES) as usize
     }
@@ -399,7 +409,7 @@ impl Store {
         Status::resource_exhausted(format!("the reply has more than {limit} keys, the limit by the memory budget"))
     }
 
-    /// Whether no member runs release 0.2.0.
+    /// Returns whether all members have upgraded past release 0.2.0.
     pub(super) async fn is_upgraded(&self) -> Result<bool, Status> {
         self.handle()
             .query(|replica, _| replica.machine().format().has(Feature::EtcdReplies))
@@ -407,7 +417,7 @@ impl Store {
             .map_err(|_| stopped())
     }
 
-    /// Calls a function with the keys of this node. It checks no permission.
+    /// Runs `query` on the local key-value store, without checking permissions.
     pub(super) async fn query<T: Send + 'static>(
         &self,
         query: impl FnOnce(&Keys) -> T + Send + 'static,
@@ -417,7 +427,8 @@ impl Store {
         self.check_not_set_back().map(|()| found)
     }
 
-    /// What was read from a replica that is being resynced is not passed on: it lacks keys, and the users that guard them.
+    /// Fails if the replica is resyncing. Its data must not be returned, since both keys and their users may be
+    /// missing.
     fn check_not_set_back(&self) -> Result<(), Status> {
         if self.handle().replica_state().borrow().is_set_back {
             return Err(Status::unavailable("this node is resyncing; ask another one"));
@@ -425,7 +436,7 @@ impl Store {
         Ok(())
     }
 
-    /// Why the store takes no more keys, if it does not.
+    /// Returns the reason why the store is refusing new keys, or `None` if it has room.
     pub(super) async fn full(&self) -> Result<Option<String>, Status> {
         let bytes_max = self.context.effective_file().keys.store_bytes();
         let query = self.handle().query(move |replica, _| {
@@ -443,7 +454,8 @@ impl Store {
         if op.weight_bytes() > settings.request_bytes_max {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
-        // The keys would refuse this too, but with etcd's text, which does not name the prefixes. Its clients need that text.
+        // The store would refuse this too, but with etcd's message, which does not name the permitted prefixes. Give a
+        // better message, except to etcd clients, which depend on the original.
         if let (Sender::Within { spans, .. }, Op::Do(action), Some(caller)) = (&self.sender, &op, &self.caller)
             && !caller.is_at_etcd_port
             && Rights::within(spans).check_action(action).is_err()
@@ -457,12 +469,12 @@ impl Store {
         self.handle().replica_state().borrow().leads
     }
 
-    /// The reply of this node; `None` if it certainly did nothing, and another node may lead.
+    /// Executes an operation locally. Returns `None` if it definitely had no effect and another node may be the leader.
     async fn run_here(&self, op: Op, audit: Option<Box<Note>>) -> Result<Option<Reply>, Status> {
         let unknown = || Status::unavailable("etcdserver: request timed out, possibly due to previous leader failure");
         let executed = pin!(execute(self.handle(), op, None, audit));
         match cluster_time::timeout(self.context.limit(CHANGE_MAX), executed).await {
-            Some(Ok(reply)) => Ok(reply.ok()), // It has no session that could refuse it.
+            Some(Ok(reply)) => Ok(reply.ok()), // There is no session that could refuse the call.
             Some(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | None => Err(unknown()),
             Some(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
             Some(Err(RequestError::Refused(_))) => Ok(None),
@@ -477,7 +489,7 @@ impl Store {
         let request = wire::KeysRequest { operation, audit, origin, session: None };
         let limit = self.context.limit(CHANGE_MAX);
         let reply = if cluster_time::is_controlled() {
-            // The client counts real time, which goes on while the cluster's clock is stopped.
+            // The client's timeout runs in real time, which keeps passing while the cluster clock is paused.
             let call = Box::pin(self.client.call(request, STANDSTILL_MAX));
             cluster_time::timeout(limit, call).await.ok_or_else(timed_out)?
         } else {
@@ -499,14 +511,14 @@ impl Store {
         Some(ResponseHeader { cluster_id: self.cluster_id, member_id: self.context.node.0, revision, raft_term })
     }
 
-    /// The revision of this node, which may be behind that of the leader.
+    /// Returns the local revision, which may lag behind the leader's.
     pub(super) fn revision(&self) -> i64 {
         *self.handle().revision().borrow()
     }
 
     /// Waits until this node has applied everything that any node has acknowledged so far (Raft's read index).
     ///
-    /// One round runs at a time, and serves all callers that came before it started.
+    /// Only one round runs at a time. It serves all callers that arrived before it started.
     pub(super) fn catch_up(&self) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async move {
             let round_at_arrival = self.started_round.load(Ordering::SeqCst);
@@ -527,7 +539,7 @@ impl Store {
         if self.leads() && self.handle().control(Control::Read).await.is_ok() {
             return Ok(());
         }
-        // Any read will do, even a refused one. A leader of an older release sends only the revision.
+        // Any read gives us the leader's applied index, even a refused one. Older leaders only send the revision.
         let (reply, applied) = self.forward(&Op::Lease { lease: LeaseId::NONE }, None, None).await?;
         self.handle()
             .replica_state()
@@ -537,7 +549,7 @@ impl Store {
         self.handle().revision().wait_for(|own| *own >= reply.revision).await.map(drop).map_err(|_| stopped())
     }
 
-    /// Like [`Store::catch_up`]. Without a leader, the caller continues with what this node has.
+    /// Like [`Store::catch_up`], but best effort. Without a leader, the caller continues with the local state.
     pub(super) async fn try_catch_up(&self) {
         let _ = timeout(self.context.limit(LEADER_WAIT_MAX), self.catch_up()).await;
     }
@@ -546,12 +558,12 @@ impl Store {
         self.handle().replica_state().borrow().leader.is_some()
     }
 
-    /// Waits until there was no leader for some time.
+    /// Waits until there has been no leader for `NO_LEADER_MAX`.
     pub(super) async fn leader_lost(&self) {
         let mut leadership = self.handle().leadership();
         loop {
             if leadership.wait_for(|leadership| leadership.leader.is_none()).await.is_err() {
-                return; // The node stops.
+                return; // The node is stopping.
             }
             tokio::select! {
                 _ = leadership.wait_for(|leadership| leadership.leader.is_some()) => {}

@@ -1,4 +1,4 @@
-//! Serves the summary of the keys to the console.
+//! Serves key summaries and searches to the console.
 
 use bytes::Bytes;
 use raftdeck_keys::Keys;
@@ -9,12 +9,12 @@ use tonic::{Request, Status};
 
 use super::{Store, errors::stopped, values};
 
-/// Most words of a search.
+/// Maximum number of words in a search.
 const WORDS_MAX: usize = 16;
 const WORD_BYTES_MAX: usize = 256;
 
 impl Store {
-    /// While authentication is enabled, only root may search.
+    /// Searches the keys. If authentication is enabled, only root may do this.
     pub(crate) async fn find_rows(&self, request: Request<FindKeysRequest>) -> Result<KeysSummary, Status> {
         self.enter(&request).await?.check(|rights| rights.check_root())?;
         let request = request.into_inner();
@@ -30,7 +30,7 @@ impl Store {
         self.with_values(from, move |keys| find_keys(keys, &request, cluster_time::unix_ms())).await
     }
 
-    /// While authentication is enabled, only root gets rows. Other callers get the counts.
+    /// Summarises the keys. If authentication is enabled, only root gets the rows, and other callers just get counts.
     pub(crate) async fn summarize<T>(&self, request: &Request<T>) -> Result<KeysSummary, Status> {
         let store = self.enter(request).await?;
         let (watched, watchers) = self.feed.watched(LOOKED_AT_MAX);
@@ -50,7 +50,7 @@ impl Store {
         summarize: impl FnOnce(&Keys) -> KeysSummary + Send + 'static,
     ) -> Result<KeysSummary, Status> {
         let places = self.query(move |keys| absent_values(keys, search_from)).await?;
-        // A row says how large a value is that cannot be read.
+        // Ignore read errors. The row then shows the value's size instead.
         let values = values::read(self.handle(), places).await.unwrap_or_default();
         let query = self.handle().query_with(values, |replica, _| summarize(&replica.machine().service().keys));
         query.await.map_err(|_| stopped())

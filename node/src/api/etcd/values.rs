@@ -1,4 +1,4 @@
-//! Adds the values that replies and events lack: from the replica, or from the state database on its thread.
+//! Fills in the values missing from replies and events, from the replica's memory or from the state database.
 
 use std::collections::HashMap;
 
@@ -10,14 +10,14 @@ use tonic::Status;
 use super::errors::stopped;
 use crate::handle::Handle;
 
-/// Most values, and about their most bytes, that are looked up at a time.
+/// Maximum number of values to look up in one batch. `PART_BYTES` is the batch's approximate size limit.
 const PART_KEYS: usize = 1_000;
 const PART_BYTES: usize = 4 << 20;
 
-/// The replica keeps the values of a read with at most so many. A list would only push out those that are read often.
+/// Values are only cached for reads of up to this many keys. Caching a long list would evict frequently read values.
 const KEPT_KEYS_MAX: usize = 64;
 
-/// Reads the values at these places, as far as they are stored.
+/// Reads the values at the given storage positions, skipping any that are no longer stored.
 pub(super) async fn read(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, Bytes)>, Status> {
     Ok(read_changes(handle, places).await?.into_iter().map(|(place, change)| (place, change.value)).collect())
 }
@@ -30,7 +30,7 @@ async fn read_changes(handle: &Handle, places: Vec<u64>) -> Result<Vec<(u64, Key
     changes.map_err(|error| Status::data_loss(error.to_string()))
 }
 
-/// See [`complete`].
+/// Calls [`complete`] on the keys in a reply.
 pub(super) async fn complete_reply(handle: &Handle, reply: &mut Reply) -> Result<bool, Status> {
     let mut absent = Vec::new();
     if let Ok(Outcome::Done(done)) = &mut reply.outcome {
@@ -39,7 +39,7 @@ pub(super) async fn complete_reply(handle: &Handle, reply: &mut Reply) -> Result
     complete(handle, absent).await
 }
 
-/// Adds the values that these keys lack. Returns false if a compaction has removed one.
+/// Fills in these keys' missing values. Returns false if a compaction has removed any of them.
 pub(super) async fn complete(handle: &Handle, mut keys: Vec<&mut KeyValue>) -> Result<bool, Status> {
     keys.retain(|key| key.is_absent());
     let (is_kept, mut rest) = (keys.len() <= KEPT_KEYS_MAX, &mut keys[..]);
@@ -79,7 +79,7 @@ async fn complete_part(handle: &Handle, keys: &mut [&mut KeyValue], is_kept: boo
     Ok(true)
 }
 
-/// The changes that these keys stand for, with their places; `None` if one is gone.
+/// Finds the stored change and storage position for each key. Returns `None` if any has been removed.
 async fn look_up(handle: &Handle, keys: &[&mut KeyValue]) -> Result<Option<Vec<(u64, KeyValue)>>, Status> {
     let keys = Vec::from_iter(keys.iter().map(|key| KeyValue::clone(key)));
     let query = handle.query(move |replica, _| {

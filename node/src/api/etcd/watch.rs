@@ -1,4 +1,4 @@
-//! Watches. A stream carries any number of them, and each is told about every change of its keys, in their order.
+//! etcd's Watch service. A stream can carry any number of watches, and each gets every change to its keys, in order.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -32,19 +32,19 @@ use super::{
 };
 use crate::access::{Caller, Permit, Resource};
 
-/// For the quota of a user, a watch counts once more for each so many bytes of its range.
+/// For the user's quota, a watch counts as one extra watch for each this many bytes in its range's keys.
 const WATCH_BYTES: usize = 4096;
 
-/// Most requests of a stream that are taken together.
+/// Maximum number of a stream's requests to handle in one batch.
 const REQUESTS_MAX: usize = 1024;
 
-/// Responses that wait for the client. When it cannot receive, nothing more is made.
+/// Maximum number of responses buffered for the client. When the buffer is full, we stop producing responses.
 const RESPONSES_MAX: usize = 4;
 
-/// The id in responses that are about all watches, or about one that was not begun.
+/// The watch ID used in responses about all watches, or about a watch that could not be created.
 const NO_WATCH: i64 = -1;
 
-/// A client that has gone.
+/// The client has disconnected.
 struct Gone;
 
 struct Watch {
@@ -52,13 +52,13 @@ struct Watch {
     _permit: Option<Permit>,
     span: Span,
     in_fragments: bool,
-    /// Says how far it is now and then ...
+    /// Whether the client asked for periodic progress notifications.
     reports: bool,
-    /// ... unless it has sent something since.
+    /// Whether no events were sent in this interval. Only quiet watches get a progress notification.
     is_quiet: bool,
 }
 
-/// The watches of one client.
+/// A client's stream and its watches.
 struct Stream {
     store: Store,
     caller: Caller,
@@ -67,7 +67,7 @@ struct Stream {
     wake: Arc<Notify>,
     responses: mpsc::Sender<(Result<pb::WatchResponse, Status>, Option<Bulky>)>,
     marker: Marker,
-    /// The client asks how far all watches are.
+    /// The client has requested a progress notification for all watches, which we have not sent yet.
     reports_all: bool,
 }
 
@@ -101,7 +101,7 @@ impl watch_server::Watch for Store {
 }
 
 impl Stream {
-    /// Serves the client until it goes. One that has said all continues to listen.
+    /// Serves the client until it disconnects. A client that has closed its request stream still receives events.
     fn run(mut self, requests: Streaming<pb::WatchRequest>, needs_leader: bool) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let (store, mut requests) = (self.store.clone(), requests.ready_chunks(REQUESTS_MAX));
@@ -116,7 +116,7 @@ impl Stream {
                     status = store.moved_away() => status,
                 }
             };
-            // A set polls its future only when that was woken, and not for each event.
+            // `FuturesUnordered` only polls the future when it is woken, instead of on every loop iteration.
             let mut cannot_serve = FuturesUnordered::from_iter([cannot_serve]);
             loop {
                 let served = tokio::select! {
@@ -148,7 +148,7 @@ impl Stream {
         self.responses.send((Ok(response), mark)).await.map_err(|_| Gone)
     }
 
-    /// Takes the requests that have come together. Their watches begin at the same revision.
+    /// Handles a batch of requests that arrived together. Their watches share the same current revision.
     async fn take_all(&mut self, requests: Vec<Result<pb::WatchRequest, Status>>) -> Result<(), Gone> {
         let mut revisions = None;
         for request in requests {
@@ -158,7 +158,7 @@ impl Stream {
         Ok(())
     }
 
-    /// `revisions` are those of [`Stream::revisions`], once a request has needed them.
+    /// Handles one request. `revisions` caches the result of [`Stream::revisions`] for the batch.
     async fn take(&mut self, request: RequestUnion, revisions: &mut Option<(i64, i64)>) -> Result<(), Gone> {
         match request {
             RequestUnion::CreateRequest(request) => {
@@ -184,7 +184,7 @@ impl Stream {
 
     /// Returns the current revision, and that of the last compaction.
     async fn revisions(&self) -> Result<(i64, i64), Gone> {
-        // Otherwise a watch from now on could send changes that were acknowledged before.
+        // Catch up first, or a watch that starts "now" could report changes that were acknowledged earlier.
         if self.store.has_leader() {
             self.store.try_catch_up().await;
         }
@@ -210,11 +210,11 @@ impl Stream {
         }
     }
 
-    /// Adds a watch and returns its id, or the reason to refuse it.
+    /// Adds a watch and returns its ID, or the reason for refusing it.
     fn add(&mut self, request: pb::WatchCreateRequest, start: i64) -> Result<i64, String> {
         let key = if request.key.is_empty() { b"\0".as_slice().into() } else { request.key };
         let span = Span { key, end: request.range_end };
-        // A copy, because a slice would keep the whole request in memory.
+        // Copy the keys, because a slice would keep the whole request in memory.
         let span = Span { key: span.key.to_vec().into(), end: span.end.to_vec().into() };
         if start < 0 {
             return Err(Refusal::Compacted.to_string());
@@ -258,7 +258,7 @@ impl Stream {
         self.next_id - 1
     }
 
-    /// Sends what there is for all watches.
+    /// Sends a batch of pending events for every watch, and then any requested progress notification.
     async fn send_all(&mut self) -> Result<(), Gone> {
         let ids: Vec<i64> = self.watches.keys().copied().collect();
         for id in ids {
@@ -286,8 +286,9 @@ impl Stream {
                 Err(compacted) => return self.end_compacted(id, compacted).await,
             },
         };
+        // Load the values that are only on disk, and check that the client may still read them.
         let absent = Vec::from_iter(events.keys_mut().filter(|key| key.is_absent()));
-        // They are read for each watch. Only a single revision can have so many.
+        // Each watch loads its own copy, so limit the size. Only a single huge revision can exceed the limit.
         let (bytes, bytes_max) = (absent.iter().map(|key| key.value_bytes()).sum(), self.store.values_bytes_max());
         let completed = if bytes > bytes_max {
             Err(reply_too_large(bytes, bytes_max))
@@ -310,6 +311,7 @@ impl Stream {
                 .send(pb::WatchResponse { header, watch_id: id, canceled: true, cancel_reason, ..Default::default() })
                 .await;
         }
+        // If the watch has not caught up yet, schedule another round.
         if watch.watcher.progress().is_none() {
             self.wake.notify_one();
             tokio::task::yield_now().await;
@@ -317,7 +319,7 @@ impl Stream {
         self.send_events(id, events).await
     }
 
-    /// The next changes of a watch are gone. Its client has to read the keys again.
+    /// Cancels a watch whose next changes have been compacted. The client must read the keys again.
     async fn end_compacted(&mut self, id: i64, compacted: i64) -> Result<(), Gone> {
         self.watches.remove(&id);
         self.send(pb::WatchResponse {
@@ -351,7 +353,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Says how far the watches are that have had nothing to send.
+    /// Sends a progress notification for each watch that has had no events since the last one.
     async fn report_quiet(&mut self) -> Result<(), Gone> {
         let mut quiet = Vec::new();
         for (id, watch) in self.watches.iter_mut().filter(|(_, watch)| watch.reports) {
@@ -369,13 +371,13 @@ impl Stream {
     }
 }
 
-/// Checks the permission for a watch. The error has the form that clients in Go compare with.
+/// Checks that the sender may watch `span`. The error is in the exact format that Go clients compare against.
 fn may_read(store: &Store, span: &Span) -> Result<(), String> {
     let checked = store.check(|rights| rights.check(span, Access::Read));
     checked.map_err(|status| format!("rpc error: code = {:?} desc = {}", status.code(), status.message()))
 }
 
-/// Parts that are not larger than a request may be, unless one event is.
+/// Splits events into fragments of at most `bytes_max`. A larger event gets a fragment of its own.
 fn fragments(events: Vec<pb::Event>, bytes_max: usize) -> Vec<Vec<pb::Event>> {
     let (mut parts, mut bytes) = (vec![Vec::new()], 0);
     for event in events {

@@ -1,4 +1,4 @@
-//! The service for groups: changes of the placement table by an operator, and requests between nodes.
+//! The `Groups` service, which handles operators' changes to the placement table and requests between nodes.
 
 mod placing;
 mod recovery;
@@ -20,11 +20,11 @@ use crate::{access::Caller, context::GroupContext};
 
 #[derive(Debug)]
 pub(super) struct GroupsService {
-    /// That of group 1, which has the placement table.
+    /// The context of group 1, which holds the placement table.
     pub(super) context: std::sync::Arc<GroupContext>,
-    /// Takes what other nodes send about jobs.
+    /// Handles job requests from other nodes.
     pub(super) forwarder: Forwarder,
-    /// True when the listener takes no more connections.
+    /// Becomes true when the listener stops accepting connections.
     pub(super) stop: tokio::sync::watch::Receiver<bool>,
 }
 
@@ -33,7 +33,7 @@ impl Groups for GroupsService {
     type ForwardCallsStream = Answers;
 
     async fn forward_calls(&self, calls: Request<Streaming<wire::ForwardFrame>>) -> Result<Response<Answers>, Status> {
-        // With a group for the stream, no call is passed on again.
+        // Naming a group for the stream prevents its calls from being forwarded again.
         let (node, named) = (Caller::of(&calls), Some(GroupId::FIRST));
         Ok(Response::new(stream::serve(
             self.forwarder.clone(),
@@ -61,7 +61,7 @@ impl Groups for GroupsService {
         let asked = Asked::Place(*request.get_ref());
         match placing::check(&self.context, &op, request.get_ref().force).await {
             Ok(_) => self.change_table(&caller, op, asked).await,
-            // The audit log has refused changes, too.
+            // Refused changes are audited too.
             Err(refusal) if refusal.code() == Code::Aborted => {
                 let record = call::Record::of(&self.context, &caller, asked, Vec::new());
                 record.around(&self.context, async { Err(refusal) }).await

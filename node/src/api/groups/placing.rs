@@ -1,4 +1,4 @@
-//! Checks an operator's change of the placement table. It collects the responses of the nodes, and [`RollCall`] decides.
+//! Checks an operator's change to the placement table. We collect the nodes' statuses, and [`RollCall`] decides.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::{
     context::{GroupContext, NodeContext},
 };
 
-/// How long nodes may take to respond. It is well below the timeout of a client, so that the client gets the refusal.
+/// How long to wait for the nodes' statuses. It is well below the client's timeout, so that the client sees a refusal.
 const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn operation(context: &NodeContext, request: &wire::PlaceRequest) -> Result<Op, Status> {
@@ -32,9 +32,9 @@ pub(super) fn operation(context: &NodeContext, request: &wire::PlaceRequest) -> 
     })
 }
 
-/// Fails if the table would refuse an operation or, unless it is forced, if the groups could not follow it.
+/// Checks that the table would accept `op`. Unless `force` is set, also checks that the groups can carry it out.
 pub(super) async fn check(context: &GroupContext, op: &Op, force: bool) -> Result<wire::CheckPlaceReply, Status> {
-    // Nothing is proposed yet, so a client may try another node.
+    // Nothing has been proposed yet, so tell the client that it is safe to try another node.
     until_readable(context, 0).await.map_err(|status| match status.code() {
         tonic::Code::Unavailable => Status::failed_precondition(status.message()),
         _ => status,
@@ -43,7 +43,7 @@ pub(super) async fn check(context: &GroupContext, op: &Op, force: bool) -> Resul
     let (mut placement, candidates) = with_timeout(context, READ_MAX, read).await?;
     let refused = |refusal: Refusal| Status::aborted(refusal.to_string());
     let mut roll_call = empty_roll_call(placement.table().ok_or_else(|| refused(Refusal::NoTable))?);
-    // This changes only the copy.
+    // Try the operation on our copy of the placement.
     placement.apply(op).map_err(refused)?;
     if force {
         return Ok(wire::CheckPlaceReply::default());
@@ -53,7 +53,7 @@ pub(super) async fn check(context: &GroupContext, op: &Op, force: bool) -> Resul
     let mut responses: FuturesUnordered<_> = candidates.into_iter().map(|node| context.status_of(node)).collect();
     loop {
         let verdict = judge(context, &roll_call, op);
-        // A hanging node delays only a change that needs it.
+        // Return as soon as we have enough responses, so that a hung node only delays changes that need it.
         if verdict.as_ref().is_ok_and(|reply| reply.no_spare.is_none()) {
             return verdict;
         }
@@ -65,7 +65,7 @@ pub(super) async fn check(context: &GroupContext, op: &Op, force: bool) -> Resul
     }
 }
 
-/// The members that still receive the table. A node that is cut off from its peers may answer a call all the same.
+/// Returns the members that still receive table updates. A node cut off from its peers might still answer our call.
 fn candidates(replica: &Replica) -> BTreeSet<NodeId> {
     &replica.raft().membership().members() - &replica.progress().stalled_nodes().collect()
 }
@@ -74,7 +74,7 @@ fn judge(context: &NodeContext, roll_call: &RollCall, op: &Op) -> Result<wire::C
     let describe = |blocker: Blocker| blocker.describe(|node| context.book.name_of(node));
     roll_call.check(op).map_err(|blocker| Status::aborted(describe(blocker)))?;
     let Op::Drain(node) = *op else { return Ok(wire::CheckPlaceReply::default()) };
-    // A drain without a spare node harms nothing, and is how a lost node leaves.
+    // Allow a drain even without a spare node. It does no harm, and is how a lost node is removed.
     Ok(wire::CheckPlaceReply {
         no_spare: roll_call.check_spare(node).err().map(describe),
         node_responds: roll_call.responding.contains(&node) || !context.is_disconnected_from(node),

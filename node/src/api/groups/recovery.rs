@@ -1,4 +1,5 @@
-//! The two steps by which an operator continues a group that has lost its quorum. [`raftdeck_replica::group::recovery`] decides.
+//! The two steps in an operator's recovery of a group that has lost its quorum. The logic is in
+//! [`raftdeck_replica::group::recovery`].
 
 use std::collections::BTreeSet;
 
@@ -31,7 +32,7 @@ impl GroupsService {
         Ok(Recovery { group, node: NodeId(request.node), generation: request.generation, silent })
     }
 
-    /// Has no time limit, because it copies the state database.
+    /// Recovers the group on this node. There is no timeout, because this copies the state database.
     pub(super) async fn continue_group(
         &self,
         caller: &Caller,
