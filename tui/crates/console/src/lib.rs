@@ -6,16 +6,18 @@
 //!   keys ------------> queue --+                              +--> commands --> tasks, which answer into the queue
 //! ```
 //!
-//! - `update` is a function of the model and a message that carries its own time; `view` is a function of the model.
-//!   Neither does IO, so a list of messages gives the same screens again.
-//! - Everything that came from outside is kept as facts (`history`), so the console can show the past and replay a recording.
-//! - The loop waits for a message, takes all that are queued, and draws if something changed. It never waits for the network. The
-//!   effect of a key is drawn at once; messages of nodes are taken at most twenty times a second. If nothing changes, nothing is
-//!   drawn, and the header shows the time of the last change.
-//! - A node that is down is shown as down; it never ends the console.
+//! - `update` depends only on the model and a message, which carries its own timestamp. `view` depends only on the
+//!   model. Neither does IO, so replaying the same messages produces the same screens.
+//! - Everything the cluster reports is stored as facts (`history`), so the console can show the past and replay
+//!   recordings.
+//! - The event loop waits for a message, drains the queue, and draws if something changed. It never waits for the
+//!   network. Key presses are drawn immediately, while messages from nodes are handled in batches, at most twenty times
+//!   a second. An idle console draws nothing, and its header shows the time of the last change.
+//! - A node that is down is shown as down. It never makes the console exit.
 //!
-//! The layers above `raftdeck_cluster`, each of which imports only those before it: `lists` declares each list; `model` adds what
-//! the operator looks at; `update` changes the model; `views` draw it; `io` has the event loop, the network, the terminal and files.
+//! The modules are layered on top of `raftdeck_cluster`, and each imports only the layers before it: `lists` declares
+//! the lists, `model` holds the UI state, `update` changes the model, `views` draws it, and `io` has the event loop,
+//! the network, the terminal and files.
 
 pub mod io;
 pub(crate) mod lists;
@@ -64,7 +66,7 @@ pub use self::{
     style::theme::Theme,
 };
 
-/// A loop that has not ended this long after a signal is blocked.
+/// If the event loop is still running this long after a signal, we assume it is blocked.
 const STUCK_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Runs the console until the operator quits, or SIGTERM, SIGHUP or SIGINT arrives. Restores the terminal before it returns.
@@ -124,8 +126,8 @@ pub async fn learn_simulated(
     open(model, None, None, (sender, inbox), console_args).await
 }
 
-/// Records what the nodes report, without a screen, until SIGINT, SIGTERM, SIGHUP or `until` ends it. Returns the number of
-/// facts and of nodes.
+/// Records what the nodes report to a file, without a screen, until `until` completes or SIGINT, SIGTERM or SIGHUP
+/// arrives. Returns the number of facts written and the number of nodes.
 pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()>) -> anyhow::Result<(u64, usize)> {
     let (sender, mut inbox) = sender();
     sender.select(target.group);
@@ -155,7 +157,8 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
     Ok((writer.written, model.live.nodes.len()))
 }
 
-/// Returns the page of all keys and its rows, with the changes of the config file; or the mistakes in that file.
+/// Returns the key bindings, with the config file's overrides applied, as a Markdown page and as table rows. If the
+/// config file has errors, returns those instead.
 pub fn keys(console_args: &ConsoleArgs) -> Result<(String, Vec<[String; 4]>), Vec<String>> {
     let config = config::read(console_args.config.as_deref());
     if config.mistakes.is_empty() {
@@ -214,7 +217,7 @@ async fn open(
     drop(screen);
     stuck.abort();
     if let (Some(rpc), Some(setting)) = (&rpc, clock::release(&mut model)) {
-        let _ = rpc.set_clock(setting).await; // Otherwise time runs again when the last setting expires.
+        let _ = rpc.set_clock(setting).await; // If this fails, time resumes when the last setting expires.
     }
     ending::finish(model, inbox, ended.as_ref().copied().unwrap_or(End::Forced)).await;
     if let Some(rpc) = rpc {
@@ -223,8 +226,8 @@ async fn open(
     ended.map(drop)
 }
 
-/// If nothing reads the terminal, a write blocks, and the loop cannot handle a signal in the middle of a frame. This ends the
-/// process all the same.
+/// Exits the process if the event loop does not react to a signal. This happens when nothing reads the terminal: a
+/// write blocks in the middle of a frame, and the loop never gets to see the signal.
 async fn end_if_stuck(mut signals: Signals) {
     signals.next().await;
     tokio::time::sleep(STUCK_AFTER).await;

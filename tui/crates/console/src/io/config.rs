@@ -17,8 +17,9 @@
 //! ```
 //!
 //! Invariants:
-//! - a mistake gives one message with its line. The wrong value is ignored, all others apply, and the console opens;
-//! - a mistake never switches a protection off. Unless it is only about colours, the console is read-only.
+//! - each error produces one message with its line number. The invalid value is ignored, the other settings apply, and
+//!   the console still opens;
+//! - an error never disables a safeguard: any error that is not just about colours makes the console read-only.
 
 use std::{
     collections::BTreeMap,
@@ -68,7 +69,8 @@ struct Context {
 }
 
 impl Context {
-    /// Its paths are relative to the folder of the file, or to the home folder after `~/`.
+    /// Returns the context's cluster options and its read-only flag. Relative paths are resolved against the config
+    /// file's directory, and `~/` against the home directory.
     fn options(self, directory: &Path) -> Result<(ClusterArgs, bool), &'static str> {
         let Context { cluster, connect, dir, cert, ca, token_file, read_only } = self;
         if [cluster.is_some(), !connect.is_empty(), dir.is_some()].into_iter().filter(|is| *is).count() != 1 {
@@ -86,7 +88,7 @@ impl Context {
     }
 }
 
-/// The settings of the file that are valid.
+/// The valid settings of the config file, and the errors found in it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Config {
     pub(crate) theme: Option<Theme>,
@@ -95,11 +97,11 @@ pub(crate) struct Config {
     pub(crate) read_only: bool,
     pub(crate) keys: Keymap,
     pub(crate) colors: [Option<Color>; ROLES.len()],
-    /// Named clusters, each with whether it is read-only.
+    /// The named clusters, each with its read-only flag.
     pub(crate) contexts: BTreeMap<String, (ClusterArgs, bool)>,
-    /// The mistakes, with file and line.
+    /// Error messages, with file name and line number.
     pub(crate) mistakes: Vec<String>,
-    /// One of them may have been meant as a protection.
+    /// True if an invalid setting may have been meant as a safeguard. The console is then read-only.
     pub(crate) is_unsafe: bool,
 }
 
@@ -109,7 +111,7 @@ pub(crate) fn usual_place() -> Option<PathBuf> {
     Some(base.join("raftdeck").join("console.toml"))
 }
 
-/// Reads the file that was named, or the default one if it exists.
+/// Reads the given config file, or else the default one if it exists.
 pub(crate) fn read(named: Option<&Path>) -> Config {
     let Some(path) = named.map(Path::to_owned).or_else(usual_place) else { return Config::default() };
     match load(&path) {
@@ -146,12 +148,13 @@ fn parse(text: &str, name: &str) -> Config {
         }
     }
     (config.ascii, config.mouse, config.read_only) = (file.ascii, file.mouse, file.read_only);
-    // All rows lose their keys before any row gets new ones, so that two rows can swap theirs.
+    // Unbind all the configured actions first, so that two actions can swap their keys.
     let known: Vec<_> = file.keys.iter().filter(|(name, _)| config.keys.named(name.get_ref()).is_some()).collect();
     for (name, _) in &known {
         let _ = config.keys.set(name.get_ref(), &[], |_| false);
     }
-    // The keys of lists and of newer actions give way, so that a file stays right when the console gets another action.
+    // The default keys of list actions and of newer actions yield to the user's bindings. That way an existing config
+    // file stays valid when a release adds an action.
     let yields = |binding: &Binding| {
         let is_newer = matches!(binding.when, When::List(_) | When::Lists)
             || matches!(

@@ -13,7 +13,8 @@ use raftdeck_admin::{command::verbs, terminal_input};
 
 use crate::model::text_field::BYTES_MAX;
 
-/// Blocks until the editor has ended. The caller has restored the terminal.
+/// Opens `text` in the editor, blocks until the editor exits, and returns the result. The caller must restore the
+/// terminal first.
 pub(super) fn edit(text: &str) -> anyhow::Result<String> {
     let named = ["VISUAL", "EDITOR"].into_iter().filter_map(|name| env::var(name).ok()).find(|line| !line.is_empty());
     let _input = terminal_input::lock();
@@ -23,7 +24,7 @@ pub(super) fn edit(text: &str) -> anyhow::Result<String> {
 fn edit_with(editor: &str, text: &str) -> anyhow::Result<String> {
     let words = verbs::split(editor).map_err(anyhow::Error::msg).context("$EDITOR")?;
     let (program, arguments) = words.split_first().context("$EDITOR names no program")?;
-    // The text may be a secret, and editors leave backups beside the file.
+    // Use a private directory: the text may be a secret, and editors leave backups next to the file.
     let directory =
         tempfile::Builder::new().prefix("raftdeck-").permissions(fs::Permissions::from_mode(0o700)).tempdir()?;
     let path = directory.path().join("value");
@@ -35,7 +36,7 @@ fn edit_with(editor: &str, text: &str) -> anyhow::Result<String> {
     File::open(&path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() <= BYTES_MAX, "the text is longer than the limit of {BYTES_MAX} bytes");
     let mut edited = String::from_utf8(bytes).context("the text is not UTF-8")?;
-    // Most editors end the last line by themselves.
+    // Drop the final newline that most editors add.
     if edited.ends_with('\n') && !text.ends_with('\n') {
         edited.pop();
     }

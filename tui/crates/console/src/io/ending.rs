@@ -1,4 +1,5 @@
-//! The end of the console, once the terminal is restored: it finishes what must not stop halfway, and says what is left.
+//! Shutdown, after the terminal is restored: waits for commands that must not be interrupted, and reports unfinished
+//! work.
 
 use raftdeck_admin::failure::print_to_stderr;
 use tokio::{
@@ -14,15 +15,15 @@ use crate::{
 /// Why the event loop has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// The operator has waited for all commands, or has abandoned them.
+    /// The operator quit, after waiting for the running commands or abandoning them.
     Quit,
-    /// A signal came, or the terminal was closed, so nobody could be asked.
+    /// A signal arrived or the terminal was closed, so we could not ask the operator.
     Forced,
 }
 
 pub(crate) async fn finish(mut model: Model, mut inbox: mpsc::Receiver<Msg>, end: End) {
     leaving::begin(&mut model);
-    // A restart that outlived a throwaway cluster would leave a node behind.
+    // Always wait on a throwaway cluster: a restart that outlived the cluster would leave a node running.
     if (end == End::Forced || model.is_throwaway)
         && leaving::has_uninterruptible(&model)
         && let Ok(mut interrupt) = signal(SignalKind::interrupt())

@@ -1,5 +1,4 @@
-//! The event loop: receives messages, updates the model, runs the commands that `update` returns, and draws if something
-//! changed.
+//! The event loop: receives messages, updates the model, runs the effects that `update` returns, and redraws on change.
 
 use std::{
     collections::BTreeSet,
@@ -50,7 +49,7 @@ use crate::{
     views,
 };
 
-/// Size of the queue of messages. If it is full, observations are dropped and counted.
+/// Capacity of the message queue. When the queue is full, observations are dropped and counted.
 pub(crate) const QUEUE_MAX: usize = 4096;
 
 pub(crate) const KEYS_MAX: usize = 256;
@@ -58,10 +57,10 @@ pub(crate) const KEYS_MAX: usize = 256;
 /// Lines per notch of the mouse wheel.
 const WHEEL: isize = 3;
 
-/// Another reader of the terminal, such as an editor, waits at most this long for its turn.
+/// How long we hold the terminal's input lock per poll. Other readers, such as an editor, wait at most this long.
 const INPUT_TURN: Duration = Duration::from_millis(250);
 
-/// The Ctrl-C that has ended an editor reaches the listeners of this process within this time.
+/// How long a Ctrl-C that ended the editor may take to reach our own signal listeners.
 const SIGNAL_DELAY: Duration = Duration::from_millis(200);
 
 fn next_event() -> io::Result<Event> {
@@ -73,8 +72,8 @@ fn next_event() -> io::Result<Event> {
     }
 }
 
-/// Reads the terminal on its own thread, because a read cannot be interrupted. The thread ends with the process, or when the
-/// terminal is closed: then `_gone` is dropped.
+/// Forwards terminal input to `queue`. This needs its own thread, because a read cannot be interrupted. It runs until
+/// the process exits or the terminal is closed. Dropping `_gone` tells the event loop that the input has ended.
 pub(crate) fn read_keys(queue: &mpsc::Sender<Msg>, clock: Clock, _gone: oneshot::Sender<()>) {
     while let Ok(event) = next_event() {
         let body = match event {
@@ -99,13 +98,13 @@ pub(crate) fn continued() -> io::Result<Signal> {
     signal(SignalKind::from_raw(rustix::process::Signal::CONT.as_raw()))
 }
 
-/// Waits for something not before this time.
+/// Sleeps until `time`, then awaits `something`.
 async fn after<T>(time: Instant, something: impl Future<Output = T>) -> T {
     sleep_until(time).await;
     something.await
 }
 
-/// Receives the next scene of the simulation. Without a simulation, never returns.
+/// Receives the next stretch of the simulation. Never returns if there is no simulation.
 async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch> {
     match stretches {
         Some(stretches) => stretches.recv().await,
@@ -113,32 +112,34 @@ async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch
     }
 }
 
-/// Returns true if a message will change the screen. A status that repeats the one before changes nothing: the screen is as of
-/// the time in its header.
+/// Returns true if the message requires a redraw. A status that repeats the previous one does not: the screen is still
+/// correct as of the time shown in its header.
 pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
-    // One more sample moves only the graphs, so an idle cluster causes no frames in other views.
+    // A new sample only moves the graphs. Ignore it in other views, so that an idle cluster causes no redraws.
     if let Body::Journal(page) = body
         && matches!(&page.records[..], [record] if record.figures.is_some())
     {
         return model.view == View::Queues;
     }
     let Body::Node(slot, news) = body else { return true };
-    // While the past is shown, messages change only the present.
+    // While the past is shown, messages from nodes only update the live state, which is not on screen.
     if model.playback.is_some() {
         return false;
     }
     let before = model.live.node(*slot).filter(|node| node.live()).and_then(Node::last_status);
     match (news, before) {
-        // The picture asks for its own frames while messages travel.
+        // The picture schedules its own frames while messages are in flight.
         (NodeMsg::Sent(_), _) => false,
         (NodeMsg::Status(status), Some(before)) => !status.has_only_aged(before),
         _ => true,
     }
 }
 
-/// Returns the newest statuses and the queued messages, in the order in which the model takes them. A status comes before the
-/// observations: if it counts some that are still queued, it waits for them. But it must not come before the message that opens
-/// its stream: it would be taken for a status of the stream before, and of the process before.
+/// Merges the latest statuses and the queued messages into the order in which the model must apply them.
+///
+/// A status normally goes first: if it accounts for observations that are still queued, the model holds it back until
+/// they arrive. But a status must not overtake the snapshot that opens its stream, or the model would attribute it to
+/// the previous stream and process.
 pub(crate) fn in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec<Msg> {
     let begun = |msg: &Msg| match &msg.body {
         Body::Node(slot, NodeMsg::Snapshot(_)) => Some(*slot),
@@ -156,10 +157,10 @@ pub(crate) struct EventLoop {
     pub(crate) screen: Screen,
     /// None if the console shows a recording or a simulation.
     pub(crate) rpc: Option<Rpc>,
-    /// The scenes of a simulation.
+    /// The simulator's output, if the console shows a simulation.
     pub(crate) stretches: Option<mpsc::Receiver<Stretch>>,
     pub(crate) inbox: mpsc::Receiver<Msg>,
-    /// The operator's keys have their own queue, so that they never wait behind messages of nodes.
+    /// Key presses have their own queue, so that they never wait behind messages from nodes.
     pub(crate) keys: mpsc::Receiver<Msg>,
     pub(crate) sender: EventSender,
     pub(crate) signals: Signals,
@@ -170,8 +171,8 @@ pub(crate) struct EventLoop {
 }
 
 impl EventLoop {
-    /// Keys are handled at once. Messages of nodes are taken together, at intervals of [`NEWS_EVERY`], so that the loop does
-    /// not run for each of them.
+    /// Runs the loop until the console exits. Keys are handled immediately. Messages from nodes are batched every
+    /// [`NEWS_EVERY`], so that the loop does not wake up for each message.
     pub(crate) async fn run(&mut self) -> anyhow::Result<End> {
         let [mut last_frame, mut last_taken, mut last_tick] = [Instant::now(); 3];
         self.draw()?;
@@ -205,14 +206,15 @@ impl EventLoop {
                 queue.push(msg);
             }
             batch.extend(in_order(&self.model.live, statuses, queue));
-            // Ticks do not depend on frames or on other messages, of which a busy cluster causes many.
+            // Ticks have their own timer, so that a busy cluster's stream of messages and frames cannot affect them.
             if redraw_after.is_some_and(|every| self.model.playing() || last_tick.elapsed() >= every) {
                 last_tick = Instant::now();
                 urgent |= self.model.playback.is_none() && self.model.is_picture_moving();
                 batch.push(self.msg(Body::Tick));
             }
             'batch: for mut msg in batch {
-                // An earlier size no longer matters: a frame of the present one may already be on the screen.
+                // Use the terminal's current size, not the size in the event: we may already have drawn at the new
+                // size.
                 if let Body::Resize(columns, rows) = &mut msg.body {
                     let size = self.screen.size()?;
                     (*columns, *rows) = (size.width, size.height);
@@ -233,7 +235,7 @@ impl EventLoop {
                                 return Ok(end);
                             }
                         }
-                        // The rest of the batch is about the cluster before.
+                        // Discard the rest of the batch, which belongs to the previous cluster.
                         Effect::Context(name) if self.switch(&name).await => break 'batch,
                         effect => self.execute(effect).await?,
                     }
@@ -253,7 +255,7 @@ impl EventLoop {
         }
     }
 
-    /// Goes on to the cluster of a context. Returns false, and says why, if this one stays.
+    /// Switches to the cluster of the named context. If that is not possible, shows the reason and returns false.
     async fn switch(&mut self, name: &str) -> bool {
         let console_args = ConsoleArgs {
             context: Some(name.to_owned()),
@@ -288,7 +290,7 @@ impl EventLoop {
         true
     }
 
-    /// Draws a frame. The next keys refer to it.
+    /// Draws a frame and records its layout, which later input is interpreted against.
     fn draw(&mut self) -> io::Result<()> {
         let (mut area, mut drawn) = (Rect::ZERO, Drawn::default());
         self.screen.draw(|frame| {
@@ -300,7 +302,8 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Takes the scenes that are needed now, for at most the time of a frame, because keys come first.
+    /// Applies simulator output for as long as playback needs more, but for at most one frame's time so that keys stay
+    /// responsive. Returns true if any output was applied.
     fn simulate(&mut self) -> bool {
         let until = Instant::now() + FRAME;
         let mut any = false;
@@ -373,7 +376,7 @@ impl EventLoop {
         }
     }
 
-    /// Writes to the recording. An error (the disk is full) ends the recording, not the console.
+    /// Appends new facts to the recording. An error, such as a full disk, stops the recording but not the console.
     fn record(&mut self) {
         if let Some(Err(e)) = self.writer.as_mut().map(|writer| writer.follow(&self.model.history)) {
             self.writer = None;
@@ -382,7 +385,7 @@ impl EventLoop {
         }
     }
 
-    /// Gives the terminal to the editor until that has ended.
+    /// Hands the terminal to the editor until the editor exits.
     async fn edit(&mut self, text: String) -> io::Result<Option<End>> {
         signals::ignore_interrupt(true);
         terminal::leave();
@@ -405,14 +408,14 @@ impl EventLoop {
     /// Suspends the process until the shell resumes it. Without job control, returns at once.
     async fn suspend(&mut self) -> io::Result<()> {
         self.screen.suspend()?;
-        // The time is over: the process was not stopped.
+        // A timeout means that the process was never stopped.
         let _ = timeout(Duration::from_secs(1), self.continued.recv()).await;
         self.screen.resume()
     }
 }
 
-/// Panics on f12 if `RAFTDECK_TEST_PANIC` is set: in the loop (`here`) or on another thread. Only in debug builds, for the test
-/// that a panic restores the terminal.
+/// Test hook for checking that a panic restores the terminal; debug builds only. If `RAFTDECK_TEST_PANIC` is set, F12
+/// panics: in the event loop if the value is `here`, and otherwise on another thread.
 fn panic_if_asked(body: &Body) {
     let Body::Key(KeyEvent { code: KeyCode::F(12), .. }) = body else { return };
     match std::env::var("RAFTDECK_TEST_PANIC").as_deref() {
@@ -422,7 +425,7 @@ fn panic_if_asked(body: &Body) {
     }
 }
 
-/// Inside tmux, also puts the text into its paste buffer: whether tmux forwards OSC 52 depends on the user's settings.
+/// Inside tmux, also copies the text to tmux's paste buffer, because tmux may be configured not to forward OSC 52.
 fn to_tmux(text: String) {
     if std::env::var_os("TMUX").is_none() {
         return;
@@ -430,7 +433,7 @@ fn to_tmux(text: String) {
     tokio::task::spawn_blocking(move || {
         let mut load = Command::new("tmux");
         load.args(["load-buffer", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        // An error needs no message: the terminal already has the text.
+        // Errors are ignored, since the text has already been sent to the terminal.
         if let Ok(mut child) = load.spawn() {
             if let Some(mut pipe) = child.stdin.take() {
                 let _ = pipe.write_all(text.as_bytes());

@@ -1,7 +1,7 @@
-//! Collects the bytes of a frame, and writes them at once.
+//! Buffers a frame and sends it to the terminal in a single write.
 //!
-//! The terminal library writes every colour as one of 256. Terminals with 16 colours do not know that form, so those 16 are
-//! rewritten in the form that all know.
+//! The terminal library uses the 256-colour escape codes even for the 16 basic colours. Terminals with only 16 colours
+//! do not understand those codes, so we rewrite the basic colours to the codes that every terminal supports.
 
 use std::io::{self, Write};
 

@@ -1,7 +1,7 @@
 //! A console without a terminal: it takes messages from its caller or from a recording, and draws into memory.
 //!
-//! Model, keys and views are the same as on a terminal; there is no event loop, and the caller sets the time. It draws
-//! pictures of recordings, and measures what the console costs.
+//! It uses the same model, keys and views as the real console, but has no event loop: the caller controls time. We use
+//! it to render recordings as pictures and to measure the console's performance.
 
 use std::{path::Path, sync::Arc};
 
@@ -28,16 +28,16 @@ use crate::{
     views,
 };
 
-/// Unix time at the start, if the caller gives the messages: 12:00 UTC.
+/// The Unix time at which a caller-driven session starts: 12:00 UTC.
 const UNIX_MS: u64 = 20_000 * 86_400_000 + 43_200_000;
 
-/// Shortest time of a frame of an animation.
+/// Minimum duration of an animation frame.
 const SHOT_MS: u64 = 200;
 
-/// Time of the last frame of an animation.
+/// Extra time for which an animation's last frame stays on screen.
 const LAST_MS: u64 = 3_000;
 
-/// How long the animation of a lesson shows an event, and a page: some time for the screen, and some for each word.
+/// How long a lesson's animation shows an event and a page. A page gets a fixed time plus some time per word.
 const EVENT_MS: u64 = 700;
 const PAGE_MS: u64 = 1_500;
 const WORD_MS: u64 = 250;
@@ -54,7 +54,7 @@ impl Headless {
     /// Creates a console for nodes of which nothing is known yet.
     pub fn watching(target: Option<&Target>, console_args: &ConsoleArgs) -> Headless {
         let mut model = super::settings::model(target, console_args, Time { run_ms: 0, unix_ms: UNIX_MS });
-        // A picture does not depend on the terminal from which it is ordered.
+        // The picture must not depend on the terminal that the command happens to run in.
         model.skin.colours = Colours::True;
         Headless { model }
     }
@@ -68,7 +68,7 @@ impl Headless {
         Ok(headless)
     }
 
-    /// Takes a message of the node in a slot, at a time since the start.
+    /// Feeds in an event from the node in slot `node`, `run_ms` after the start.
     pub fn receive(&mut self, run_ms: u64, node: usize, event: Event) {
         let news = match event {
             Event::Snapshot(raw) => NodeMsg::Snapshot(Arc::new(Status::from_wire(raw))),
@@ -88,7 +88,7 @@ impl Headless {
         self.update(run_ms, Body::Node(Slot(node), news));
     }
 
-    /// Goes to a time of a recording, in milliseconds since its start, and pauses.
+    /// Seeks to `ms` milliseconds after the start of the recording, and pauses.
     pub fn at(&mut self, ms: u64) {
         let first = self.model.history.span().map_or(0, |(first, _)| first.run_ms);
         playback::to(&mut self.model, first.saturating_add(ms));
@@ -123,7 +123,7 @@ impl Headless {
         let mut shots: Vec<(Buffer, u64)> = Vec::new();
         for at_ms in (from_ms..=to_ms).step_by(SHOT_MS as usize) {
             self.at(at_ms);
-            // A film shows the recording as it plays, with its animations.
+            // Render as if the recording were playing, so that animations show.
             self.model.playback.iter_mut().for_each(|playback| playback.playing = true);
             let screen = self.screen(size);
             match shots.last_mut() {
@@ -140,7 +140,7 @@ impl Headless {
     /// Returns an animation of a simulated lesson, from its first page to the last.
     ///
     /// # Errors
-    /// An expectation of the lesson does not hold.
+    /// Fails if one of the lesson's expectations does not hold.
     pub async fn lesson(
         simulation: Simulation,
         lesson: &Lesson,
@@ -177,7 +177,7 @@ impl Headless {
 
     fn update(&mut self, run_ms: u64, body: Body) {
         let at = Time { run_ms, unix_ms: UNIX_MS.saturating_add(run_ms) };
-        // There is no cluster for the commands.
+        // There is no cluster to run the effects on.
         let _: Vec<Effect> = update(&mut self.model, Msg { at, body });
     }
 }

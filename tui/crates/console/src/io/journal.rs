@@ -22,7 +22,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) async fn follow(channel: Channel, sender: EventSender, connected: Arc<Notify>) {
     let mut client = JournalClient::new(channel);
     let mut request = JournalRequest::default();
-    // That status says which cluster this is, and names its nodes.
+    // Wait for the first status, which identifies the cluster and names its nodes.
     connected.notified().await;
     loop {
         match timeout(CALL_TIMEOUT, client.read_journal(request.clone())).await {
@@ -39,11 +39,11 @@ pub(super) async fn follow(channel: Channel, sender: EventSender, connected: Arc
                     }
                 }
             }
-            // A node of an older release has no journal. Its upgrade will begin a new stream.
+            // Older releases have no journal. Retry on the next connection, since an upgrade opens a new stream.
             Ok(Err(status)) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
                 connected.notified().await;
             }
-            // The stream of observations reports a node that cannot be reached.
+            // Just retry. The observation stream already reports unreachable nodes.
             Ok(Err(_)) | Err(_) => {}
         }
         sleep(POLL_EVERY).await;

@@ -1,4 +1,4 @@
-//! Polls the keys of a node while the console needs them. Each node is asked, because each has its own watches.
+//! Polls a node's key summary while the console needs it. Every node is polled, because each has its own watches.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use raftdeck_cluster::world::fact::{KeysRead, Slot};
 
 const CALL_MAX: Duration = Duration::from_secs(2);
 
-/// Sends each summary that differs from the one before, until the console ends.
+/// Polls the node until the console exits, and sends the summary whenever it changes.
 pub(super) async fn poll(
     slot: Slot,
     channel: Channel,

@@ -1,7 +1,8 @@
-//! Runs a lesson on the cluster of the console, or in the simulator. On a cluster it has a thread of its own, because it mostly waits.
+//! Runs a lesson on the console's cluster or in the simulator. On a real cluster the runner has its own thread, because
+//! it spends most of its time blocked.
 //!
-//! Invariant: it changes the cluster only when the reader goes on. At the beginning of a step it checks that the cluster is as the step
-//! before has left it, because the reader has all keys of the console.
+//! Invariant: the runner changes the cluster only when the reader advances. The reader can use all of the console's
+//! keys, so each step first checks that the cluster is still as the previous step left it.
 
 use std::{
     sync::{
@@ -40,10 +41,10 @@ use crate::{
     update::{lesson, playback},
 };
 
-/// Time for the reports of nodes to reach the console, so that a text appears after the events that it describes.
+/// How long to let the nodes' reports reach the console, so that a text appears after the events it describes.
 const SEEN_AFTER: Duration = Duration::from_millis(200);
 
-/// Starts to run a lesson. It ends when the first value is dropped.
+/// Starts the lesson's runner. Dropping the returned `Interrupt` stops it.
 pub(crate) fn start(
     target: &Target,
     verbs: Verbs,
@@ -56,7 +57,7 @@ pub(crate) fn start(
     let world = Real::new(target.clone(), verbs, Arc::clone(&interrupted));
     let runtime = Handle::current();
     thread::spawn(move || {
-        let (_running, _entered) = (running, runtime.enter()); // The clients of a lesson open connections.
+        let (_running, _entered) = (running, runtime.enter()); // The lesson's clients need the runtime to connect.
         let player = Player::new(world);
         let runner =
             Runner { player, lesson, sender, states: Vec::new(), begun: (0, 0), has_acted: false, interrupted };
@@ -65,7 +66,7 @@ pub(crate) fn start(
     (interrupt, orders)
 }
 
-/// Simulates a lesson to its end, and shows its first text. The reader then moves back and forth in what has happened.
+/// Simulates the whole lesson up front and shows its first page. The reader then navigates the recorded history.
 pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: &Lesson) -> anyhow::Result<()> {
     let mut stretches = super::simulator::start(&simulation).context("cannot simulate")?;
     let mut progress = LessonState::simulated(lesson);
@@ -96,9 +97,9 @@ struct Runner {
     sender: EventSender,
     /// The state of the cluster at the beginning of each step.
     states: Vec<State>,
-    /// The step that runs, and its next line.
+    /// The index of the current step, and of its next line.
     begun: (usize, usize),
-    /// The step has run commands, so the cluster is no longer as the step began.
+    /// True once the current step has run commands, so the cluster may differ from the step's initial state.
     has_acted: bool,
     interrupted: Arc<AtomicBool>,
 }
@@ -123,7 +124,7 @@ impl Runner {
         }
     }
 
-    /// Waits for the reader. Returns none once the console has ended.
+    /// Waits for the reader's next order. Returns `None` once the console has exited.
     fn next(&self, orders: &mpsc::Receiver<Order>) -> Option<Order> {
         while !self.interrupted.load(Ordering::Relaxed) {
             match orders.recv_timeout(SEEN_AFTER) {
@@ -135,7 +136,7 @@ impl Runner {
         None
     }
 
-    /// Sends the texts at the beginning of a step. Its commands wait until the reader has read them.
+    /// Begins a step by sending its leading texts. The step's commands wait until the reader has read those.
     fn begin(&mut self, step: usize) -> Result<(), String> {
         let lines = &self.lesson.steps[step].lines;
         let is_text = |line: &Line| matches!(line.command, None | Some(Statement::Lesson(_) | Statement::Let(..)));
@@ -146,20 +147,21 @@ impl Runner {
         let lines = &self.lesson.steps[step].lines;
         match (texts < lines.len(), lines[..texts].iter().any(is_page)) {
             (true, true) => self.send(News::Ready),
-            (true, false) => return self.act(), // There is nothing to read before.
+            (true, false) => return self.act(), // There is nothing to read first.
             (false, _) => self.end(step),
         }
         Ok(())
     }
 
-    /// Keeps the state of the cluster, which the next step needs.
+    /// Finishes a step, saving the cluster's state for the next step to check or restore.
     fn end(&mut self, step: usize) {
         self.states.truncate(step + 1);
         self.states.push(State::of(&mut self.player));
         self.send(News::Ended);
     }
 
-    /// Runs the rest of the step. In slow motion it waits for the reader after each text, because time stands meanwhile.
+    /// Runs the rest of the step. In slow motion, time stops while a page is read, so we return before the next command
+    /// that follows a page and wait for the reader.
     fn act(&mut self) -> Result<(), String> {
         let (step, next) = self.begun;
         let lines = self.lesson.steps[step].lines[next..].to_vec();
@@ -179,7 +181,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Runs a line. The error says what was found instead.
+    /// Runs one line of the lesson. The error describes what happened instead of what the line expected.
     fn line(&mut self, line: &Line) -> Result<(), String> {
         let line = self.player.fill(line).map_err(|stop| stop.to_string())?;
         let Some(command) = line.command else { return Ok(()) };
@@ -193,16 +195,16 @@ impl Runner {
             command => self.send(News::Acts(line.text, command.action().unwrap_or(ActionKind::Request))),
         }
         self.player.run(&command).map_err(|stop| stop.to_string())?;
-        self.sender.retry.notify_waiters(); // The console connects at once to a node that was started.
+        self.sender.retry.notify_waiters(); // Reconnect immediately in case the command started a node.
         if matches!(command, Statement::Until(..)) {
             thread::sleep(SEEN_AFTER);
         }
         Ok(())
     }
 
-    /// Checks that the cluster is as it was when the step before ended.
+    /// Checks that the cluster is still as the previous step left it.
     fn check(&mut self, step: usize) -> Result<(), String> {
-        // The state is known only if the step before has ended here.
+        // We only know the expected state if this runner finished the previous step.
         let Some(state) = self.states.get(step) else { return Ok(()) };
         state.compare(&State::of(&mut self.player))
     }

@@ -1,4 +1,5 @@
-//! Runs the commands that `update` returns. Each has its own task and answers with a message, so the event loop never waits.
+//! Runs the effects that `update` returns. Each runs in a task and replies with a message, so the event loop never
+//! blocks.
 
 use std::{
     sync::{Arc, Mutex},
@@ -42,10 +43,10 @@ use crate::{
     },
 };
 
-/// At most this much of the end of a log is read.
+/// Maximum number of bytes to read from the end of a log file.
 const LOG_BYTES_MAX: u64 = 256 << 10;
 
-/// A node that takes longer for a setting of the clock gets its renewal.
+/// Timeout for setting a node's clock. A node that misses a setting gets the next renewal instead.
 const CLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The channel to a node, and the task that watches it.
@@ -56,13 +57,13 @@ struct Connection {
 
 #[derive(Clone)]
 pub(crate) struct Rpc {
-    /// By slot.
+    /// Indexed by slot.
     connections: Arc<Mutex<Vec<Connection>>>,
     reader: Reader,
     runner: Runner,
     sender: EventSender,
     keys_every: watch::Sender<Option<Duration>>,
-    /// What the reader of a lesson wants next.
+    /// Sends the reader's orders to the lesson's runner.
     pub(crate) lesson: Option<std::sync::mpsc::Sender<Order>>,
 }
 
@@ -85,7 +86,7 @@ impl Rpc {
         Ok(rpc)
     }
 
-    /// Enters the jobs that this console submits into the demo's ledger, and passes on each new tally.
+    /// Records the jobs that this console submits in the demo's ledger, and forwards each new tally to the event loop.
     pub(crate) fn follow_ledger(&mut self, ledger: Arc<Ledger>) {
         let mut tally = ledger.subscribe();
         self.runner.ledger = Some(ledger);
@@ -100,13 +101,13 @@ impl Rpc {
         });
     }
 
-    /// Ends the streams and the commands.
+    /// Stops all streams and running commands.
     pub(crate) async fn close(&self) {
         self.connections.lock().expect("no holder panics").iter().for_each(|connection| connection.task.abort());
         self.runner.stop_all().await;
     }
 
-    /// Starts to watch the node of a slot at this address, instead of the address before.
+    /// Starts watching the node in `slot` at `address`, replacing any previous connection.
     pub(crate) fn reach(&self, slot: Slot, address: &str) {
         let Ok(channel) = self.reader.target.credentials.channel(address) else { return };
         let keys = key_summaries::poll(slot, channel.clone(), self.keys_every.subscribe(), self.sender.clone());
@@ -123,12 +124,12 @@ impl Rpc {
         }
     }
 
-    /// Reads the keys of all nodes at this interval from now on, or no longer.
+    /// Sets the interval at which every node's keys are polled. `None` stops the polling.
     pub(crate) fn read_keys(&self, every: Option<Duration>) {
         self.keys_every.send_if_modified(|before| std::mem::replace(before, every) != every);
     }
 
-    /// Starts a command. The event loop runs those for the terminal itself.
+    /// Starts an effect. Effects on the terminal are ignored here, because the event loop runs them.
     pub(crate) fn start(&self, effect: Effect) {
         let rpc = self.clone();
         match effect {
@@ -143,7 +144,7 @@ impl Rpc {
             | Effect::Record(_) => {}
             Effect::Lesson(order) => {
                 if let Some(lesson) = &rpc.lesson {
-                    let _ = lesson.send(order); // The runner ends only after the console.
+                    let _ = lesson.send(order); // The runner outlives the console.
                 }
             }
             Effect::Reach { slot, api } => self.reach(slot, &api),
@@ -194,7 +195,8 @@ impl Rpc {
         }
     }
 
-    /// Fails if a node refuses the setting. One that is down gets it from its peers when it starts.
+    /// Sends a clock setting to all nodes, and fails if any refuses it. A node that is down gets the setting from its
+    /// peers when it starts.
     pub(crate) async fn set_clock(&self, setting: ClusterClock) -> Result<(), String> {
         let channels = Vec::from_iter(
             self.connections.lock().expect("no holder panics").iter().map(|connection| connection.channel.clone()),
@@ -207,7 +209,8 @@ impl Rpc {
         }
     }
 
-    /// The file of a local node also has its earlier runs, and is there while the node is down.
+    /// Reads the end of a node's log. For a local node we prefer the file, which covers earlier runs and is readable
+    /// while the node is down.
     async fn read_log(&self, id: NodeId, address: &str) -> Result<Vec<String>, String> {
         let read = |directory: &ClusterDirectory, node: &NodeEntry| {
             Log::new(directory.log(node), 0, LOG_BYTES_MAX).more().map_err(|e| e.to_string())
@@ -229,7 +232,7 @@ impl Rpc {
         let _ = self.sender.queue.send(Msg { at: self.sender.clock.now(), body }).await;
     }
 
-    /// Runs `work` on a node of the folder, on another thread because it may block.
+    /// Runs `work` on a node in the local cluster directory. Uses another thread, because `work` may block.
     async fn in_directory<T: Send + 'static>(
         &self,
         node: NodeId,
@@ -249,7 +252,7 @@ impl Rpc {
         self.answer(async move { Body::Done(act, work.await) });
     }
 
-    /// Sends an answer to the event loop.
+    /// Spawns `work` and sends its result to the event loop.
     fn answer(&self, work: impl Future<Output = Body> + Send + 'static) {
         let rpc = self.clone();
         task::spawn(async move { rpc.send(work.await).await });

@@ -1,7 +1,7 @@
 //! Runs commands inside the console.
 //!
-//! Each command has a thread with a runtime of its own. So it may block without delaying the console, and the tasks that it has
-//! started end with it.
+//! Each command gets its own thread and runtime. It can therefore block without stalling the console, and any tasks it
+//! spawns end when it does.
 
 use std::{
     collections::BTreeMap,
@@ -27,26 +27,26 @@ use tokio::{
 use super::streams::EventSender;
 use crate::model::msg::{ActId, Body, Msg};
 
-/// The maximum number of commands for marked rows that run, or are bound, at a time.
+/// Maximum number of commands for marked rows that run, or are being bound, concurrently.
 const PARALLEL_MAX: usize = 8;
 
-/// Output is passed on at this interval.
+/// How often a command's output is forwarded to the event loop.
 const OUTPUT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A command blocks when the console has not yet taken so many of its writes.
+/// Maximum number of buffered writes per command. When the buffer is full, the command blocks.
 const WRITES_MAX: usize = 4096;
 
-/// When the console closes, commands get this time to clean up.
+/// How long commands get to clean up when the console exits.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(super) struct Runner {
     target: Target,
     sender: EventSender,
-    /// The signal that stops a command, for each one that has not ended and can be stopped.
+    /// The stop signal of each unfinished command that can be stopped.
     stops: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
     turns: Arc<Semaphore>,
-    /// Gets the jobs that the demo's console submits.
+    /// Records the jobs that the demo's console submits.
     pub(super) ledger: Option<Arc<Ledger>>,
 }
 
@@ -81,10 +81,11 @@ impl Runner {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        let _ = timeout(STOP_TIMEOUT, ended).await; // The others end with the process.
+        let _ = timeout(STOP_TIMEOUT, ended).await; // Any that still run end with the process.
     }
 
-    /// Binds the commands of a question. It can be stopped before the future is first polled.
+    /// Binds the commands of a confirmation to the cluster's current state. `stop` works even before the future is
+    /// polled.
     pub(super) fn bind(&self, act: ActId, commands: Vec<Command>) -> impl Future<Output = Body> + use<> {
         let runner = self.clone();
         let stop = self.register(act);
@@ -104,7 +105,7 @@ impl Runner {
         }
     }
 
-    /// Runs a command. It can be stopped before the future is first polled.
+    /// Runs a command. `stop` works even before the future is polled.
     pub(super) fn run(&self, act: ActId, command: Command) -> impl Future<Output = Body> + use<> {
         let runner = self.clone();
         let verb = command.verb;
@@ -125,7 +126,7 @@ impl Runner {
     }
 
     async fn execute(&self, act: ActId, command: Command, stop: Arc<Notify>) -> Result<Ended<()>, Failure> {
-        // Hundreds of rows may be marked. Reads, faults and repairs never wait behind their commands.
+        // Limit concurrency, since hundreds of rows may be marked. Reads, faults and repairs skip this queue.
         let _turn = if command.verb.runs == Runs::InProcess && command.verb.shown == Shown::Message {
             tokio::select! {
                 turn = self.turns.acquire() => turn.ok(),
@@ -173,7 +174,7 @@ impl Runner {
     }
 }
 
-/// Runs the future of `work` until it ends, or drops it at the signal.
+/// Runs `work` on a new thread and runtime. If `stop` is notified first, the future is dropped.
 async fn on_own_thread<T, F>(stop: Arc<Notify>, work: impl FnOnce() -> F + Send + 'static) -> Result<Ended<T>, Failure>
 where
     T: Send + 'static,
@@ -200,7 +201,7 @@ where
 #[derive(Debug)]
 struct Pipe {
     writes: mpsc::SyncSender<Vec<u8>>,
-    /// The newest progress that was not passed on yet.
+    /// The latest progress text that has not been forwarded yet.
     progress: Mutex<Option<String>>,
     steps: Mutex<Vec<Step>>,
 }
@@ -214,7 +215,7 @@ impl Sink for Pipe {
         self.steps.lock().expect("no holder panics").push(step);
     }
 
-    /// The page of a command fills the terminal, except for its frame.
+    /// A command's output page is as wide as the terminal, minus the frame.
     fn columns(&self) -> Option<usize> {
         usize::from(crossterm::terminal::size().ok()?.0).checked_sub(2)
     }

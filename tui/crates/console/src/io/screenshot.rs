@@ -36,7 +36,7 @@ fn ansi(buffer: &Buffer) -> String {
     out
 }
 
-/// Writes the three files into a folder, named by the time. Returns the path of the text.
+/// Writes the three files to `directory`, with the timestamp in their names. Returns the path of the text file.
 pub(crate) fn write(buffer: Buffer, theme: Theme, directory: &Path, unix_ms: u64) -> io::Result<PathBuf> {
     let path = directory.join(format!("raftdeck-screen-{unix_ms}.txt"));
     let (text, ansi) = (text(&buffer), ansi(&buffer));

@@ -1,4 +1,4 @@
-//! The options of the console, and the model that follows from them.
+//! The console's options, and the initial model built from them.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// A hint stays this long after the start, unless another message replaces it.
+/// How long the startup hint is shown, unless another message replaces it.
 const HINT_MS: u64 = 30_000;
 
 /// The options of the command line for the console. They win over the config file.
@@ -60,7 +60,7 @@ pub struct ConsoleArgs {
     pub ledger: Option<Arc<Ledger>>,
 }
 
-/// Returns the options for the cluster that `--context` names, and why it is read-only, if it is.
+/// Returns the options of the cluster named by `--context`. If the cluster is read-only, also returns the reason.
 ///
 /// # Errors
 /// The config file cannot be read, or does not name that cluster.
@@ -86,11 +86,11 @@ pub(crate) fn target(console_args: &ConsoleArgs) -> Result<Target, String> {
     Target::find(&cluster_args).map_err(|why| why.message().to_owned())
 }
 
-/// The model before any node was heard. Without a target, there is no cluster: it shows a recording or a simulation.
+/// Builds the initial model, before any node has reported. `target` is `None` for a recording or a simulation.
 pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Time) -> Model {
     let Config { theme, ascii, mouse, read_only, keys, colors, contexts, mut mistakes, is_unsafe } =
         config::read(console_args.config.as_deref());
-    // The command line wins over NO_COLOR and a dumb terminal, and these over the config file.
+    // Precedence: the command line, then NO_COLOR or a dumb terminal, then the config file.
     let found = match Theme::detect() {
         Theme::Mono => Theme::Mono,
         detected => theme.unwrap_or(detected),

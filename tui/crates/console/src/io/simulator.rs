@@ -1,8 +1,8 @@
-//! A simulated cluster as a source of the console. The simulator runs on its own thread, and its frames become the same
-//! facts that real nodes report over the network.
+//! Connects the console to a simulated cluster. The simulator runs on its own thread, and we convert its frames into
+//! the same facts that real nodes report over the network.
 //!
-//! Invariant: the simulation is ahead by a bounded number of frames at most, and waits while the console takes none. So the
-//! console controls its time.
+//! Invariant: the simulator runs at most a fixed number of frames ahead, then blocks until the console takes one. This
+//! is how the console controls simulated time.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ use raftdeck_shared::{
 use raftdeck_text::{cells::clean, tone::Tone};
 use tokio::sync::mpsc;
 
-/// The greatest number of frames that wait for the console.
+/// Maximum number of frames queued for the console.
 const AHEAD_MAX: usize = 256;
 
 /// The address of a simulated node.
@@ -78,7 +78,7 @@ impl Converter {
     }
 
     fn stretch(&self, facts: Vec<Fact>, ending: Option<Ending>) -> Stretch {
-        // Time of the day is time since the start.
+        // In a simulation, the time of day is simply the time since the start.
         let at = Time { run_ms: self.at_ms, unix_ms: self.at_ms };
         let records = facts.into_iter().map(|fact| Record { at, fact }).collect();
         Stretch { records, upto_ms: self.at_ms, ending }
@@ -107,7 +107,7 @@ impl Converter {
 
 fn status(view: NodeView) -> Status {
     let mut status = *view.status;
-    // The label describes what a real node cannot have.
+    // The simulator has faults that real nodes lack, so the label carries the description.
     let fault = |(peer, label): (Option<NodeId>, String)| {
         let link = peer.map(|peer| fault_spec::Fault::Link(LinkFault { peer: peer.0, ..LinkFault::default() }));
         Fault { spec: Some(FaultSpec { fault: link }), label, left_ms: NEVER, ..Fault::default() }

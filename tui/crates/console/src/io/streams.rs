@@ -5,12 +5,12 @@
 //! ```
 //!
 //! Invariants:
-//! - a node that fails affects no other node's task, and the event loop only by a message;
-//! - of the statuses of a node only the newest is kept, so a slow screen shows it late but never shows an old one;
-//! - observations go into the bounded queue or are counted as dropped, so memory does not grow with a fast node;
-//! - a stream that broke is resumed where it ended (`from_seq` of the same process);
-//! - a node from which nothing arrives for `SILENT_AFTER` is reported as silent, whatever its connection says: a process
-//!   can hang while its machine keeps the connection open. This is the only place that decides it.
+//! - a failing node does not affect the other nodes' tasks, and affects the event loop only through messages;
+//! - only a node's latest status is kept, so a slow screen may show it late but never works through a backlog;
+//! - observations either fit in the bounded queue or are counted as dropped, so a fast node cannot make memory grow;
+//! - a broken stream resumes where it ended, using `from_seq`, if the node is still the same process;
+//! - a node that sends nothing for `SILENT_AFTER` is reported as silent even if its connection is open, because a
+//!   process can hang while its machine keeps the connection alive. No other code decides whether a node is silent.
 
 use std::{
     collections::BTreeMap,
@@ -50,28 +50,28 @@ use tonic::{Code, Request, Streaming};
 use super::event_loop::QUEUE_MAX;
 use crate::model::msg::{Body, Msg};
 
-/// The wait before the first new attempt. It doubles with each failure.
+/// Delay before the first reconnect. It doubles with each failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);
 
-/// The longest wait before a new attempt.
+/// Maximum delay between reconnects.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// Time limit of the first event of a stream.
+/// Timeout for the first event of a stream.
 const FIRST_EVENT_MAX: Duration = Duration::from_secs(2);
 
-/// A node sends an event at least every [`wire::STILL_HERE_EVERY`]. If two are missing, it is silent.
+/// A node sends an event at least every [`wire::STILL_HERE_EVERY`]. After two missed events, we consider it silent.
 const SILENT_AFTER: Duration = wire::STILL_HERE_EVERY.saturating_mul(2);
 
-/// If a timer fires this much too late, this process was suspended itself.
+/// If a timer fires more than this late, we assume that our own process was suspended.
 const LATE: Duration = Duration::from_millis(100);
 
-/// The interval at which an unchanged list of members is taken from a follower.
+/// How often an unchanged member list from a follower is forwarded.
 const MEMBERS_EVERY: Duration = Duration::from_secs(2);
 
-/// Stands for the newest observation until a snapshot names it.
+/// Placeholder for the latest observation's sequence number, until a snapshot provides it.
 const UNKNOWN: u64 = u64::MAX;
 
-/// Reads the clocks, outside of the model.
+/// Reads the system clocks, which the model never does itself.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: Instant,
@@ -141,7 +141,7 @@ impl EventSender {
         request
     }
 
-    /// Sends a line of this program.
+    /// Sends a notice for the console to display.
     pub async fn notice(&self, text: String) -> Result<(), SendError<Msg>> {
         self.queue.send(Msg { at: self.clock.now(), body: Body::Notice(Ok(text)) }).await
     }
@@ -152,7 +152,7 @@ pub async fn watch(slot: Slot, channel: Channel, has_tls: bool, sender: EventSen
     watch_and_notify(slot, channel, has_tls, sender, Arc::default()).await;
 }
 
-/// As [`watch`], and notifies `connected` after the first status of each stream.
+/// Like [`watch`], but also notifies `connected` after the first status of each stream.
 pub(super) async fn watch_and_notify(
     slot: Slot,
     channel: Channel,
@@ -196,7 +196,7 @@ pub(super) async fn watch_and_notify(
     }
 }
 
-/// Why a stream has ended, or has not begun.
+/// Why a stream ended or failed to open.
 struct End {
     why: String,
     cause: Option<Disconnect>,
@@ -207,7 +207,8 @@ impl End {
         End { why: why.into(), cause: None }
     }
 
-    /// `has_right_protocol` rules out that the node has closed the connection for lack of TLS.
+    /// Classifies a gRPC error. `has_right_protocol` means that missing TLS cannot be why the node closed the
+    /// connection.
     fn of(status: &tonic::Status, has_right_protocol: bool) -> End {
         let failure = NotConnected::of_first_call(status, has_right_protocol);
         let cause = match failure.cause {
@@ -226,15 +227,15 @@ struct Watch {
     has_tls: bool,
     sender: EventSender,
     connected: Arc<Notify>,
-    /// The process that the last stream was of, and the next observation of it.
+    /// The boot id of the last stream's process, and the next observation we expect from that process.
     boot_id: String,
     from_seq: Option<u64>,
-    /// The observations up to this one were made before their group was selected.
+    /// Observations up to this sequence number happened before their group was selected.
     earlier_upto: u64,
     failures: u32,
     /// Observations that were lost and not reported yet.
     lost: u64,
-    /// The members that were last passed on, and when the same ones are passed on again.
+    /// The member list we last forwarded, and when to forward it again even if unchanged.
     members: Vec<wire::MemberAddress>,
     members_due: Instant,
 }
@@ -255,7 +256,7 @@ impl Watch {
             let first = stream.message().await?;
             Ok::<_, tonic::Status>((stream, first))
         };
-        // A distant node gets more time after each failure.
+        // Extend the timeout after each failure, in case the node is far away.
         let limit = FIRST_EVENT_MAX * (1 + self.failures.min(4));
         let (mut stream, mut next) = match timeout(limit, opening).await {
             Err(_) => return End::because(format!("no answer within {} ms", limit.as_millis())),
@@ -318,11 +319,11 @@ impl Watch {
             }
             Event::Observations(wire::Observations { list, sent }) => {
                 for message in sent {
-                    // They are a sample, so one that finds the queue full is not missed.
+                    // Sent messages are only a sample, so it is fine to drop one when the queue is full.
                     self.try_send(NodeMsg::Sent(message));
                 }
                 for mut observation in list {
-                    // It is the same in the whole stream, and would be most of a long history.
+                    // The boot id is the same for the whole stream, and would dominate a long history's size.
                     observation.boot_id = String::new();
                     let is_new_of_process = observation.group == 0 && Some(observation.seq) >= self.from_seq;
                     if observation.seq <= self.earlier_upto && !is_new_of_process {
@@ -339,7 +340,7 @@ impl Watch {
                     }
                 }
             }
-            // The node no longer has all earlier observations.
+            // We asked for earlier observations that the node no longer has. That is not a loss to report.
             Event::Dropped(_)
                 if self.earlier_upto > 0 && self.from_seq <= Some(self.earlier_upto.saturating_add(1)) => {}
             Event::Dropped(count) => {
@@ -350,7 +351,8 @@ impl Watch {
         }
     }
 
-    /// Each status lists all members, so reading them all would cost the square of their number.
+    /// Strips an unchanged member list from a follower's status, unless a refresh is due. Every status lists all
+    /// members, so processing every list would be quadratic in the cluster size.
     fn drop_repeated_members(&mut self, status: &mut wire::NodeStatus) {
         let now = Instant::now();
         if status.role() != wire::Role::Leader && now < self.members_due && status.known == self.members {
@@ -382,13 +384,13 @@ impl Watch {
     }
 }
 
-/// Returns until when to wait for an event that was due; none if the node is silent. If this process was suspended, events
-/// may have arrived that it has not read yet.
+/// Called when the wait for an event times out. Returns a new deadline if our own process was suspended, since events
+/// may be waiting unread. Otherwise returns `None`: the node is silent.
 fn extended(due: Instant, now: Instant) -> Option<Instant> {
     (now > due + LATE).then(|| now + SILENT_AFTER / 2)
 }
 
-/// Describes why an open stream ended. The words of the layers below do not help an operator.
+/// Describes why an open stream ended. We replace the transport's error texts, which do not help an operator.
 fn ended(status: &tonic::Status) -> End {
     match status.code() {
         // The keep-alive was not answered.
@@ -398,7 +400,7 @@ fn ended(status: &tonic::Status) -> End {
     }
 }
 
-/// Returns the wait after so many failures. It varies by a fifth, so that several consoles do not connect at the same moment.
+/// Returns the reconnect delay after `failures` failures, with 20% jitter so that consoles do not reconnect in step.
 fn backoff(failures: u32, random: u64) -> Duration {
     let base = BACKOFF_FIRST.saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF_MAX);
     base.mul_f64(0.8 + 0.4 * (random % 1000) as f64 / 1000.0)

@@ -1,7 +1,8 @@
 //! Draws a screen as an SVG picture, or several screens as an animation.
 //!
-//! Every cell stays on the grid, whatever font the reader has: each piece of text has a fixed width, and lines and bars are
-//! drawn as shapes, because fonts leave gaps between them. A row that several screens share, as most do, is in the file once.
+//! Cells must stay on the grid whatever font the viewer has. So each piece of text has a fixed width, and lines and
+//! bars are drawn as shapes, because fonts leave gaps between them. Most rows repeat across screens, and are stored
+//! only once.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -16,7 +17,7 @@ use ratatui::{
 
 use crate::style::theme::Theme;
 
-/// Pixels of a cell and of its text: monospaced fonts have an advance of 0.6.
+/// The cell size and the font size, in pixels. A monospaced character is 0.6 times as wide as the font size.
 const CELL: (u16, u16) = (9, 18);
 const TEXT: u16 = 15;
 /// From the top of a cell to the baseline of the text.
@@ -32,7 +33,7 @@ const SIXTEEN: [&str; 16] = [
     "#767f8a", "#ff7b78", "#7ee07c", "#f2d06b", "#84aaf7", "#dc9cf0", "#6bd6e0", "#ffffff",
 ];
 
-/// The colours of cells that have none of their own.
+/// The default background and text colours.
 struct Inks {
     ground: String,
     text: String,
@@ -46,7 +47,7 @@ fn name(colour: Color, otherwise: &str) -> String {
     match colour {
         Color::Indexed(index) => Rgb::of_index(index).map_or_else(|| SIXTEEN[usize::from(index)].to_owned(), hex),
         Color::Rgb(red, green, blue) => hex(Rgb(red, green, blue)),
-        // The config file can name one of the sixteen.
+        // The config file can set one of the 16 basic colours by name.
         named => {
             NAMED.as_flattened().iter().position(|one| *one == named).map_or(otherwise, |at| SIXTEEN[at]).to_owned()
         }
@@ -108,7 +109,8 @@ pub fn svg(screens: &[(Buffer, u64)], theme: Theme) -> String {
     )
 }
 
-/// The screens are side by side, and the animation moves the visible part.
+/// Returns the animation's CSS and class attribute. The screens lie side by side, and the animation slides them into
+/// view.
 fn motion(screens: &[(Buffer, u64)], wide: u16) -> (String, &'static str) {
     let whole_ms: u64 = screens.iter().map(|(_, ms)| ms).sum();
     if screens.len() < 2 || whole_ms == 0 {
@@ -129,7 +131,7 @@ pub(crate) fn rows(buffer: &Buffer) -> impl Iterator<Item = &[Cell]> {
 }
 
 fn row(cells: &[Cell], inks: &Inks) -> String {
-    // All backgrounds of one colour are one path, and so are all shapes. The shapes are on top.
+    // Merge all backgrounds of one colour into one path, and likewise all shapes. Shapes are drawn on top.
     let mut paths: [BTreeMap<String, String>; 2] = Default::default();
     let mut left = 0;
     for run in cells.chunk_by(|a, b| inks.of_cell(a).1 == inks.of_cell(b).1) {
@@ -140,8 +142,8 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
         left += wide;
     }
 
-    // Each word is a text, because some programs drop spaces. Characters beyond ASCII may come from another font, so they
-    // are not in one text with others.
+    // Emit each word as its own element, because some viewers drop spaces. Non-ASCII characters may come from a
+    // fallback font, so they do not share an element with other characters.
     let is_letter = |cell: &Cell| cell.symbol().is_ascii() && cell.symbol() != " ";
     let is_joined =
         |a: &Cell, b: &Cell| a.style() == b.style() && (a.symbol() == b.symbol() || (is_letter(a) && is_letter(b)));
@@ -175,7 +177,7 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
         .collect()
 }
 
-/// Returns the path of a line or a bar that fills this many cells from `left` on; none for text.
+/// Returns the path for a line or bar symbol repeated over `cells` cells from `left`, or `None` if the symbol is text.
 fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
     // Rectangles: left, top, width and height.
     const ACROSS: [f64; 4] = [0.0, 9.0, 9.0, LINE];
@@ -222,7 +224,7 @@ fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
     };
     let mut path = String::new();
     for [x, y, own_wide, high] in rectangles {
-        // What reaches from edge to edge is one rectangle for all cells.
+        // A rectangle that spans the cell's full width can cover the whole run at once.
         let (copies, own_wide) = if own_wide >= wide { (1, wide * f64::from(cells)) } else { (cells, own_wide) };
         for copy in 0..copies {
             let _ = write!(path, "M{} {y}h{own_wide}v{high}h-{own_wide}z", f64::from(left + copy * CELL.0) + x);

@@ -1,10 +1,10 @@
 //! Sets up the terminal, and restores it however the console ends.
 //!
 //! Invariants:
-//! - [`leave`] can be called at any time, any number of times, from any thread: the guard and the panic hook both call it, and
-//!   only the first call has an effect;
-//! - the console never queries the terminal: if no answer came (tmux, a slow link), the start would hang;
-//! - a frame is one write, between the marks of a synchronized update, so that no partial frame is visible.
+//! - [`leave`] is idempotent and safe to call at any time, from any thread. Both `Screen`'s drop and the panic hook
+//!   call it;
+//! - the console never queries the terminal, because startup would hang if no reply came (tmux, a slow link);
+//! - each frame is a single write, wrapped in a synchronized update, so a partial frame is never visible.
 
 use std::{
     io::{self, Stdout},
@@ -48,14 +48,14 @@ impl Screen {
         HOOK.call_once(|| {
             let before = panic::take_hook();
             panic::set_hook(Box::new(move |info| {
-                // A panic in a simulation is caught there, and shown.
+                // The simulator catches its own panics, and the console displays them.
                 if thread::current().name() != Some(simulator::THREAD) {
                     leave();
                     before(info);
                 }
             }));
         });
-        // The theme handles NO_COLOR; the library would remove bold and reverse as well.
+        // Our theme handles NO_COLOR. The library's own handling would also remove bold and reverse video.
         Colored::set_ansi_color_disabled(false);
         take()?;
         let out = FrameWriter::new(io::stdout());
@@ -63,15 +63,15 @@ impl Screen {
         terminal.map(|terminal| Screen { terminal, mouse: false }).inspect_err(|_| leave())
     }
 
-    /// Draws a frame. Fails if another thread panicked and its hook has restored the terminal: its message is on the screen and
-    /// must not be drawn over.
+    /// Draws a frame. Fails if another thread has panicked and the hook has restored the terminal, because we must not
+    /// draw over the panic message.
     pub(crate) fn draw(&mut self, view: impl FnOnce(&mut Frame<'_>)) -> io::Result<()> {
         if !ENTERED.load(Ordering::SeqCst) {
             return Err(io::Error::other("a part of the console panicked"));
         }
         self.terminal.autoresize()?;
         view(&mut self.terminal.get_frame());
-        // `Terminal::draw` would write before the end of the update.
+        // We avoid `Terminal::draw`, which would flush before the synchronized update ends.
         queue!(self.terminal.backend_mut(), BeginSynchronizedUpdate)?;
         self.terminal.flush()?;
         self.terminal.swap_buffers();
@@ -103,11 +103,11 @@ impl Screen {
         self.terminal.resize(self.size()?)
     }
 
-    /// Suspends the process, as Ctrl-Z does elsewhere. The stop may take effect a moment later; call [`Screen::resume`] when
-    /// the process has been continued.
+    /// Suspends the process, like Ctrl-Z in other programs. The process may stop only after this returns. Call
+    /// [`Screen::resume`] once it has been continued.
     pub(crate) fn suspend(&mut self) -> io::Result<()> {
         leave();
-        // The shell takes the terminal back only when a script that has started the console stops too.
+        // Stop the whole process group. If a script started us, the shell only takes over once the script stops too.
         kill_current_process_group(Signal::TSTP)?;
         Ok(())
     }

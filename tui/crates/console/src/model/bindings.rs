@@ -1,8 +1,9 @@
-//! The key table: one list for dispatch, the footer, `?`, the `:` palette, the docs page and read-only mode.
+//! The table of key bindings. It drives key dispatch, the footer, `?`, the `:` palette, the docs page and read-only
+//! mode.
 //!
-//! Arrows and vi letters move, and lower-case letters control the console. Commands that break the cluster are on `K` and `x`,
-//! away from them, and ask first. Alt is not used, nor are the keys of tmux, screen and the terminal's flow control (Ctrl-A,
-//! Ctrl-B, Ctrl-S, Ctrl-Q). The config file can give each row other keys, by its name.
+//! Arrows and vi keys move, and other lower-case letters control the console. The commands that break the cluster are
+//! on `K` and `x`, away from those keys, and ask for confirmation. We avoid Alt and the keys used by tmux, screen and
+//! flow control (Ctrl-A, Ctrl-B, Ctrl-S, Ctrl-Q). The config file can rebind any row by name.
 
 use std::sync::LazyLock;
 
@@ -23,7 +24,7 @@ use crate::lists::{
 pub(crate) enum Action {
     /// Changes the marked nodes of the cluster view, or else the one under its cursor.
     OnNodes(Operation),
-    /// An action of the list that has the keys.
+    /// An action of the focused list.
     OnRows(Does),
     Heal,
     Form(&'static FormSpec),
@@ -52,7 +53,7 @@ pub(crate) enum Action {
     Zoom,
     Stage,
     Picture,
-    /// Opens the picture, and from there the messages.
+    /// Opens the picture. Pressed in the picture, opens the messages.
     Raft,
     Matrix,
     NextMessage,
@@ -64,7 +65,7 @@ pub(crate) enum Action {
     NextFound,
     PreviousFound,
     NextNode,
-    /// Select the group that is so many rows further.
+    /// Moves the group selection by this many rows.
     Group(isize),
     Sort,
     Reverse,
@@ -89,7 +90,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// The verb that it runs.
+    /// Returns the verb that this action runs, if any.
     pub(crate) fn verb(self, verbs: &Verbs) -> Option<&'static Verb> {
         verbs.named(self.verb_name()?)
     }
@@ -108,7 +109,7 @@ impl Action {
     /// Returns true if the action changes the cluster or its jobs. Such actions are disabled in read-only mode.
     pub(crate) fn changes_cluster(self, verbs: &Verbs) -> bool {
         match self.verb_name() {
-            // Only a declaration makes a verb read-only, so an unknown one counts as a change.
+            // A verb is read-only only if declared so. Treat an unknown verb as a change.
             Some(name) => verbs.named(name).is_none_or(Verb::changes_cluster),
             None => matches!(self, Action::CloseTab | Action::DropMessage | Action::WriteRegister),
         }
@@ -121,18 +122,18 @@ pub(crate) enum Direction {
     Forward,
 }
 
-/// Where a row works.
+/// Where a binding is active.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum When {
     Always,
     In(View),
-    /// Wherever the key of the picture has no other meaning.
+    /// Everywhere except where the picture's key is bound to something else.
     AwayFromPicture,
     Pane(Pane),
-    /// Where the cursor is on a node of the cluster view. By name it works only there as well, because elsewhere the cursor is not
-    /// visible.
+    /// When the cluster view's cursor is on a node. Running the action by name has the same restriction, because the
+    /// cursor is not visible elsewhere.
     Node,
-    /// Likewise in this list, and on the page of one of its rows.
+    /// In this list, and on the page of one of its rows. This too applies when the action is run by name.
     List(&'static List),
     /// In any list.
     Lists,
@@ -144,19 +145,19 @@ pub(crate) struct Place {
     pub(crate) view: View,
     pub(crate) focus: Pane,
     pub(crate) zoom: bool,
-    /// The list that has the keys, or whose row is open.
+    /// The focused list, or the list whose row is open.
     pub(crate) list: Option<&'static List>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Binding {
-    /// For the palette and the config file.
+    /// The name used in the palette and the config file.
     pub(crate) name: &'static str,
-    /// As in the config file; the footer and the help show the first.
+    /// The default keys, spelled as in the config file. The footer and the help show the first.
     pub(crate) keys: &'static [&'static str],
     pub(crate) action: Action,
     pub(crate) help: &'static str,
-    /// The word in the footer; a row without one is only in the help.
+    /// The label in the footer. A binding without a label appears only in the help.
     pub(crate) footer: Option<&'static str>,
     pub(crate) when: When,
 }
@@ -179,7 +180,7 @@ impl Binding {
 }
 
 impl When {
-    /// Returns true if one key press could mean a row for `self` and a row for `other`.
+    /// Returns true if both conditions can hold in the same place, so that their keys could conflict.
     pub(crate) fn meets(self, other: When) -> bool {
         let lists =
             View::ALL.into_iter().flat_map(|view| view.lists().map(move |list| (view, Pane::Nodes, Some(list))));
@@ -205,7 +206,7 @@ impl When {
         }
     }
 
-    /// The view, pane or list; empty for everywhere.
+    /// Returns the name of the view, pane or list, or an empty string for `Always`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             When::Always => "",
@@ -219,12 +220,13 @@ impl When {
     }
 }
 
-/// All rows: those of the lists, those below, and one that opens each list. Rows may share a name if they work in different places.
+/// All bindings: the lists' actions, the rows of `TABLE`, and a binding to open each list. Bindings that are active in
+/// different places may share a name.
 pub(crate) static ALL: LazyLock<Vec<Binding>> = LazyLock::new(|| {
     let actions = lists::ALL.iter().flat_map(|list| {
         list.actions.iter().map(|action| {
             let word = match action.name {
-                // `H` is in the same footer, and heals all faults.
+                // Distinguish this from `H`, which is in the same footer and heals all faults.
                 "heal-one" => "heal this",
                 "hold" => "suspend",
                 name => name.split('-').next().unwrap_or_default(),
@@ -246,7 +248,7 @@ const MESSAGES: When = When::In(View::Messages);
 const EVENTS: When = When::Pane(Pane::Events);
 const LOG: When = When::In(View::Log);
 
-/// In the order of the footer and the help. The first row that fits a key is used.
+/// The fixed bindings, in the order shown by the footer and the help. A key runs the first row that matches.
 const TABLE: &[Binding] = &[
     row(NODE, "kill", &["K"], Action::OnNodes(nodes::KILL), "kill the marked nodes, or the one under the cursor")
         .footer("kill"),

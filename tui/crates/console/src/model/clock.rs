@@ -1,4 +1,4 @@
-//! What the operator wants of the clock of a cluster in slow motion.
+//! The state of the operator's control over the clock of a slow-motion cluster.
 
 use std::collections::BTreeMap;
 
@@ -10,29 +10,29 @@ use crate::lists::nodes::TIMEOUT;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Time runs, and slows down while a new sentence is read.
+    /// Time runs, but slows down while the operator reads a new caption.
     #[default]
     Running,
     Stopped,
-    /// Time runs until another sentence replaces this one, or until a time of the cluster.
+    /// Time runs until the caption differs from `sentence`, or until the cluster's time reaches `until_ms`.
     Stepping {
         sentence: String,
         until_ms: u64,
     },
     /// Time runs fast, to the next page of a lesson.
     Skipping,
-    /// Another console has set the clock. This one leaves it alone until its operator presses a key for it.
+    /// Another console has set the clock. We leave the clock alone until our operator presses a clock key.
     Following,
 }
 
-/// The sentence below the picture.
+/// The caption currently shown below the picture.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading {
     pub(crate) caption: Caption,
     pub(crate) since_run_ms: u64,
-    /// It was not shown lately, so time slows down for it.
+    /// True if this caption has not been shown recently. Time slows down so that it can be read.
     pub(crate) is_new: bool,
-    /// A new sentence is due, so time waits until this one is read.
+    /// True if the next caption is already due. Time waits until the current caption has been read.
     pub(crate) has_successor: bool,
 }
 
@@ -41,11 +41,11 @@ pub(crate) struct ClockControl {
     pub(crate) mode: Mode,
     /// The speed that the operator has chosen.
     pub(crate) speed_percent: u32,
-    /// The last setting of this console.
+    /// The last setting that this console sent.
     pub(crate) sent: ClusterClock,
     pub(crate) sent_run_ms: u64,
     pub(crate) reading: Option<Reading>,
-    /// The recent sentences, each with the cluster's time at which it was last shown.
+    /// Recent captions, each with the cluster time at which it was last shown.
     pub(crate) shown: BTreeMap<String, u64>,
 }
 
@@ -63,23 +63,23 @@ impl Default for ClockControl {
 }
 
 impl Model {
-    /// Whether the cluster has a clock to set, and this console has the right to inject faults.
+    /// Returns true if the cluster has an adjustable clock and this console may inject faults.
     pub(crate) fn may_set_clock(&self) -> bool {
         matches!(self.source, Source::Cluster) && self.live.has_clock() && self.allows(Action::OnNodes(TIMEOUT))
     }
 
-    /// Whether the keys of time act on the cluster. Otherwise they move only the screen.
+    /// Returns true if the time keys control the cluster's clock. Otherwise they only control playback.
     pub(crate) fn keys_set_clock(&self) -> bool {
         self.playback.is_none() && self.may_set_clock()
     }
 
-    /// Whether time stands until somebody lets it run.
+    /// Returns true if the cluster's clock is stopped.
     pub(crate) fn is_time_stopped(&self) -> bool {
         let is_own = self.may_set_clock() && self.clock.mode != Mode::Following;
         if is_own { self.clock.mode == Mode::Stopped } else { self.live.speed_percent() == 0 }
     }
 
-    /// Whether the clock has to be watched or renewed, whichever view is open.
+    /// Returns true if we must keep watching the clock or renewing its setting, whichever view is open.
     pub(super) fn is_clock_held(&self) -> bool {
         let is_stepping = matches!(self.clock.mode, Mode::Stepping { .. });
         (is_stepping || self.live.speed_percent() != ClusterClock::NORMAL_SPEED) && self.may_set_clock()

@@ -1,8 +1,8 @@
 //! Forms: the arguments of a command, filled in one by one.
 //!
-//! A form makes a command line, which is then parsed as always. The words of the line are in the [`FormSpec`]; the options
-//! and which of them are required come from the parser of the command. So a new option of a command is also in
-//! its form.
+//! A form builds a command line, which then goes through the normal parser. The [`FormSpec`] gives the positional
+//! words. The options, and which of them are required, come from the command's parser, so a new option shows up in the
+//! form automatically.
 
 use clap::Arg;
 use raftdeck_admin::command::{Command, verbs::Verbs};
@@ -34,20 +34,20 @@ pub(crate) fn parser(verbs: &Verbs, spec: &FormSpec) -> clap::Command {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) label: String,
-    /// Shown while the field is empty. Without a hint, the first of the names is.
+    /// Placeholder for the empty field. If there is no hint, the first completion is shown instead.
     pub(crate) hint: String,
     pub(crate) text: Field,
-    /// The kind of the names that complete it, such as `node`.
+    /// Which kind of name the field completes, such as `node`.
     pub(crate) kind: String,
-    /// The option that it stands for, such as `--delay`; empty for a word.
+    /// The option this field sets, such as `--delay`. Empty for a positional word.
     option: String,
-    /// The option is set or not set, and takes no text.
+    /// True if the option is a flag that takes no value.
     pub(crate) is_flag: bool,
-    /// It has its first value, which typing replaces.
+    /// True while the field holds its default value, which typing replaces.
     pub(crate) is_default: bool,
     is_required: bool,
     takes_minus: bool,
-    /// It is a payload or a value: it keeps its spaces and lines, and can be opened in an editor.
+    /// True for a payload or value, which keeps its whitespace and can be opened in an editor.
     pub(crate) is_verbatim: bool,
 }
 
@@ -98,7 +98,7 @@ impl Entry {
         if self.is_verbatim { self.text.text() } else { self.text.text().trim().to_owned() }
     }
 
-    /// Returns the text with its last name completed, if the cursor is at its end.
+    /// Returns the text with its last comma-separated name completed. Only completes when the cursor is at the end.
     pub(crate) fn completion(&self, names: &[String]) -> Option<String> {
         let text = self.text.text();
         let (before, typed) = text.rfind(',').map_or(("", &*text), |comma| text.split_at(comma + 1));
@@ -117,15 +117,15 @@ fn label(option: &Arg) -> String {
 pub(crate) struct Form {
     pub(crate) spec: &'static FormSpec,
     pub(crate) entries: Vec<Entry>,
-    /// The entry that has the keys.
+    /// The index of the focused entry.
     pub(crate) at: usize,
-    /// What was wrong when Enter was pressed last.
+    /// The error from the last attempt to submit the form.
     pub(crate) wrong: String,
 }
 
 impl Form {
-    /// Creates a form that is filled in as far as possible: with the marked nodes, and with what is `given` for the name of a field. The
-    /// first empty field has the keys.
+    /// Creates a form, prefilled with the marked nodes and with whatever `given` returns for each field's name. The
+    /// first empty field gets the focus.
     pub(crate) fn new(
         spec: &'static FormSpec,
         verbs: &Verbs,
@@ -162,7 +162,7 @@ impl Form {
                 word.to_owned()
             });
         }
-        // Behind `--`, a payload may begin with a minus.
+        // A payload that begins with a minus must go last, after `--`.
         let takes_minus = self.spec.words.len().checked_sub(1).is_some_and(|last| self.entries[last].takes_minus);
         let dashed = words.pop_if(|last| last.starts_with('-') && self.spec.line.ends_with('_') && takes_minus);
         for entry in entries.filter(|entry| !entry.value().is_empty()) {
@@ -174,7 +174,7 @@ impl Form {
         words
     }
 
-    /// Parses the command line.
+    /// Validates the fields and parses the resulting command line.
     pub(crate) fn command(&self, verbs: &Verbs) -> Result<Command, String> {
         let parser = parser(verbs, self.spec);
         // A text that begins with a minus would be parsed as an option.

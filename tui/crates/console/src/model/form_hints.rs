@@ -1,6 +1,6 @@
 //! The hints in the empty fields of a form. A command's help is written for the shell, and is too long for a field.
 
-/// The command, or nothing for any command; the option; and its hint. The first row that fits is used.
+/// Rows of (command, option, hint). An empty command matches any command. The first matching row is used.
 const HINTS: &[(&str, &str, &str)] = &[
     ("link", "delay", "added to each message, e.g. 200ms"),
     ("link", "jitter", "random extra delay, e.g. 50ms"),

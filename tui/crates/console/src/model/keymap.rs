@@ -1,4 +1,4 @@
-//! The keys in force: the key table with the changes of the config file, and the spelling of keys.
+//! The active key bindings, which are the defaults plus the config file's overrides, and the names of keys.
 
 use std::fmt;
 
@@ -54,7 +54,7 @@ impl Key {
         }
     }
 
-    /// Returns the key of a terminal event.
+    /// Returns the terminal event for this key.
     pub(crate) fn event(self) -> KeyEvent {
         KeyEvent::new(self.code, if self.control { KeyModifiers::CONTROL } else { KeyModifiers::NONE })
     }
@@ -121,18 +121,18 @@ impl Keymap {
         self.named(name).map(BoundKeys::label).unwrap_or_default()
     }
 
-    /// Returns the row of a key in this place, whether or not it can be used now.
+    /// Returns the binding of a key in this place, even if its action is currently disabled.
     pub(crate) fn find(&self, event: &KeyEvent, place: Place) -> Option<&BoundKeys> {
         self.of(event).find(|row| row.binding.when.holds(place))
     }
 
-    /// Returns all rows of a key, in any place.
+    /// Returns all bindings of a key, in any place.
     pub(crate) fn of(&self, event: &KeyEvent) -> impl Iterator<Item = &BoundKeys> {
         let key = Key::of(event);
         self.rows.iter().filter(move |row| key.is_some_and(|key| row.keys.contains(&key)))
     }
 
-    /// Returns where a row works, if it does not work here.
+    /// Returns a hint that tells the operator where to go to use a binding that is not active here.
     pub(crate) fn elsewhere(&self, name: &str, when: When, place: Place) -> String {
         match when {
             When::Node if place.view == View::Cluster => {
@@ -154,12 +154,13 @@ impl Keymap {
         }
     }
 
-    /// Gives keys to all rows of a name. A row that `yields` loses those of them that it has.
+    /// Binds `keys` to all rows called `name`. A conflicting row loses the key if `yields` returns true for it. Any
+    /// other conflict is an error.
     pub(crate) fn set(&mut self, name: &str, keys: &[Key], yields: impl Fn(&Binding) -> bool) -> Result<(), String> {
         let name = present_name(name);
         let mut places =
             Vec::from_iter(self.rows.iter().filter(|row| row.binding.name == name).map(|row| row.binding.when));
-        // A list that repeats an action of the cluster view gets only those of its keys that are free there.
+        // Some lists repeat an action of the cluster view. They get only the keys that are free in that list.
         let repeats = Vec::from_iter(places.extract_if(places.len().min(1).., |when| matches!(when, When::List(_))));
         if places.is_empty() {
             return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
@@ -193,7 +194,7 @@ impl Keymap {
         }
     }
 
-    /// Returns all keys: their labels, and the name, the help and the place of what they do.
+    /// Returns one table row per binding: its keys, its name, its help text and where it is active.
     pub(crate) fn table(&self, verbs: &Verbs) -> Vec<[String; 4]> {
         let row = |row: &BoundKeys| {
             let Binding { name, help, when, action, .. } = row.binding;
@@ -203,7 +204,7 @@ impl Keymap {
         self.rows.iter().map(row).collect()
     }
 
-    /// Returns the page of all keys, for the docs.
+    /// Returns the table of bindings as Markdown, for the docs.
     pub(crate) fn page(&self, verbs: &Verbs) -> String {
         let rows = self.table(verbs).into_iter().map(|[keys, name, help, place]| {
             let keys = if keys.is_empty() { keys } else { format!("`{}`", keys.replace('|', "\\|")) };
@@ -213,7 +214,7 @@ impl Keymap {
     }
 }
 
-/// Config files may have the name that an action had in an earlier release. A view also goes by its title in the bar.
+/// Maps an alias to the action's current name. Config files may use a name from an earlier release, or a view's title.
 fn present_name(name: &str) -> &str {
     match name {
         "pause-node" => "freeze",
@@ -225,7 +226,7 @@ fn present_name(name: &str) -> &str {
     }
 }
 
-/// The two keys that work in every state, whatever the config says: Ctrl-C and Ctrl-Z.
+/// Returns the action for Ctrl-C or Ctrl-Z. These two keys work in every state, whatever the config file says.
 pub(crate) fn always(key: &KeyEvent) -> Option<Action> {
     match key.code {
         KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => Some(Action::Quit),

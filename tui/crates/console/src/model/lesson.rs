@@ -1,9 +1,9 @@
-//! A lesson beside the views: its pages, and how far its reader is. It has no cluster: the lesson's runner (`io::lesson`) runs the
-//! commands and sends what is to be read.
+//! The state of a lesson: its pages and the reader's progress. This module never touches the cluster. The runner
+//! (`io::lesson`) runs the commands and sends us the texts.
 //!
-//! In slow motion, the cluster's time stands while the reader reads. At normal speed and in the simulator, the commands of a step run
-//! on. So each page keeps the moment that it is about, and the screen shows that
-//! moment until the reader goes on; then time is played up to the next page.
+//! In slow motion, the cluster's time stops while the reader reads. At normal speed and in the simulator, a step's
+//! commands keep running. Each page therefore remembers the moment it describes, and the screen stays at that moment
+//! until the reader advances. The history is then played up to the next page.
 
 use std::collections::BTreeSet;
 
@@ -13,12 +13,12 @@ use raftdeck_shared::ids::NodeId;
 
 use super::view::{Pane, View};
 
-/// What the reader wants of the runner.
+/// A request from the reader to the runner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Begin a step, if the cluster is as the step needs it.
+    /// Begin a step, if the cluster is in the state that the step expects.
     Begin(usize),
-    /// Run the commands of the step; its first texts were read.
+    /// Run the step's commands, now that its leading texts have been read.
     Act,
     /// Put the cluster into the state that a step needs, and begin the step.
     Restart(usize),
@@ -34,7 +34,7 @@ pub enum News {
     Ready,
     /// The step is over.
     Ended,
-    /// The cluster is not as the step needs it, or a command has failed.
+    /// The cluster is not in the expected state, or a command failed.
     Wrong(String),
 }
 
@@ -42,7 +42,7 @@ pub enum News {
 pub(crate) enum Text {
     Say(String),
     Ask(String, Vec<(char, String)>),
-    /// The right choice, why, and what the reader has guessed.
+    /// The correct choice, the explanation, and the reader's guess.
     Answer(char, String, Option<char>),
     Try(String),
 }
@@ -52,11 +52,11 @@ pub(crate) struct Page {
     pub(crate) step: usize,
     pub(crate) text: Text,
     pub(crate) look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
-    /// The moment that it is about; none for the present.
+    /// The moment that the page describes, or `None` for the present.
     pub(crate) at_ms: Option<u64>,
-    /// When the last commands before it began and had ended.
+    /// The start and end times of the last commands before this page.
     pub(crate) acts: Option<(u64, u64)>,
-    /// What these commands caused is shown event by event.
+    /// Whether to replay the effects of those commands event by event.
     pub(crate) replays: bool,
 }
 
@@ -82,39 +82,39 @@ pub(crate) enum Phase {
     Wrong(String),
 }
 
-/// How far the reader is.
+/// The reader's progress through a lesson.
 #[derive(Clone, Debug)]
 pub(crate) struct LessonState {
     pub(crate) title: String,
     pub(crate) steps: Vec<String>,
     pub(crate) pages: Vec<Page>,
-    /// The page that is shown; none before the first.
+    /// The index of the current page, or `None` before the first page.
     pub(crate) at: Option<usize>,
     pub(crate) phase: Phase,
-    /// The step that runs.
+    /// The step that the runner is on.
     pub(crate) step: usize,
-    /// The step has run a command.
+    /// True once the step has run a command.
     pub(crate) has_acted: bool,
-    /// The next page is shown as soon as time has come to it.
+    /// True while turning the page. The next page appears as soon as time reaches it.
     pub(crate) turns: bool,
-    /// Events are gone through until this time.
+    /// While replaying event by event, the time at which the replay ends.
     pub(crate) replays_to: Option<u64>,
     /// The reader explores freely: the console shows the present, and all its keys work.
     pub(crate) is_free: bool,
-    /// The reader has changed the cluster during this step, beyond what it asks for.
+    /// True if the reader changed the cluster during this step without being invited to.
     pub(crate) is_altered: bool,
-    /// Esc was pressed once.
+    /// True if Esc has been pressed once.
     pub(crate) leaves: bool,
     pub(crate) guess: Option<char>,
     look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
     /// When the commands since the last text began.
     pub(crate) acts_since: Option<u64>,
     acts: Option<(u64, u64)>,
-    /// It was simulated to its end before the reader began.
+    /// True if the whole lesson was simulated before the reader began.
     pub(crate) is_simulated: bool,
-    /// It runs on real nodes in slow motion, whose time stands while a page is read.
+    /// True if the lesson runs on real nodes in slow motion, so that time stops while a page is read.
     pub(crate) stops_time: bool,
-    /// One of its pages points at the keys view.
+    /// True if any page points at the keys view.
     pub(crate) shows_keys: bool,
 }
 
@@ -145,7 +145,7 @@ impl LessonState {
         }
     }
 
-    /// A lesson in the simulator, before [`LessonState::read`] has taken its lines.
+    /// Creates the state for a simulated lesson. [`LessonState::read`] then adds its pages.
     pub(crate) fn simulated(lesson: &Lesson) -> LessonState {
         LessonState {
             is_simulated: true,
@@ -156,7 +156,8 @@ impl LessonState {
         }
     }
 
-    /// Takes a line of a simulated lesson. Returns false if it is not for the reader, but for the cluster.
+    /// Consumes a script line of a simulated lesson. Returns false if the record concerns the cluster rather than the
+    /// reader, and so belongs in the history.
     pub(crate) fn read(&mut self, record: &Record) -> bool {
         let Fact::Script { text, action } = &record.fact else { return false };
         let at_ms = record.at.run_ms;
@@ -181,17 +182,17 @@ impl LessonState {
         if let Phase::Wrong(why) = &self.phase { Some(why) } else { None }
     }
 
-    /// The step that is shown, from 1.
+    /// Returns the number of the step on screen, counting from 1.
     pub(crate) fn step(&self) -> usize {
         self.page().map_or(self.step, |page| page.step) + 1
     }
 
-    /// Whether the next page has to wait: for a command, or for the time that is played.
+    /// Returns true if the next page is waiting for a command to finish or for playback to reach it.
     pub(crate) fn waits(&self) -> bool {
         self.turns
     }
 
-    /// Whether each step shows the next event.
+    /// Returns true if advancing shows the next event rather than the next page.
     pub(crate) fn replays(&self) -> bool {
         self.replays_to.is_some()
     }
@@ -246,7 +247,7 @@ impl LessonState {
             ]);
             return keys;
         }
-        // `b` goes back, too, but on a question it is a guess.
+        // `b` also goes back, but we do not advertise it because on a question it selects an answer.
         keys.push(key("backspace", "back"));
         let free = if self.is_simulated { "look around" } else { "try it yourself" };
         keys.extend([key("s", "replay"), key("x", free), key("esc", "leave"), key("?", "all keys")]);
@@ -284,7 +285,7 @@ impl LessonState {
             Part::Answer(letter, why) => Text::Answer(letter, why, None),
             Part::Try(text) => Text::Try(text),
         };
-        // As long as the step has not acted, or time stands, it is about the present.
+        // A page describes the present if the step has not run a command yet, or if time stops for reading.
         let at_ms = (self.has_acted && !self.stops_time).then_some(now_ms);
         let page = Page { step: self.step, text, look: self.look.clone(), at_ms, acts: self.acts, replays: false };
         self.pages.push(page);

@@ -1,4 +1,4 @@
-//! The state of a list, the same for all of them: what its source has answered, its order, its cursor and its marks.
+//! The state that every list has: the replies from its source, its sort order, its cursor and its marks.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,10 +14,10 @@ use crate::lists::{
     source::{Known, Query},
 };
 
-/// Data that is older says so.
+/// Data older than this is labelled with its age.
 pub(crate) const FRESH_MS: u64 = 2_000;
 
-/// The rows of a list that the smallest screen shows.
+/// The number of rows of a list that fit on the smallest screen.
 const RESTING_MAX: usize = 12;
 
 /// What a list can ask the cluster for.
@@ -26,21 +26,21 @@ pub enum Part {
     Rows,
     Count,
     Details,
-    /// One page after the other, to mark their rows.
+    /// Every page in turn, in order to mark all rows.
     Marks,
 }
 
-/// One part of one list: the last question and the last answer.
+/// The last request and the last reply for one part of a list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
     pub(crate) asked: Option<(Query, u64)>,
-    /// No answer has come yet.
+    /// True while the request is in flight.
     pub(crate) is_open: bool,
-    /// With the time at which it came.
+    /// The last reply, with its query and the time it arrived.
     pub(crate) answer: Option<(Query, Arc<Table>, u64)>,
     /// Where the search for `asked` continues, if it has not ended.
     pub(crate) so_far: Option<Arc<raftdeck_shared::wire::ListReply>>,
-    /// Why the last question has no answer.
+    /// The error, if the last request failed.
     pub(crate) error: Option<String>,
 }
 
@@ -48,12 +48,13 @@ pub(crate) struct Feed {
 pub(crate) struct Listing {
     /// The id of the row on which the operator has put the cursor.
     pub(crate) cursor: Option<String>,
-    /// Until then, the row on which it rests. That holds while the row is among the first, so that new rows stay in view.
+    /// The row that the cursor follows until the operator moves it. The cursor follows this row only while it is near
+    /// the top, so that new rows stay in view.
     pub(crate) resting: Option<String>,
-    /// Where that row was. If it goes, the cursor stays there.
+    /// The position of the cursor's row. If the row disappears, the cursor stays at this position.
     pub(crate) place: usize,
     pub(crate) marks: BTreeMap<String, Row>,
-    /// All rows that match the filter are marked, also those of other pages.
+    /// True if all rows that match the filter are marked, including those on other pages.
     pub(crate) is_all_marked: bool,
     /// While all pages are being marked, where the next one begins.
     pub(crate) marking: Option<String>,
@@ -78,22 +79,23 @@ static UNTOUCHED: Listing = Listing {
     feeds: BTreeMap::new(),
 };
 
-/// The page of a row.
+/// The details page of a row.
 #[derive(Clone, Debug)]
 pub(crate) struct Page {
     pub(crate) list: &'static List,
     pub(crate) id: String,
-    /// The first line that is shown. Beyond the last one that can be first, the page follows its end.
+    /// The first visible line. If this is beyond the maximum scroll position, the page follows the end of its text.
     pub(crate) top: usize,
 }
 
-/// A list as it is shown.
+/// A list after filtering and sorting.
 #[derive(Debug)]
 pub(crate) struct Listed {
     pub(crate) table: Arc<Table>,
     order: Vec<usize>,
     pub(crate) cursor: usize,
-    /// It has no other page. Only then is it sorted, because the top of one page would pass for the top of all.
+    /// True if the list fits on one page. We only sort in that case, because the top of one sorted page would be
+    /// mistaken for the top of the whole list.
     pub(crate) is_whole: bool,
 }
 
@@ -120,7 +122,8 @@ impl Model {
         self.browse.listings.entry(list.name).or_default()
     }
 
-    /// The list that has the keys, or whose row is open. Until a key is pressed, it is the first of its view that has rows.
+    /// Returns the focused list, or the list whose row is open. Until a key is pressed, the focus is on the view's
+    /// first non-empty list.
     pub(crate) fn list(&self) -> Option<&'static List> {
         if self.view == View::Page {
             return self.browse.page.as_ref().map(|page| page.list);
@@ -135,12 +138,12 @@ impl Model {
         if is_alone { Vec::from_iter(self.list()) } else { self.view.lists().collect() }
     }
 
-    /// Whether the present of a running cluster is shown.
+    /// Returns true if the screen shows a running cluster in the present.
     pub(crate) fn is_live(&self) -> bool {
         self.playback.is_none() && matches!(self.source, Source::Cluster)
     }
 
-    /// What a part of a list is to show now.
+    /// Returns the query for what this part of a list should currently show.
     pub(crate) fn query(&self, list: &List, part: Part) -> Query {
         let group = self.live.selected.filter(|group| list.scope != Scope::Cluster && *group != GroupId::FIRST);
         let node =
@@ -159,20 +162,20 @@ impl Model {
         Query { filter, from: from.unwrap_or_default(), group, node: node.unwrap_or_default() }
     }
 
-    /// The answer to exactly that, and its age.
+    /// Returns the reply to the current query, if there is one, and its age in milliseconds.
     pub(crate) fn answer(&self, list: &List, part: Part) -> Option<(&Arc<Table>, u64)> {
         let (query, table, at_ms) = self.listing(list).feeds.get(&part)?.answer.as_ref()?;
         (self.is_live() && *query == self.query(list, part)).then(|| (table, self.now.run_ms.saturating_sub(*at_ms)))
     }
 
-    /// Until another filter or page has its answer, the rows before stay.
+    /// Returns the rows to show. After the filter or page changes, the old rows stay until the new reply arrives.
     fn table(&self, list: &List) -> Arc<Table> {
         let (answer, now) = (
             self.listing(list).feeds.get(&Part::Rows).and_then(|feed| feed.answer.as_ref()),
             self.query(list, Part::Rows),
         );
         match answer.filter(|(query, ..)| self.is_live() && (query.group, &query.node) == (now.group, &now.node)) {
-            // The console cannot tell which of the rows before match another query.
+            // The console cannot evaluate this list's queries itself, so it cannot tell which old rows still match.
             Some((asked, ..)) if list.has_query && asked.filter != now.filter && !now.filter.is_empty() => {
                 Arc::default()
             }
@@ -218,7 +221,7 @@ impl Model {
         details.or_else(|| self.table(list).rows.iter().find(|row| row.id == page.id).cloned())
     }
 
-    /// The known names of a kind of thing, such as `node` or `queue`.
+    /// Returns the known names of the given kind, such as `node` or `queue`, for completion.
     pub(crate) fn names(&self, kind: &str) -> Vec<String> {
         let mut names: Vec<String> = match kind {
             "node" => {
@@ -239,7 +242,7 @@ impl Model {
         };
         let answers = lists::ALL.iter().filter_map(|list| self.listing(list).feeds.get(&Part::Rows)?.answer.as_ref());
         for text in answers.flat_map(|(_, table, _)| &table.rows).filter_map(|row| row.given(kind)) {
-            // A worker has several handlers.
+            // A worker's row lists several handlers, separated by spaces.
             names.extend(
                 text.split(|c| c == ' ' && kind == "handler").filter(|name| !name.is_empty()).map(str::to_owned),
             );

@@ -1,5 +1,5 @@
-//! The whole state of the console: the cluster now and in the past (`live`, `history`), and what the operator looks at. `update`
-//! changes it, and `views` draw it.
+//! The console's entire state: the cluster's present and past (`live`, `history`), and the state of the UI. `update`
+//! changes the model, and `views` draws it.
 //!
 //! The views draw `Model::shown`: the present or a moment of the past. Commands always apply to the present.
 
@@ -76,24 +76,24 @@ use crate::{
     style::theme::Skin,
 };
 
-/// Time between two frames while time is played.
+/// Frame interval during playback.
 pub(crate) const FRAME: Duration = Duration::from_millis(33);
 
-/// Time between two frames while messages travel in the live picture, and in its small form in the overview.
+/// Frame interval while messages travel in the live picture, and in the overview's small version of the picture.
 const PICTURE_FRAME: Duration = Duration::from_millis(55);
 const SMALL_PICTURE_FRAME: Duration = Duration::from_millis(100);
 
-/// Shortest time between two frames that are drawn because of messages from nodes.
+/// Minimum interval between redraws caused by messages from nodes.
 pub(crate) const NEWS_EVERY: Duration = Duration::from_millis(50);
 
-/// The same for the overview, whose numbers nobody could read at a higher rate.
+/// Likewise for the overview, whose numbers would be unreadable at a higher rate.
 const OVERVIEW_EVERY: Duration = Duration::from_millis(200);
 
-/// Time between two frames while a value on the screen changes by itself: every tenth of a second, or every second.
+/// Redraw intervals while the screen shows a value that changes with time, in tenths of a second or in whole seconds.
 const AGES: Duration = Duration::from_millis(250);
 const AGES_SLOWLY: Duration = Duration::from_secs(1);
 
-/// Interval between two reads of the keys. A lesson needs them as they were at the moment of each text.
+/// How often to poll the key-value store. A lesson polls fastest, because each page shows the keys as of its moment.
 const KEYS_EVERY: Duration = Duration::from_millis(500);
 const KEYS_OF_DEMO_EVERY: Duration = Duration::from_millis(150);
 const KEYS_OF_LESSON_EVERY: Duration = Duration::from_millis(50);
@@ -102,7 +102,7 @@ const KEYS_OF_LESSON_EVERY: Duration = Duration::from_millis(50);
 pub(crate) const COLUMNS_MIN: u16 = 60;
 pub(crate) const ROWS_MIN: u16 = 16;
 
-/// How long a toast stays, and one that reports a failure.
+/// How long a normal toast and an error toast stay on screen.
 const TOAST_MS: u64 = 6_000;
 const TOAST_BAD_MS: u64 = 12_000;
 
@@ -113,57 +113,57 @@ pub(crate) enum Button {
     Go,
 }
 
-/// The question before a command runs.
+/// The confirmation dialog shown before a command runs.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Confirm {
     pub(crate) command: Command,
-    /// The same for the other marked rows.
+    /// The commands for the other marked rows.
     pub(crate) more: Vec<Command>,
-    /// The read of the cluster for which the question waits. Until that has ended, it takes no yes.
+    /// The pending read of what the command would affect. The dialog cannot be confirmed until that read finishes.
     pub(crate) binding: Option<ActId>,
-    /// The form that it came from.
+    /// The form that produced the command, if any.
     pub(crate) form: Option<Form>,
     /// The button that Enter presses.
     pub(crate) button: Button,
-    /// The phrase that is asked for when the quorum, or all data of a kind, would be lost.
+    /// Input for the phrase that the operator must type if the command would lose the quorum, or all data of some kind.
     pub(crate) typed: Field,
-    /// The first line that is shown, if not all fit.
+    /// The first visible line, if the text has to scroll.
     pub(crate) top: usize,
 }
 
-/// The list of `:` and `?`.
+/// The command palette, opened by `:` or `?`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Palette {
     pub(crate) field: Field,
     pub(crate) at: usize,
-    /// A row was selected with the arrows since the text changed last.
+    /// True if a row has been selected with the arrow keys since the text last changed.
     pub(crate) is_selected: bool,
-    /// Opened by `?`: shows the legend.
+    /// True if opened by `?`, which also shows the legend.
     pub(crate) help: bool,
-    /// The line of the history that is shown.
+    /// The index of the line recalled from the command history.
     pub(crate) recalled: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Dialog {
     Palette(Palette),
-    /// The filter of the view, while it is typed.
+    /// The view's filter, while the operator types it.
     Filter(Field),
     Confirm(Box<Confirm>),
     Form(Form),
-    /// The console ends when these commands have.
+    /// The console exits once these commands have finished.
     Leaving(BTreeSet<u64>),
 }
 
 /// The operator's place in each list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Browse {
-    /// The election that is shown, and the first line of the placement.
+    /// The position in views that are not lists: the selected election, and the placement view's first visible line.
     pub(crate) rows: BTreeMap<View, usize>,
-    /// The last message that is shown; without one, the newest are followed.
+    /// The last visible message, or `None` to follow new messages.
     pub(crate) message: Option<Stamp>,
     pub(crate) hidden: BTreeSet<Hidden>,
-    /// By the name of their list.
+    /// Keyed by list name.
     pub(crate) listings: BTreeMap<&'static str, Listing>,
     pub(crate) focused: BTreeMap<View, &'static List>,
     pub(crate) page: Option<Page>,
@@ -171,14 +171,14 @@ pub(crate) struct Browse {
     pub(crate) placement: Placement,
 }
 
-/// The end of a node's log, as it was read last.
+/// The tail of a node's log, as last read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogText {
     pub(crate) of: Option<Slot>,
     pub(crate) lines: Vec<String>,
-    /// Why it could not be read.
+    /// The error, if the log could not be read.
     pub(crate) why: String,
-    /// The line under the cursor; without one, the newest are followed. While there is one, the log is not read.
+    /// The line under the cursor, or `None` to follow new lines. The log is not refreshed while a line is selected.
     pub(crate) held: Option<usize>,
     pub(crate) asked_run_ms: Option<u64>,
     pub(crate) read_run_ms: Option<u64>,
@@ -190,15 +190,15 @@ impl Browse {
     }
 }
 
-/// A command that runs.
+/// A running command.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pending {
     pub(crate) title: String,
-    /// Its title and its error must stay out of recordings.
+    /// True if the command's title and error must stay out of recordings.
     pub(crate) is_private: bool,
     pub(crate) verb: Option<&'static Verb>,
     pub(crate) begun_run_ms: u64,
-    /// It is opened again if the command is refused.
+    /// The form to reopen if the command is refused.
     pub(crate) form: Option<Form>,
 }
 
@@ -216,10 +216,10 @@ pub(crate) enum Hit {
     Column(&'static List, usize),
 }
 
-/// What the last frame tells of itself.
+/// What the last frame drew, and where.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Drawn {
-    /// The later of two is on top.
+    /// The clickable areas. Later entries are on top of earlier ones.
     pub(crate) hits: Vec<(Rect, Hit)>,
     /// The messages in the picture.
     pub(crate) flights: Vec<Flight>,
@@ -227,11 +227,11 @@ pub(crate) struct Drawn {
     pub(crate) cards: Vec<(Rect, Slot)>,
     /// The texts on the links of the picture.
     pub(crate) labels: Vec<Rect>,
-    /// The boxes of the logs, each with the node and the entry that it stands for.
+    /// The log entry boxes, each with its node and entry.
     pub(crate) entries: Vec<(Rect, Slot, EntryId)>,
-    /// The problems of the live overview, each with the time at which it appeared there.
+    /// The problems in the live overview, each with the time it first appeared there.
     pub(crate) problems_seen: Option<BTreeMap<String, Option<u64>>>,
-    /// The last line of a page that can be the first on the screen.
+    /// The maximum scroll position of the open page.
     pub(crate) top_max: Option<usize>,
 }
 
@@ -254,33 +254,33 @@ pub(crate) enum Source {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Model {
-    /// The present, whatever moment is shown.
+    /// The current time, even while the screen shows the past.
     pub(crate) now: Time,
     pub(crate) live: World,
     pub(crate) history: History,
-    /// The moment of the past that is shown, if it is not the present.
+    /// Set while the screen shows a moment of the past.
     pub(crate) playback: Option<Playback>,
     pub(crate) source: Source,
     pub(crate) clock: ClockControl,
-    /// The lesson that is taken.
+    /// The lesson in progress.
     pub(crate) lesson: Option<Box<LessonState>>,
 
     pub(crate) view: View,
-    /// The views to which `esc` goes back, each once; the last was the one before.
+    /// The views that `esc` goes back through, without duplicates. The most recent is last.
     pub(crate) views_before: Vec<View>,
     pub(crate) focus: Pane,
     /// The focused pane fills the screen.
     pub(crate) zoom: bool,
-    /// The operator has switched from the dashboard to the stage or, where that is the default, the other way.
+    /// True if the operator has toggled the cluster view away from its default layout (the overview or the picture).
     pub(crate) is_layout_switched: bool,
-    /// A slow replay has the stage, until the present is shown again.
+    /// True while a slow replay forces the picture layout. Returning to the present clears this.
     pub(crate) is_replay_shown: bool,
     /// The matrix of links takes the place of the picture.
     pub(crate) shows_matrix: bool,
     pub(crate) opened_message: Option<SentMessage>,
     /// The node under the cursor.
     pub(crate) cursor: usize,
-    /// The cursor no longer goes to the first leader, because there was one, or because a key was pressed.
+    /// The cursor initially jumps to the first leader. This is set once it has done so, or once a key is pressed.
     pub(crate) is_cursor_placed: bool,
     /// The nodes that the next command is for.
     pub(crate) marked: BTreeSet<Slot>,
@@ -289,50 +289,51 @@ pub(crate) struct Model {
     pub(crate) order: Order,
     pub(crate) range: Range,
     pub(crate) browse: Browse,
-    /// The newest index in the logs pane; none follows the log.
+    /// The newest index shown in the logs pane, or `None` to follow the log.
     pub(crate) log_held: Option<Index>,
     /// The events pane shows every observation.
     pub(crate) every: bool,
-    /// The line that is held at the bottom of the events pane.
+    /// The line pinned to the bottom of the events pane while the operator has scrolled back.
     pub(crate) reading: Option<Stamp>,
-    /// By the name of their list or view.
+    /// Keyed by the name of the list or view.
     pub(crate) filters: BTreeMap<&'static str, Filter>,
     pub(crate) dialog: Option<Dialog>,
-    /// The terminal is too small to show what keys would do, so only those that leave the console work.
+    /// True if the terminal is too small to show what keys do. Only the keys that leave the console then work.
     pub(crate) is_cramped: bool,
     pub(crate) toast: Option<Toast>,
-    /// The next toasts.
+    /// Toasts waiting to be shown.
     pub(crate) notices: Vec<String>,
 
     acts: u64,
     pub(crate) pending: BTreeMap<u64, Pending>,
-    /// Of the last commands, oldest first.
+    /// The output of recent commands, oldest first.
     pub(crate) outputs: Vec<Output>,
     /// The lines that were typed after `:`, oldest first.
     pub(crate) typed: Vec<String>,
     /// A form whose command was refused while another dialog was open.
     pub(crate) refused: Option<Form>,
     pub(crate) verbs: Verbs,
-    /// With TLS: who this console is to the nodes.
+    /// With TLS, the user and roles that the nodes authenticate this console as.
     pub(crate) user: Option<(String, Vec<Role>)>,
-    /// The name of this cluster in the config file, and all names there.
+    /// The current context's name, and the names of all contexts in the config file.
     pub(crate) context: Option<String>,
     pub(crate) contexts: Vec<String>,
     pub(crate) last_frame: Drawn,
     /// The last command, as it is typed on the command line.
     pub(crate) same_as: String,
-    /// The file that is recorded to.
+    /// The file we are recording to, if any.
     pub(crate) recording: Option<String>,
 
     pub(crate) handlers: Vec<String>,
     pub(crate) read_only: bool,
-    /// The nodes run in a folder of this machine.
+    /// True if the nodes run in a cluster directory on this machine.
     pub(crate) is_local: bool,
-    /// The cluster is that of a demo: faults act at once, and a job needs no form.
+    /// True for a demo cluster, where faults need no confirmation and submitting a job needs no form.
     pub(crate) is_throwaway: bool,
-    /// Only the slow demo writes `x`, and shows the value of a key in the picture.
+    /// The state of the key `x`. Set only in the slow demo, which writes `x` and shows its value in the picture.
     pub(crate) register: Option<Register>,
-    /// What has become of the demo's jobs. The slow demo checks its few jobs only at its end.
+    /// The outcomes of the demo's jobs so far. The slow demo has no tally, because it checks its few jobs only at the
+    /// end.
     pub(crate) tally: Option<Tally>,
     /// The options of the command line that name this cluster.
     pub(crate) flags: Vec<String>,
@@ -347,24 +348,24 @@ impl Model {
         Model { history: History::of_live(live.clone()), live, skin, ..Model::default() }
     }
 
-    /// Call this before the first fact.
+    /// Sets up the slow demo. Must be called before the first fact is added.
     pub(crate) fn begin_slow_demo(&mut self) {
         self.register = Some(Register::default());
         self.live.expects_no_workers = true;
         self.history = History::of_live(self.live.clone());
     }
 
-    /// The world that is drawn.
+    /// Returns the world to draw: the live one, or the one being played back.
     pub(crate) fn shown(&self) -> &World {
         self.playback.as_ref().map_or(&self.live, |playback| &playback.world)
     }
 
-    /// Takes a fact that comes now.
+    /// Adds a fact with the current time.
     pub(crate) fn add_fact(&mut self, fact: Fact) {
         self.add_record(Record { at: self.now, fact });
     }
 
-    /// Takes a fact with a time of its own.
+    /// Adds a fact that carries its own timestamp.
     pub(crate) fn add_record(&mut self, record: Record) {
         self.live.apply(record.at, &record.fact);
         self.history.shown_ms = self.playback.as_ref().map(Playback::shown_ms);
@@ -374,17 +375,18 @@ impl Model {
         }
     }
 
-    /// A frame of this size is on the screen.
+    /// Notes the size of the frame that was just drawn.
     pub(crate) fn drawn(&mut self, columns: u16, rows: u16) {
         self.is_cramped = is_too_small(columns, rows);
     }
 
-    /// Where a key is pressed.
+    /// Returns the context in which key presses are interpreted.
     pub(crate) fn place(&self) -> Place {
         Place { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list() }
     }
 
-    /// The name of what `/` filters here, and the fields that its filter can name. None if there is nothing to filter.
+    /// Returns the name of what `/` filters here and the fields a filter can use, or `None` if there is nothing to
+    /// filter.
     pub(crate) fn filtered(&self) -> Option<(&'static str, Vec<(&'static str, Takes)>)> {
         let fields = match self.view {
             View::Cluster => events::FIELDS,
@@ -399,7 +401,7 @@ impl Model {
         self.filters.get(self.filtered()?.0).filter(|f| !f.is_empty())
     }
 
-    /// Checks that the role of this console is one of these.
+    /// Checks that the console's user has one of `roles`.
     pub(crate) fn check_role(&self, what: &str, roles: &[Role]) -> Result<(), String> {
         let Some((user, own)) = &self.user else { return Ok(()) };
         if own.iter().any(|role| roles.contains(role)) {
@@ -427,7 +429,7 @@ impl Model {
         }
     }
 
-    /// The interval of [`msg::Body::Tick`], if something on the screen changes without a message.
+    /// Returns the interval of [`msg::Body::Tick`], or `None` if nothing on the screen changes with time alone.
     pub(crate) fn redraw_after(&self) -> Option<Duration> {
         let live = self.playback.is_none();
         if self.playing() {
@@ -445,7 +447,7 @@ impl Model {
         }
     }
 
-    /// The shortest time between two frames that no key has caused.
+    /// Returns the minimum interval between frames. Frames caused by a key press are exempt.
     pub(crate) fn frame_interval(&self) -> Duration {
         if self.playing() {
             FRAME
@@ -456,14 +458,14 @@ impl Model {
         }
     }
 
-    /// Whether something is shown that has to be requested, or has an age.
+    /// Returns true if the screen shows data that must be polled, or whose age is displayed.
     fn needs_data(&self) -> bool {
         let has_names = matches!(self.dialog, Some(Dialog::Form(_) | Dialog::Palette(_)));
         self.playback.is_none()
             && (has_names || matches!(self.view, View::Log | View::Page) || self.view.lists().count() > 0)
     }
 
-    /// The interval at which the keys are to be read, if they are needed.
+    /// Returns how often to poll the key-value store, or `None` if nothing needs its keys.
     pub(crate) fn keys_every(&self) -> Option<Duration> {
         match &self.lesson {
             Some(lesson) if lesson.shows_keys => Some(KEYS_OF_LESSON_EVERY),
@@ -472,7 +474,7 @@ impl Model {
         }
     }
 
-    /// What the simulation runs to.
+    /// Returns the goal that the simulation is running towards, if any.
     pub(crate) fn goal(&self) -> Option<&Goal> {
         match &self.source {
             Source::Simulation(run) => run.goal.as_ref(),
@@ -499,7 +501,7 @@ impl Model {
         any
     }
 
-    /// Registers a command that starts to run. The marks were for this one.
+    /// Registers a newly started command, and clears the marks that it consumed.
     pub(crate) fn begin(&mut self, pending: Pending) -> ActId {
         self.unmark();
         let act = self.next_act();

@@ -1,6 +1,6 @@
-//! The messages that the model takes, and the commands that it returns.
+//! The messages that `update` receives, and the effects that it returns.
 //!
-//! Each message carries its time. So a list of messages is a whole session: given to a new model, it makes the same screens.
+//! Each message carries its own timestamp, so feeding the same messages to a new model reproduces the same screens.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ use crate::lists::{
     source::{Query, Request},
 };
 
-/// Names a command that runs, until its [`Body::Done`].
+/// Identifies a running command, until its [`Body::Done`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ActId(pub(crate) u64);
 
@@ -54,28 +54,28 @@ pub enum Body {
     Journal(Arc<JournalPage>),
     /// A command has printed these lines.
     Output(ActId, Vec<u8>),
-    /// A command says how far it is.
+    /// A command reported its progress.
     Progress(ActId, String),
-    /// A submit has asked a node, or has got an answer.
+    /// A submit sent a request to a node, or received a reply.
     Submit(ActId, Step),
     /// The demo has checked its jobs again.
     Tally(Tally),
     /// A node has answered a write or a read of `x`.
     Register(ActId, register::Call, register::Answer),
-    /// The commands of a question are bound to what the cluster has now.
+    /// The commands of a confirmation have been bound to the cluster's current state.
     Bound(ActId, Result<Vec<Command>, String>),
     /// A command has ended, with its last lines.
     Done(ActId, Result<String, String>),
-    /// The answer for a part of the list of this name.
+    /// The reply for one part of the named list.
     Table(&'static str, Part, Query, Result<Arc<Table>, String>),
     Keys(Slot, Option<KeysRead>),
     /// The last lines of a node's log.
     Log(Slot, Result<Vec<String>, String>),
-    /// Something that the console did itself has ended, with one line to show.
+    /// The outcome of one of the console's own actions, as a line to display.
     Notice(Result<String, String>),
     /// A node has refused a setting of the clock, for this reason.
     ClockRefused(String),
-    /// Time has passed. It comes at an interval of its own, however much else does.
+    /// Time has passed. Ticks arrive on their own timer, regardless of other messages.
     Tick,
     /// The runner of a lesson reports.
     Lesson(News),
@@ -83,11 +83,11 @@ pub enum Body {
     Stretch(Box<Stretch>),
 }
 
-/// Something to be done outside of the model. Each command that runs is answered with [`Body::Done`].
+/// IO that `update` asks the event loop to perform. Each command that runs is answered with [`Body::Done`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Effect {
     Quit,
-    /// Give the terminal back and stop the process, as Ctrl-Z does elsewhere.
+    /// Restore the terminal and suspend the process, like Ctrl-Z in other programs.
     Suspend,
     Repaint,
     /// Open this text in the editor. Answered with [`Body::Edited`].
@@ -96,9 +96,9 @@ pub(crate) enum Effect {
     Dump,
     /// Copy a text to the clipboard.
     Copy(String),
-    /// Take the mouse, or give it back.
+    /// Capture or release the mouse.
     Mouse(bool),
-    /// Start to record to a file, or stop.
+    /// Start or stop recording to a file.
     Record(bool),
     /// Watch the node of a slot at this address.
     Reach {
@@ -126,7 +126,7 @@ pub(crate) enum Effect {
         api: String,
         call: register::Call,
     },
-    /// Stop a command, or the read for a question.
+    /// Stop a command, or the read that a confirmation is waiting for.
     Stop(ActId),
     /// Send this setting to every node.
     SetClock(ClusterClock),
@@ -135,9 +135,9 @@ pub(crate) enum Effect {
         api: String,
         message: SentMessage,
     },
-    /// Go on to the cluster of this name.
+    /// Switch to the cluster of the named context.
     Context(String),
-    /// The reader of a lesson goes on.
+    /// Pass an order to the lesson's runner.
     Lesson(Order),
     /// Answered with [`Body::Table`].
     Ask(&'static List, Part, Box<Request>),

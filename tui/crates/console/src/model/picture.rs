@@ -1,4 +1,4 @@
-//! What the picture of the cluster shows, as far as that depends on the operator.
+//! The parts of the cluster picture that depend on the UI state.
 
 use raftdeck_cluster::world::{
     log::entries::EntryId,
@@ -11,7 +11,7 @@ use super::{Model, Source, view::View};
 pub(crate) const SLIDE_MS: u64 = 400;
 
 impl Model {
-    /// Lessons and simulations are about Raft itself, and their faults are intended.
+    /// Returns true in lessons and simulations, which are about Raft itself and whose faults are intentional.
     pub(crate) fn is_teaching(&self) -> bool {
         self.lesson.is_some() || matches!(self.source, Source::Simulation(_))
     }
@@ -33,7 +33,8 @@ impl Model {
         self.shown().flights(pace, |message| shows_routine || is_eventful(message))
     }
 
-    /// Returns how far an animation has come that began at a time of the run: from 0 to 1. A paused screen shows its end.
+    /// Returns the progress, from 0 to 1, of an animation that began at `began_run_ms`. A paused screen shows the end
+    /// state.
     pub(crate) fn animation(&self, began_run_ms: u64, lasts_ms: u64) -> f32 {
         if self.playback.as_ref().is_some_and(|playback| !playback.playing || playback.is_replaying()) {
             return 1.0;
@@ -48,7 +49,7 @@ impl Model {
         written.or_else(|| entries.name(entry, cells))
     }
 
-    /// The message that the operator has opened, for as long as time stands still with it in the picture.
+    /// Returns the message that the operator opened. It stays open only while time is stopped and it is in the picture.
     pub(crate) fn opened_flight(&self) -> Option<Flight> {
         let opened = self.opened_message?;
         let stands_still = if self.playback.is_some() { !self.playing() } else { self.is_time_stopped() };
@@ -63,7 +64,7 @@ impl Model {
         if self.view != View::Cluster || self.is_stage() {
             return self.view == View::Cluster;
         }
-        // One more frame than the animation takes shows its end.
+        // Keep drawing past the end of the slide, so that its final position is shown.
         let slides = self.live.seating.changed_run_ms.is_some_and(|at_ms| self.now.run_ms < at_ms + 2 * SLIDE_MS);
         let has_traffic = !self.last_frame.flights.is_empty() || self.live.has_eventful_traffic();
         !self.last_frame.cards.is_empty() && (slides || has_traffic)

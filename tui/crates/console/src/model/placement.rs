@@ -1,4 +1,4 @@
-//! The text of the placement view: the nodes and groups of the cluster under three ways to place them.
+//! The text of the placement view, which compares three ways to place the cluster's groups on its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use raftdeck_shared::ids::{GroupId, NodeId};
 /// Three columns of this width fit into a frame of 80 cells.
 const COLUMN: usize = 20;
 
-/// The text is kept with its input, because the controller's plan takes too long to make it for each frame.
+/// Caches the text together with its input, because the controller's plan is too slow to compute for every frame.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
     input: (BTreeMap<NodeId, Zone>, BTreeMap<GroupId, Nodes>),
@@ -21,7 +21,7 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Returns a new text, unless this one is still right.
+    /// Returns an updated placement, or `None` if the cached text is still current.
     pub fn renewed(&self, world: &World) -> Option<Placement> {
         let groups: BTreeMap<_, _> =
             world.listed_groups().iter().map(|group| (group.id, group.replicas.clone())).collect();

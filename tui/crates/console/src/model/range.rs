@@ -28,7 +28,8 @@ impl Default for Range {
 }
 
 impl Range {
-    /// The range of the overview: ten minutes, or less while little is known, so that a new cluster soon fills its graph.
+    /// Returns the overview's range: ten minutes, or less while there is little data, so that a new cluster's graph
+    /// fills quickly.
     pub(crate) fn of_overview(world: &World) -> Range {
         let journal_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
         match journal_ms.max(world.now.run_ms) {
@@ -38,7 +39,7 @@ impl Range {
         }
     }
 
-    /// Returns the next longer range, and after the longest the shortest.
+    /// Returns the next longer range, wrapping around to the shortest.
     pub(crate) fn next(self) -> Range {
         RANGES.into_iter().find(|range| range.ms > self.ms).unwrap_or(RANGES[0])
     }

@@ -1,4 +1,4 @@
-//! The writes and reads of `x` in the slow demo, and the sentence about each.
+//! Tracks the slow demo's writes and reads of the key `x`, and describes each in a sentence.
 
 use raftdeck_admin::keys::register::{Answer, KEY};
 use raftdeck_cluster::world::{
@@ -13,7 +13,7 @@ use raftdeck_text::{cells::clean, tone::Tone};
 
 use crate::style::text::fit;
 
-/// A longer value can only come from another client.
+/// Maximum width of a displayed value. Only another client could write a longer one.
 const VALUE_CELLS_MAX: usize = 4;
 
 #[derive(Clone, Debug, Default)]
@@ -22,7 +22,7 @@ pub(crate) struct Register {
     pub(crate) written: u64,
     /// The requests that still wait for an answer, each with its number.
     pub(crate) open: Vec<(u64, Request)>,
-    /// The newest request with its number, until a job takes its place below the logs.
+    /// The latest request and its number. It is shown below the logs until a job replaces it.
     pub(crate) shown: Option<(u64, Request)>,
     /// The writes that went to a leader and were not refused, oldest first.
     pub(crate) sent: Vec<SentWrite>,
@@ -36,8 +36,9 @@ pub(crate) struct SentWrite {
 }
 
 impl Register {
-    /// Returns `x=3` for the entry of a write. A node reports only that an entry changes keys. But nobody else writes to the demo, so
-    /// the entries that follow a write in its leader's log are those of the writes, in their order.
+    /// Returns a label such as `x=3` if the entry is one of our writes. Nodes only report that an entry changes keys,
+    /// not the value. But we are the demo's only writer, so the leader's key-changing entries match our writes, in
+    /// order.
     pub(crate) fn name_of(&self, entries: &Entries, entry: EntryId) -> Option<String> {
         let earlier =
             self.sent.iter().map(|write| write.after).filter(|after| after.term == entry.term && *after < entry);
@@ -105,7 +106,7 @@ fn equation(value: Option<&str>) -> String {
         .map_or_else(|| format!("no {KEY}"), |value| format!("{KEY}={}", fit(value, VALUE_CELLS_MAX, false).trim_end()))
 }
 
-/// Returns the value that a running node has applied.
+/// Returns the value of `x` that a running node has applied.
 pub(crate) fn applied(node: &Node) -> Option<String> {
     let summary = node.keys.as_ref()?.as_ref().ok()?;
     let row = summary.keys.iter().find(|row| row.key == KEY)?;

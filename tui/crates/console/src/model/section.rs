@@ -1,4 +1,4 @@
-//! The five entries of the bar, and the tabs that each of them has.
+//! The five sections in the navigation bar, and the tabs of each.
 
 use super::{Model, bindings::Action, view::View};
 
@@ -13,7 +13,7 @@ pub(crate) struct Section {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Tab {
     View(View),
-    /// The cluster view in its layout for demonstrations.
+    /// The cluster view in its picture layout, which is meant for demonstrations.
     Picture,
 }
 
@@ -67,7 +67,7 @@ impl Tab {
 }
 
 impl Model {
-    /// The open tab. The page of a row belongs to that of its list.
+    /// Returns the open tab. A row's page belongs to the tab of its list.
     pub(crate) fn tab(&self) -> Tab {
         match self.view {
             View::Cluster if self.is_stage() => Tab::Picture,

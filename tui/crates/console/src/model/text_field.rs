@@ -1,10 +1,10 @@
-//! An editable line of text, as the dialogs have it.
+//! The editable line of text that dialogs use.
 
 use crossterm::event::{Event, KeyCode, KeyEvent};
 use raftdeck_shared::plain::plain;
 use tui_input::{Input, InputRequest, backend::crossterm::to_input_request};
 
-/// The greatest length of a text. Systems limit the arguments of a program.
+/// Maximum length of the text. Operating systems limit the size of a program's arguments.
 pub(crate) const BYTES_MAX: usize = 64 << 10;
 
 /// A line of text and its cursor.
@@ -59,7 +59,7 @@ impl Field {
             Some(InputRequest::InsertChar(c)) => self.insert(c.encode_utf8(&mut [0; 4])),
             // As in a shell, ctrl-u keeps what follows the cursor.
             Some(InputRequest::DeleteLine) => self.0 = Input::from(&*before.1).with_cursor(0),
-            // Yank would pass the limit of the length.
+            // Yank is ignored because it could exceed the length limit.
             Some(InputRequest::Yank) | None => {}
             Some(request) => drop(self.0.handle(request)),
         }

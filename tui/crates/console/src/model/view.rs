@@ -2,7 +2,7 @@
 
 use crate::lists::{self, declaration::List};
 
-/// What fills the screen.
+/// A full-screen view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum View {
     #[default]
@@ -62,7 +62,7 @@ impl View {
         }
     }
 
-    /// The lists that it consists of, if any.
+    /// Returns the lists in this view, if any.
     pub(crate) fn lists(self) -> impl Iterator<Item = &'static List> + Clone {
         lists::ALL.iter().copied().filter(move |list| list.view == self.name())
     }
@@ -86,7 +86,7 @@ pub(crate) enum Pane {
 impl Pane {
     pub(crate) const ALL: [Pane; 5] = [Pane::Nodes, Pane::Logs, Pane::Links, Pane::Events, Pane::Groups];
 
-    /// The pane that is so many places further.
+    /// Returns the pane `by` places after this one, wrapping around.
     pub(crate) fn turned(self, by: isize, has_groups: bool) -> Pane {
         let count = Pane::ALL.len() - usize::from(!has_groups);
         Pane::ALL[(self as usize + count).saturating_add_signed(by) % count]

@@ -1,9 +1,9 @@
-//! The marks that the views draw with, in Unicode and in ASCII.
+//! The glyphs that the views draw with, in Unicode and in ASCII.
 
 use raftdeck_look::terminal;
 use ratatui::symbols::border;
 
-/// The marks. Those of [`UNICODE`] take one cell only in terminals that do not use East Asian widths.
+/// A set of glyphs. Those in [`UNICODE`] are one cell wide only in terminals that do not use East Asian widths.
 #[derive(Clone, Copy, Debug)]
 pub struct Glyphs {
     pub leader: &'static str,
@@ -17,7 +17,7 @@ pub struct Glyphs {
     pub good: &'static str,
     pub bad: &'static str,
     pub bar: &'static str,
-    /// A sender, and arrows with their shaft.
+    /// The parts of an arrow: its shaft and its heads.
     pub shaft: &'static str,
     pub right: &'static str,
     pub left: &'static str,
@@ -27,7 +27,7 @@ pub struct Glyphs {
     pub leads_to: &'static str,
     /// Whether the terminal has half blocks and Braille dots.
     pub has_blocks: bool,
-    /// The pieces of a link, by the sides of the cell that they touch: 1 is right, 2 down, 4 left and 8 up.
+    /// The pieces of a link, indexed by a bit mask of the cell's sides that they touch: 1 right, 2 down, 4 left, 8 up.
     pub link: [char; 16],
     pub heavy_link: [char; 16],
     pub broken_link: [char; 16],
@@ -36,7 +36,7 @@ pub struct Glyphs {
     pub uncommitted: &'static str,
     /// Stands for entries that are left out.
     pub fold: &'static str,
-    /// The frames of a card in a theme without surfaces: any node, one that leads, and one that does not run.
+    /// Card borders for themes without background surfaces: a normal node, a leader, and a stopped node.
     pub card: border::Set<'static>,
     pub card_leader: border::Set<'static>,
     pub card_stopped: border::Set<'static>,
@@ -147,7 +147,7 @@ const ASCII_BORDER: border::Set<'static> = border::Set {
 };
 
 impl Glyphs {
-    /// Explains marks, by their meanings. A mark means the same in all views.
+    /// Returns a legend for the given meanings. A glyph means the same in every view.
     pub fn legend(&self, meanings: &[&str]) -> String {
         let marks = [
             (self.leader, "leader"),
@@ -162,7 +162,7 @@ impl Glyphs {
         marks.map(|(mark, meaning)| format!("{mark} {meaning}")).collect::<Vec<_>>().join("   ")
     }
 
-    /// Returns the ASCII marks if they are requested, or if the others take two cells or are missing in this locale.
+    /// Returns the ASCII glyphs if requested, or if the Unicode glyphs are double-width or unavailable in this locale.
     pub fn choose(ascii: bool) -> Glyphs {
         if ascii || terminal::needs_ascii() { ASCII } else { UNICODE }
     }

@@ -1,7 +1,7 @@
-//! Text in cells: padding, cutting and wrapping it, and short forms of numbers and times.
+//! Pads, truncates and wraps text by terminal cells, and formats numbers and durations compactly.
 //!
-//! Text from nodes and jobs passes [`clean`] before it is kept. It removes control characters ([`plain`](raftdeck_shared::plain::plain)), and characters
-//! that take no cell, because they would shift all cells behind them.
+//! Text from nodes and jobs goes through [`clean`] before we store it. That removes control characters (see
+//! [`plain`](raftdeck_shared::plain::plain)) and zero-width characters, which would shift the cells after them.
 //!
 //! Invariant: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
@@ -13,19 +13,20 @@ pub fn fit(text: &str, cells: usize, right: bool) -> String {
     cells::fit(text, cells, right, '~')
 }
 
-/// Does the same for a name, which stays distinct from the `others` beside it.
+/// Like [`fit`], but abbreviates a name so that it stays distinct from `others`.
 pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, right: bool) -> String {
     fit(&abbreviate(name, others, cells, '~'), cells, right)
 }
 
-/// Shortens a sentence to at most `cells` cells by leaving out its last clauses. It is cut only if its first clause is too long.
+/// Shortens a sentence to at most `cells` cells by dropping trailing clauses. Truncates it if no clause boundary is
+/// suitable.
 pub fn shorten(text: &str, cells: usize) -> String {
     const CLAUSE_STARTS: [&str; 9] = [": ", "; ", ", ", " (", " after ", " with ", " without ", " from ", " to "];
     if width(text) <= cells {
         return text.to_owned();
     }
     let ends = CLAUSE_STARTS.into_iter().flat_map(|start| text.match_indices(start)).map(|(end, _)| end);
-    // A few words alone, such as the name before a colon, say too little.
+    // Reject boundaries that keep too little to be useful, such as just the name before a colon.
     let is_useful = |end: &usize| {
         let (kept, rest) = text.split_at(*end);
         let ends_with_name = rest.starts_with(": ") && kept.contains([':', ';']);
@@ -71,7 +72,7 @@ pub fn count(n: u64) -> String {
     }
 }
 
-/// Formats a rate: `0`, `0.02`, `0.4`, `38`, `12k`. One that is not zero is never shown as zero.
+/// Formats a rate: `0`, `0.02`, `0.4`, `38`, `12k`. A non-zero rate is never shown as zero.
 pub fn rate(per_s: f64) -> String {
     if per_s > 0.0 && per_s < 0.095 {
         format!("{:.2}", per_s.max(0.01))
@@ -90,7 +91,7 @@ pub fn span_us(us: u64) -> String {
     }
 }
 
-/// Breaks a line into rows of at most `cells` cells, at a space where there is one. Its other spaces stay.
+/// Breaks a line into rows of at most `cells` cells, preferably at a space. Unlike [`wrap`], keeps every space.
 pub fn fold(mut line: &str, cells: usize) -> Vec<&str> {
     let mut rows = Vec::new();
     loop {

@@ -1,11 +1,11 @@
 //! Turns meanings into colours.
 //!
-//! The views name what a cell means ([`Tone`], [`Surface`], [`Fill`]); only this file knows how that looks. A *painted* theme brings
-//! its own background, tints and gradients. The other themes leave the background to the terminal, and say the same with frames,
-//! reversed text and marks.
+//! The views say what a cell means ([`Tone`], [`Surface`], [`Fill`]), and only this file decides how that looks. A
+//! *painted* theme has its own background, tints and gradients. The other themes keep the terminal's background, and
+//! convey the same information with frames, reverse video and glyphs.
 //!
-//! `NO_COLOR` selects the mono theme, which has bold and reversed text only. The terminal library would handle `NO_COLOR` by
-//! a reset after each attribute, which would also remove the cursor, so this is switched off there.
+//! `NO_COLOR` selects the mono theme, which uses only bold and reverse video. We disable the terminal library's own
+//! handling of `NO_COLOR`, because it resets the style after each attribute and would make our cursor invisible.
 
 use std::borrow::Cow;
 
@@ -41,7 +41,7 @@ pub enum Theme {
 pub const ROLES: [&str; 6] = ["dim", "focus", "good", "warn", "bad", "you"];
 
 impl Theme {
-    /// All themes, in the order of the key that changes them.
+    /// All themes, in the order in which the theme key cycles through them.
     pub const ALL: [Theme; 5] = [Theme::Dark, Theme::Light, Theme::ColourBlind, Theme::Mono, Theme::Terminal];
 
     /// Its name on the command line and in the config file.
@@ -112,8 +112,8 @@ impl Skin {
         Skin { theme, colours: Colours::True, glyphs, own: [None; ROLES.len()], zone: Zone::Utc }
     }
 
-    /// Returns the palette of a painted theme. The light and the colour-blind theme cannot be made of 16 unknown colours, so they
-    /// are always painted.
+    /// Returns the palette if the theme is painted. The light and colour-blind themes are always painted, because they
+    /// cannot be built from a terminal's 16 unknown colours.
     fn palette(&self) -> Option<&'static Palette> {
         match self.theme {
             Theme::Dark if self.colours >= Colours::Indexed => Some(&palette::DARK),
@@ -198,7 +198,7 @@ impl Skin {
         })
     }
 
-    /// Returns a text that is drawn by its meaning.
+    /// Returns a span styled with the given tone.
     pub fn span<'a>(&self, tone: Tone, text: impl Into<Cow<'a, str>>) -> Span<'a> {
         Span::styled(text, self.style(tone))
     }
@@ -210,7 +210,7 @@ impl Skin {
     pub fn style(&self, tone: Tone) -> Style {
         match tone {
             Tone::Plain => Style::new(),
-            // It covers cells of several colours, which would all be reversed.
+            // The cursor covers cells of several colours. Reset them, or each would be reversed differently.
             Tone::Cursor => Style::new().fg(Color::Reset).bg(Color::Reset).add_modifier(Modifier::REVERSED),
             Tone::Warn if self.theme == Theme::Mono => BOLD,
             Tone::Dim | Tone::Good | Tone::Warn => Style::new().fg(self.ink(tone)),
@@ -218,7 +218,7 @@ impl Skin {
         }
     }
 
-    /// Text in the colour of the background, on the colour of a tone.
+    /// Returns an inverted style: text in the background colour, on the tone's colour.
     pub fn solid(&self, tone: Tone) -> Style {
         match self.palette() {
             Some(palette) => BOLD.fg(color(palette.background)).bg(self.ink(tone)),
@@ -226,12 +226,13 @@ impl Skin {
         }
     }
 
-    /// A background with this much of a tone in it. Only painted themes have one.
+    /// Returns a background with `percent` of the tone mixed in. Has no effect in unpainted themes.
     pub fn tint(&self, tone: Tone, percent: u8) -> Style {
         self.mixed(tone, percent).map_or(Style::new(), |mixed| Style::new().bg(mixed))
     }
 
-    /// A foreground with this much of a tone in it. Without a palette, it is the tone's colour.
+    /// Returns a foreground with `percent` of the tone mixed into the background colour. Unpainted themes use the plain
+    /// tone.
     pub fn shade(&self, tone: Tone, percent: u8) -> Style {
         Style::new().fg(self.mixed(tone, percent).unwrap_or_else(|| self.ink(tone)))
     }
@@ -249,7 +250,7 @@ impl Skin {
         }))
     }
 
-    /// The row under the cursor, and the open tab.
+    /// Returns the style of the row under the cursor and of the open tab.
     pub fn selection(&self) -> Style {
         if self.is_painted() { self.surface(Surface::Title) } else { self.style(Tone::Cursor) }
     }
@@ -258,12 +259,12 @@ impl Skin {
         self.palette().map_or_else(|| self.style(Tone::Dim), |palette| Style::new().fg(color(palette.frame)))
     }
 
-    /// The links of the picture, and whatever else is fainter than a label.
+    /// Returns the style for the picture's links and anything else that should be fainter than a label.
     pub fn faint(&self) -> Style {
         self.palette().map_or_else(|| self.style(Tone::Dim), |palette| Style::new().fg(color(palette.link)))
     }
 
-    /// A log entry. Its colour is its term, and its fill is its commitment.
+    /// Returns the style of a log entry. The colour shows the term, and the fill shows whether the entry is committed.
     pub fn entry(&self, term: u64, fill: Fill) -> Style {
         let tone = Tone::Term(term);
         match (fill, self.palette()) {

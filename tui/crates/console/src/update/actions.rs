@@ -1,4 +1,4 @@
-//! Runs the action of a key, or one that was chosen by its name.
+//! Runs an action, whether it was triggered by a key or chosen by name.
 
 use raftdeck_cluster::{history::simulation::Stop, world::fact::Slot};
 use raftdeck_text::tone::Tone;
@@ -18,16 +18,16 @@ use crate::{
     style::theme::Theme,
 };
 
-/// Lines of a page, and half the log entries of one.
+/// How many lines page up and page down move. The logs pane moves by twice as many entries.
 const PAGE: isize = 10;
 
-/// Runs an action that was chosen by name, unless its cursor is not on the screen.
+/// Runs an action that was chosen by name. An action that needs a cursor is refused if that cursor is not on screen.
 pub(crate) fn by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
     if matches!(binding.when, When::Node | When::List(_) | When::Lists) && !binding.when.holds(model.place()) {
         is_elsewhere(model, binding.name, binding.when);
         return Vec::new();
     }
-    // A view may have several lists, of which one has its name.
+    // If a list has the same name as the view, focus that list rather than just opening the view.
     let list = lists::named(binding.name).filter(|_| matches!(binding.action, Action::Go(_)));
     act(model, list.map_or(binding.action, Action::List))
 }
@@ -85,7 +85,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Palette => model.dialog = Some(Dialog::Palette(Palette::default())),
         Action::Filter => {
             model.filtered().ok_or("this view has nothing to filter")?;
-            // The space separates the next word.
+            // Add a trailing space, ready for the next word.
             let text = model.filter().map_or_else(String::new, |filter| format!("{} ", filter.text.trim_end()));
             model.dialog = Some(Dialog::Filter(Field::new(&text)));
         }
@@ -157,7 +157,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
     Ok(Vec::new())
 }
 
-/// Runs what an action means in a list. Returns false if it means the same as elsewhere.
+/// Handles the actions that have a special meaning in a list. Returns false for any other action.
 fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: Action) -> Result<bool, String> {
     match action {
         Action::Mark => {

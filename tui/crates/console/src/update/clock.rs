@@ -1,6 +1,7 @@
-//! Sets the clock of a cluster in slow motion: by the operator's keys, and so that each sentence can be read.
+//! Controls the clock of a slow-motion cluster, following the operator's keys and leaving time to read each caption.
 //!
-//! Keys change only the [`Mode`]. After each message, [`follow`] derives the speed from it, and sets or renews the nodes' clocks.
+//! Keys only change the [`Mode`]. [`follow`] then derives the speed from the mode, and sets or renews the nodes'
+//! clocks.
 
 use raftdeck_shared::{ids::NodeId, wire::ClusterClock};
 use raftdeck_text::tone::Tone;
@@ -17,14 +18,16 @@ const NORMAL: u32 = ClusterClock::NORMAL_SPEED;
 const SPEEDS: [u32; 6] = [10, 25, 50, NORMAL, 200, 400];
 const SKIPPING_SPEED: u32 = 200;
 
-/// A sentence stays for this time at normal speed. Meanwhile the clock is so much slower that a message does not quite arrive.
+/// How long a caption stays at normal speed. Meanwhile the clock slows down enough that a message does not quite
+/// arrive.
 const READING_MS: u64 = 2_200;
 const READING_SLOWDOWN: u32 = 8;
 
-/// The nodes report one event within this time. A sentence may still be corrected until then.
+/// The nodes' reports of a single event all arrive within this time. Until then, a new caption may still be corrected.
 const SETTLING_MS: u64 = 300;
 
-/// More of the cluster's time than the longest election timeout. A step ends after it, and a sentence counts as new again.
+/// A span of cluster time longer than any election timeout. It limits a step, and a caption not shown for this long
+/// counts as new again.
 pub(super) const QUIET_MS: u64 = 7_000;
 
 const RENEW_EVERY_MS: u64 = 500;
@@ -34,7 +37,7 @@ pub(crate) fn toggle(model: &mut Model) {
     take_over(model, if is_stopped { Mode::Running } else { Mode::Stopped });
 }
 
-/// Runs time to the next sentence, but for at most this long.
+/// Runs the clock until the caption changes, but for at most `limit_ms`.
 pub(crate) fn step(model: &mut Model, limit_ms: u64) {
     let (_, sentence) = model.live.caption(&model.live.overview());
     take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + limit_ms });
@@ -53,7 +56,7 @@ pub(crate) fn change_speed(model: &mut Model, way: Direction) {
     model.clock.speed_percent = next.unwrap_or(before);
 }
 
-/// Sets the mode, whichever console has set the clock last.
+/// Sets the mode, taking control of the clock even if another console set it last.
 pub(crate) fn take_over(model: &mut Model, mode: Mode) {
     if mode != Mode::Stopped {
         model.opened_message = None;
@@ -75,13 +78,13 @@ pub(crate) fn drop_message(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok(vec![Effect::DropMessage { api: sender.api.clone(), message: flight.message }])
 }
 
-/// A node has refused the setting, so this console stops trying.
+/// Handles a node's refusal of a clock setting: reports it, and stops trying to set the clock.
 pub(crate) fn refused(model: &mut Model, why: &str) {
     model.clock.mode = Mode::Following;
     model.notify(Tone::Bad, format!("cannot set the clock: {why}"));
 }
 
-/// Returns the setting that the nodes need now, if they need one.
+/// Returns an effect that sets the nodes' clocks, if the speed must change or the setting needs renewing.
 pub(crate) fn follow(model: &mut Model) -> Option<Effect> {
     if !model.may_set_clock() {
         return None;
@@ -98,7 +101,7 @@ pub(crate) fn follow(model: &mut Model) -> Option<Effect> {
     Some(Effect::SetClock(set(model, speed_percent)))
 }
 
-/// Returns the setting that lets time run again when this console ends.
+/// Returns the setting that restores normal speed when the console exits, if we hold the clock.
 pub(crate) fn release(model: &mut Model) -> Option<ClusterClock> {
     let is_held = model.may_set_clock() && model.live.speed_percent() != NORMAL && !is_set_by_other(model);
     is_held.then(|| set(model, NORMAL))
@@ -106,14 +109,14 @@ pub(crate) fn release(model: &mut Model) -> Option<ClusterClock> {
 
 fn set(model: &mut Model, speed_percent: u32) -> ClusterClock {
     let setting = model.live.clock.newest().continued(model.now.unix_ms, speed_percent);
-    // The picture stops with the key, and not only when the nodes report the setting.
+    // Apply the setting locally, so that the picture reacts to the key before the nodes confirm it.
     model.live.clock.learn(setting);
     model.clock.sent = setting;
     model.clock.sent_run_ms = model.now.run_ms;
     setting
 }
 
-/// Whether another console holds the clock, or has set it since this one began.
+/// Returns true if another console holds the clock, or has set it since this console started.
 fn is_set_by_other(model: &Model) -> bool {
     let newest = model.live.clock.newest();
     let began_ms = model.now.unix_ms.saturating_sub(model.now.run_ms);
@@ -140,7 +143,7 @@ fn is_read(model: &Model, reading: &Reading) -> bool {
     model.now.run_ms >= reading.since_run_ms + needed_ms
 }
 
-/// Ends a step at a new sentence, and decides which sentence is shown while time runs.
+/// Ends a step when the caption changes, and chooses which caption to show while time runs.
 fn watch_sentence(model: &mut Model) {
     let overview = model.live.overview();
     let caption = model.live.caption(&overview);
@@ -153,7 +156,8 @@ fn watch_sentence(model: &mut Model) {
     }
     model.clock.shown.retain(|_, shown_ms| cluster_ms.saturating_sub(*shown_ms) < QUIET_MS);
     let has_picture = model.view == View::Cluster && model.is_stage() && !model.last_frame.cards.is_empty();
-    // Workers and other clients keep the real time. Where there may be any, only a cluster that cannot serve them is slowed down.
+    // Workers and other clients run in real time. Unless this is a demo, we therefore only slow the cluster down while
+    // it has no leader and cannot serve them anyway.
     let may_slow_down = model.is_throwaway || overview.leader.is_none();
     if !has_picture || !may_slow_down || model.playback.is_some() || model.clock.mode != Mode::Running {
         model.clock.shown.insert(text.clone(), cluster_ms);

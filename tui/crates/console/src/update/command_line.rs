@@ -1,4 +1,4 @@
-//! Lines that are typed after `:`: those of the command line, such as `kill n3`, and the console's own, such as `job 17`.
+//! Runs the lines typed after `:`, which are CLI commands such as `kill n3` or console commands such as `job 17`.
 
 use raftdeck_admin::command::{
     completion::{self, Hints},
@@ -17,7 +17,7 @@ use crate::{
     style::theme::Theme,
 };
 
-/// The console's own commands: each with its usage, and what it does.
+/// The console's own commands, as (name, usage, description).
 pub(crate) const OWN: [(&str, &str, &str); 10] = [
     ("node", "<NODE>", "put the cursor on a node"),
     ("log", "<NODE>", "show the details and the log of a node"),
@@ -35,7 +35,7 @@ pub(crate) const OWN: [(&str, &str, &str); 10] = [
     ("context", "<NAME>", "go on to a cluster that the config file names"),
 ];
 
-/// Returns the usage of the command that is being typed, and what its last word may become.
+/// Returns the usage of the command being typed, and the completions of its last word.
 pub(crate) fn hints(model: &Model, line: &str) -> Hints {
     let name = line.split(' ').next().unwrap_or_default();
     let Some((_, takes, does)) = OWN.iter().find(|(own, ..)| *own == name) else {
@@ -131,7 +131,7 @@ fn node(model: &Model, word: &str) -> Result<Slot, String> {
     model.live.called(word).ok_or_else(|| format!("no node {word:?}: the cluster has {}", known()))
 }
 
-/// Shows a time of the day, or of the simulation.
+/// Seeks to a time of day. In a simulation, the time counts from its start.
 fn at(model: &mut Model, word: &str) -> Result<(), String> {
     let ms = of_day_ms(word).ok_or_else(|| format!("{word:?} is not a time: expected 12:04:21 or 12:04:21.4"))?;
     if matches!(model.source, Source::Simulation(_)) {
@@ -160,7 +160,7 @@ fn of_day_ms(text: &str) -> Option<u64> {
     values::moment_ms(&format!("1970-01-01T{text}Z")).ok()
 }
 
-/// Moves to the next event of a kind. A simulation runs until there is one, or until a time.
+/// Seeks to the next event of the named kind. A simulation runs until one occurs, and also accepts `end` or a time.
 fn until(model: &mut Model, word: &str) -> Result<(), String> {
     if let Some(stop) = Stop::NAMED.into_iter().find(|stop| stop.name == word) {
         playback::jump(model, Direction::Forward, stop);

@@ -1,11 +1,12 @@
-//! Commands from the console. Keys, forms and the palette fill in a [`Command`]; its effect is shown, the operator confirms it,
-//! and it runs as it would from the command line.
+//! Runs commands from the console. A key, a form or the palette builds a [`Command`]. We show its effect, the operator
+//! confirms it, and it runs just as it would from the command line.
 //!
 //! Invariants:
-//! - if a command would be refused, the operator sees why instead of a question;
-//! - a question that reads the cluster takes no yes before it shows what it has read, and the yes runs the bound command;
-//! - a command that takes the quorum away is never one key press: its name has to be typed. Only the faults of a
-//!   throwaway cluster are exempt.
+//! - if a command would be refused, the operator sees the reason instead of a confirmation;
+//! - a confirmation that must read the cluster first cannot be accepted until it shows the result. Accepting it runs
+//!   the command bound to that result;
+//! - a command that would lose the quorum never runs on a single key press: the operator must type its name. Only
+//!   faults on a throwaway cluster are exempt.
 
 use raftdeck_admin::{
     command::{
@@ -36,27 +37,28 @@ use crate::{
     },
 };
 
-/// Most outputs that are kept of commands that have ended, and their size.
+/// Limits on the number and total size of the outputs that we keep of finished commands.
 const OUTPUTS_MAX: usize = 50;
 const OUTPUT_BYTES_MAX: usize = 8 << 20;
 
-/// A longer output does not fit into a message.
+/// Maximum length of an output that is shown as a toast.
 const MESSAGE_BYTES_MAX: usize = 200;
 
-/// After this time the operator has turned to something else, and a form would take their keys.
+/// A refused form reopens only within this time. Any later, the operator has moved on and the form would steal their
+/// keys.
 const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 
-/// The cluster as the console sees it now.
+/// Returns the console's current snapshot of the cluster.
 pub(crate) fn cluster(model: &Model) -> Snapshot {
     Snapshot { is_local: model.is_local, ..Snapshot::clone(model.live.snapshot()) }
 }
 
-/// What a command would do now, or why it would be refused by now.
+/// Returns what a command would do now, or why it would now be refused.
 pub(crate) fn preview(model: &Model, command: &Command) -> Result<Option<Preview>, String> {
     command.preview(&cluster(model)).map_err(|failure| failure.message().to_owned())
 }
 
-/// Checks a command, and fixes what it means: the node that `leader` stands for, and whether it has to be forced.
+/// Checks a command and pins down its meaning: which node `leader` refers to, and whether it must be forced.
 fn prepare(model: &Model, cluster: &Snapshot, command: Command) -> Result<Command, Failure> {
     if command.changes_cluster() {
         model.check_verb(command.verb)?;
@@ -70,7 +72,8 @@ fn prepare(model: &Model, cluster: &Snapshot, command: Command) -> Result<Comman
     check_plan(command, cluster)
 }
 
-/// Fails if the plan is refused. The phrase that the operator types for the loss of the quorum takes the place of `--force`.
+/// Fails if the command would be refused. A command that loses the quorum is forced instead, because the phrase that
+/// the operator must type replaces `--force`.
 fn check_plan(command: Command, cluster: &Snapshot) -> Result<Command, Failure> {
     if command.changes_cluster() {
         let mut forced = command.clone();
@@ -98,7 +101,8 @@ fn needs_confirmation(model: &Model, command: &Command, cluster: &Snapshot) -> b
     }
 }
 
-/// Asks the operator about commands of one kind, or runs them at once if they take nothing away. Fails if one would be refused.
+/// Asks the operator to confirm commands of one kind, or runs them immediately if none needs confirmation. Fails if any
+/// of them would be refused.
 pub(crate) fn ask(model: &mut Model, all: Vec<Command>, form: Option<Form>) -> Result<Vec<Effect>, String> {
     let cluster = cluster(model);
     let prepared: Result<Vec<Command>, Failure> =
@@ -110,7 +114,7 @@ pub(crate) fn ask(model: &mut Model, all: Vec<Command>, form: Option<Form>) -> R
     Ok(open_confirmation(model, all, form))
 }
 
-/// The operator has not typed this command, so even a harmless one is shown first.
+/// Asks the operator to confirm a problem's remedy. They did not type the command, so we ask even if it is harmless.
 pub(crate) fn ask_about_remedy(model: &mut Model, words: &[String]) -> Result<Vec<Effect>, String> {
     let command = model.verbs.parse(&Vec::from_iter(words.iter().map(String::as_str)))?;
     let command = prepare(model, &cluster(model), command).map_err(|failure| failure.message().to_owned())?;
@@ -128,7 +132,7 @@ fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form
     effects
 }
 
-/// Returns the read for which the open question waits.
+/// Returns the read that the open confirmation is waiting for, if any.
 pub(crate) fn binding(model: &Model) -> Option<ActId> {
     match &model.dialog {
         Some(Dialog::Confirm(confirm)) => confirm.binding,
@@ -136,7 +140,8 @@ pub(crate) fn binding(model: &Model) -> Option<ActId> {
     }
 }
 
-/// Puts the bound commands into their question, or closes it with the reason. An answer to an earlier question is dropped.
+/// Puts the bound commands into the open confirmation, or closes it and shows the error. Ignores a reply that belongs
+/// to an earlier confirmation.
 pub(crate) fn bound(model: &mut Model, act: ActId, bound: Result<Vec<Command>, String>) {
     let cluster = cluster(model);
     let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return };
@@ -158,7 +163,7 @@ pub(crate) fn bound(model: &mut Model, act: ActId, bound: Result<Vec<Command>, S
     }
 }
 
-/// Parses the words of a command line, and asks about the command.
+/// Parses the words of a command line and passes the command to [`ask`].
 pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>, String> {
     ask(model, vec![model.verbs.parse(words)?], None)
 }
@@ -211,7 +216,7 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
     all.into_iter().map(start).collect()
 }
 
-/// Registers a command, and makes room for its output.
+/// Registers a command, evicting old outputs to make room for its own.
 fn begin(model: &mut Model, pending: Pending, line: String) -> ActId {
     let act = model.begin(pending);
     let bytes = |outputs: &[Output]| outputs.iter().flat_map(|output| &*output.lines).map(String::len).sum::<usize>();
@@ -235,14 +240,15 @@ pub(crate) fn output(model: &mut Model, act: ActId) -> Option<&mut Output> {
     model.outputs.iter_mut().find(|output| output.act == act.0)
 }
 
-/// Takes the end of a command. A form that is refused at once is opened again; otherwise its key brings it back.
+/// Handles a finished command. If it failed promptly, its form reopens. Otherwise we keep the form until the operator
+/// opens it again.
 pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String>) {
     let Pending { title, is_private, verb, begun_run_ms, form } = model.pending.remove(&act.0).unwrap_or_default();
     let is_submit = verb.is_some_and(|verb| verb.name == "submit");
     if is_submit {
         model.add_fact(Fact::Submit(act.0, Step::Left));
     }
-    // On the stage, the line below the logs tells why a job was not accepted, and nothing may cover it.
+    // In the picture, the line below the logs already says why a job was not accepted. Do not cover that line.
     let is_told =
         model.view == View::Cluster && model.is_stage() && model.lesson.is_none() && model.live.followed.has(act.0);
     let is_prompt = model.now.run_ms.saturating_sub(begun_run_ms) <= FORM_RETURN_TIMEOUT_MS;
@@ -256,11 +262,11 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
         text = Vec::from_iter(output.lines.iter().take(MESSAGE_BYTES_MAX).map(String::as_str)).join("; ");
     }
     feeds::expire(model);
-    // Such output may be a secret, as that of `token create` is.
+    // Keep such output out of the toast, since it may be a secret, as with `token create`.
     let is_report = verb.is_some_and(|verb| verb.changes_cluster() && verb.shown == Shown::Page);
     match outcome {
         Ok(_) if is_shown => {}
-        // The cluster view names an active fault itself, with the key that heals it.
+        // The cluster view already shows an active fault, along with the key that heals it.
         Ok(_) if model.view == View::Cluster && verb.is_some_and(|verb| verb.name == lists::nodes::CUT.verb()) => {}
         Ok(_) if text.len() > MESSAGE_BYTES_MAX || is_report => {
             model.notify(Tone::Good, format!("{title} is done; :commands has its output"));
@@ -290,7 +296,7 @@ pub(crate) fn stop(model: &Model, act: ActId) -> Result<Effect, String> {
     }
 }
 
-/// The command whose output is shown, if it only follows something. It ends when the operator leaves it.
+/// Returns the command on the open page, if it merely follows something. We stop it when the operator leaves the page.
 pub(crate) fn followed(model: &Model) -> Option<ActId> {
     let page =
         model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
@@ -317,7 +323,7 @@ pub(crate) fn check_live(model: &Model, name: &str) -> Result<(), String> {
     }
 }
 
-/// Asks about an operation on the chosen rows.
+/// Builds the operation's commands for the target rows and passes them to [`ask`].
 pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effect>, String> {
     let commands = operation.commands(&targets::rows(model)?, &model.verbs, &cluster(model));
     let commands = commands.map_err(|failure| failure.message().to_owned())?;
@@ -341,13 +347,13 @@ pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String>
     Ok(vec![Effect::Tab { act, node, close }])
 }
 
-/// Opens a form, filled in with the marked nodes and with what is `given`; or as it was when it was refused.
+/// Opens a form prefilled with the marked nodes and the `given` values, or restores the form if it was just refused.
 pub(crate) fn open_form(
     model: &mut Model,
     spec: &'static FormSpec,
     given: impl Fn(&str) -> Option<String>,
 ) -> Result<(), String> {
-    // Only faults last for a time.
+    // Only fault commands have a duration, so this identifies them.
     let lasts = form::parser(&model.verbs, spec).get_arguments().any(|option| option.get_id() == "lasts");
     let live: Vec<_> = model.live.nodes.iter().filter(|node| node.live()).collect();
     if lasts && live.iter().all(|node| node.last_status().is_some_and(|status| !status.faults_enabled)) {
@@ -382,7 +388,8 @@ pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
     ask_words(model, &SAMPLE)
 }
 
-/// Opens the form of a job for the selected node. Enter alone submits one that any cluster can run.
+/// Opens the submit form for the selected node. It defaults to a job that any cluster can run, so Enter alone submits
+/// it.
 pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
     let node = only("submit", &targets::nodes(model))?.name.clone();
     let refused = model.refused.take_if(|form| *form.spec == form::SUBMIT);

@@ -1,4 +1,5 @@
-//! What `y` copies: what is under the cursor, or the last command. In a question, `c` copies its command.
+//! Copying to the clipboard. `y` copies the item under the cursor or the last command. In a confirmation, `c` copies
+//! its command.
 
 use raftdeck_cluster::world::fact::Slot;
 use raftdeck_text::{cells::clean, tone::Tone, values::shell_line};
@@ -9,7 +10,7 @@ use crate::{
     model::{Dialog, Model, msg::Effect, view::View},
 };
 
-/// Terminals drop a longer text: 100,000 bytes of base64.
+/// Maximum length of a copied text. Terminals drop anything over 100,000 bytes of base64.
 const BYTES_MAX: usize = 74_994;
 
 pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
@@ -17,7 +18,7 @@ pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
     if text.len() > BYTES_MAX {
         return Err(format!("this has {} bytes, and terminals copy {BYTES_MAX}: use the command line", text.len()));
     }
-    // A secret is not left on the screen.
+    // A page may hold a secret, so show only its size.
     let said = if model.view == View::Page { format!("{} bytes", text.len()) } else { clean(&text) };
     model.notify(Tone::Good, format!("copied: {said}"));
     Ok(vec![Effect::Copy(text)])

@@ -1,7 +1,7 @@
-//! The keys of an open dialog: question, form and filter. Those of the palette are in [`palette`].
+//! Handles keys in an open confirmation, form or filter. The palette's keys are in [`palette`].
 //!
-//! `y` answers a question with yes, and `n` with no. The focus starts on Cancel. If the question asks for a phrase, these are letters of
-//! it, and Enter does nothing until the phrase is right.
+//! In a confirmation, `y` accepts and `n` cancels, and the focus starts on Cancel. If the confirmation asks for a
+//! phrase, `y` and `n` are ordinary letters, and Enter does not accept until the phrase is correct.
 
 use std::{sync::Arc, time::Duration};
 
@@ -98,7 +98,7 @@ fn filter_key(model: &mut Model, mut field: Field, key: &KeyEvent) {
     model.dialog = Some(Dialog::Filter(field));
 }
 
-/// Applies the typed filter. If the text is not valid, the last filter stays in force and the prompt says why.
+/// Applies the typed filter. If the text is invalid, the previous filter stays active and the prompt shows the error.
 fn filtered(model: &mut Model, text: &str) {
     if !Filter::is_unfinished(text, &model.filtered().unwrap_or_default().1) {
         let _ = navigation::set_filter(model, text);
@@ -151,7 +151,7 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
     Vec::new()
 }
 
-/// Presses a button of the open question.
+/// Presses a button of the open confirmation.
 pub(crate) fn press(model: &mut Model, button: Button) -> Vec<Effect> {
     let Some(Dialog::Confirm(confirm)) = &mut model.dialog else { return Vec::new() };
     confirm.button = button;
@@ -173,7 +173,7 @@ fn cancelled(model: &mut Model) -> Vec<Effect> {
 }
 
 impl Confirm {
-    /// Returns what Enter would do now; none until the phrase is right.
+    /// Returns the button that Enter would press, or `None` while the typed phrase is wrong.
     pub(crate) fn chosen(&self, needs_phrase: bool) -> Option<Button> {
         match (needs_phrase, self.typed.text().trim()) {
             (false, _) => Some(self.button),

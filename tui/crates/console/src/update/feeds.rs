@@ -1,8 +1,8 @@
-//! Asks the cluster for what the screen shows, and takes its answers.
+//! Polls the cluster for the data on screen, and handles the replies.
 //!
 //! Invariants:
-//! - a part of a list has one open question at most, so a slow cluster is not asked more and more;
-//! - the cursor stays on its row. If newer rows would push that off the page, the page stays.
+//! - each part of a list has at most one request in flight, so requests do not pile up on a slow cluster;
+//! - the cursor stays on its row. If new rows would push that row off the page, we pin the page instead.
 
 use std::sync::Arc;
 
@@ -22,16 +22,16 @@ use crate::{
 
 const ASK_EVERY_MS: u64 = 750;
 
-/// The details beside a list may have a large payload.
+/// Details are polled less often, because they may include a large payload.
 const DETAILS_EVERY_MS: u64 = 1_500;
 
-/// A long search takes at most one part in so many of the time of a node.
+/// A search is repeated at most once per this multiple of its duration, which limits the load on a node.
 const SEARCH_SHARE: u64 = 3;
 
-/// To count, the leaders look at all jobs.
+/// Counting is polled rarely, because the leaders must scan all jobs.
 const COUNT_EVERY_MS: u64 = 10_000;
 
-/// Asks for all that is due.
+/// Returns the requests that are due.
 pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
     if model.view == View::Log && model.browse.log.of != Some(Slot(model.cursor)) {
         model.browse.log = LogText { of: Some(Slot(model.cursor)), ..LogText::default() };
@@ -61,7 +61,7 @@ pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
     effects
 }
 
-/// A search goes on only while its list is shown.
+/// Abandons the unfinished searches of lists that are no longer shown.
 fn stop_hidden_searches(model: &mut Model) {
     let shown = if model.is_live() && model.view != View::Page { model.lists_shown() } else { Vec::new() };
     let hidden = model.browse.listings.iter_mut().filter(|(name, _)| shown.iter().all(|list| list.name != **name));
@@ -72,7 +72,7 @@ fn stop_hidden_searches(model: &mut Model) {
     }
 }
 
-/// Asks for the names that complete what is being typed, and for the queues that the preview of a remedy counts.
+/// Requests the names used for completion while the operator types, and the queue counts used to preview a remedy.
 pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
     let is_typed = matches!(model.dialog, Some(Dialog::Form(_) | Dialog::Palette(_))) && model.is_live();
     if model.view == View::Problems && model.is_live() && !is_typed {
@@ -118,7 +118,7 @@ fn log(model: &mut Model) -> Option<Effect> {
     Some(Effect::ReadLog { slot, id: node.id?, api: node.api.clone() })
 }
 
-/// Lets everything be asked for again at once, because a command has changed it.
+/// Makes every feed due immediately. Called after a command, which may have changed the data.
 pub(crate) fn expire(model: &mut Model) {
     let feeds = model.browse.listings.values_mut().flat_map(|listing| listing.feeds.values_mut());
     feeds.for_each(|feed| feed.asked = None);
@@ -134,7 +134,7 @@ pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answ
         }
         return;
     }
-    // A payload enters the history, and so a recording, only if the operator opens its page.
+    // A payload only enters the history, and thus a recording, if the operator opens its page.
     let is_kept = is_wanted && (part != Part::Details || model.view == View::Page);
     let held = answer
         .as_ref()
@@ -155,7 +155,7 @@ pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answ
         feed.answer.as_ref().is_some_and(|(asked, table, _)| *asked == query && table.so_far.is_none());
     match (answer, held) {
         _ if !is_wanted => {}
-        // A search that is repeated shows its last result until it has ended.
+        // While a search is being repeated, keep showing its previous result.
         _ if has_whole_answer && feed.so_far.is_some() => {}
         (_, Some(first)) => listing.pages.push(first),
         (Ok(table), None) => (feed.answer, feed.error) = (Some((query, table, now_ms)), None),
@@ -163,7 +163,8 @@ pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answ
     }
 }
 
-/// Returns the first row of the page that is shown, if a new first page has lost the row of the cursor at its end.
+/// Detects that new rows have pushed the cursor's row off the end of the first page. If so, returns the id of the first
+/// row now on screen, so that the caller can pin the page there.
 fn held_page(model: &Model, list: &List, new: &Table) -> Option<String> {
     let (listing, (old, _)) = (model.listing(list), model.answer(list, Part::Rows)?);
     let cursor = listing.cursor.as_ref().filter(|_| new.next.is_some() && listing.pages.is_empty())?;
@@ -173,7 +174,7 @@ fn held_page(model: &Model, list: &List, new: &Table) -> Option<String> {
         .then(|| old.rows[0].id.clone())
 }
 
-/// The group of the lists whose scope is the selected one, as an option of a command.
+/// Returns the group to pass as an option to the list's commands, if the list depends on the selected group.
 pub(crate) fn group(model: &Model, list: &List) -> Option<GroupId> {
     model.query(list, Part::Rows).group
 }

@@ -1,16 +1,16 @@
-//! Fuzzy matching: how well typed letters fit a name. The letters must be in order; they score more at the start of words and
-//! next to each other.
+//! Fuzzy matching of typed letters against a name. The letters must appear in order, and score higher when they are
+//! adjacent or start a word.
 //!
-//! The crate that editors use for this has a licence that this project does not accept, and it is made for a million paths;
-//! here are about fifty names.
+//! We do not use the crate that editors use for this: the project does not accept its licence, and it is built for a
+//! million paths, whereas we have about fifty names.
 
-/// Returns the score, higher for a better match; none if the name does not have all letters in this order.
+/// Returns a score that is higher for a better match, or `None` if the name lacks the typed letters in this order.
 pub(crate) fn score(typed: &str, name: &str) -> Option<i32> {
     let name: Vec<char> = name.to_lowercase().chars().collect();
     let (mut total, mut from, mut before) = (0, 0, None);
     for c in typed.to_lowercase().chars().filter(|c| !c.is_whitespace()) {
         let starts = |at: usize| at == 0 || !name[at - 1].is_alphanumeric();
-        // Prefer the place next to the last letter, then the start of a word, then the first place.
+        // Prefer a match right after the previous letter, then one at the start of a word, then the first one.
         let places = || (from..name.len()).filter(|at| name[*at] == c);
         let at = places().find(|at| before == at.checked_sub(1) && *at > 0).or_else(|| places().find(|at| starts(*at)));
         let at = at.or_else(|| places().next())?;

@@ -1,4 +1,4 @@
-//! Selects the group that the pictures of Raft show.
+//! Selects the Raft group that the views show.
 
 use raftdeck_shared::ids::GroupId;
 
@@ -9,7 +9,7 @@ use crate::{
 };
 use raftdeck_cluster::world::{fact::Fact, groups::ONE_GROUP};
 
-/// Selects the group that is so many rows further.
+/// Moves the group selection by `by` rows.
 pub(crate) fn step(model: &mut Model, by: isize) -> Result<(), String> {
     let groups = model.live.worst_groups_first();
     let at = groups.iter().position(|group| group.id == model.live.group()).ok_or_else(|| none(model))?;
@@ -35,12 +35,12 @@ pub(crate) fn select(model: &mut Model, group: GroupId) -> Result<(), String> {
     if group != model.live.group() {
         model.add_fact(Fact::Group(group));
         (model.log_held, model.reading, model.browse.message) = (None, None, None);
-        // The same name is another thing in another group.
+        // The same id means something else in another group, so reset the cursors and marks.
         for list in lists::ALL.iter().filter(|list| list.scope != Scope::Cluster) {
             rows::restart(model, list);
             model.listing_mut(list).marks.clear();
         }
-        // The cursor goes to a replica, so that the replicas are in view.
+        // Move the cursor to a replica, so that the group's replicas are in view.
         model.cursor = model.order.of(&model.live, &model.live.overview()).first().map_or(0, |slot| slot.0);
     }
     Ok(())

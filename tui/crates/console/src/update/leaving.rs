@@ -1,5 +1,5 @@
-//! Quitting while commands change the cluster: the console waits for them, unless the operator abandons them or the cluster is
-//! deleted anyway.
+//! Quitting while commands are still changing the cluster. The console waits for them, unless the operator abandons
+//! them or the cluster is about to be deleted anyway.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use raftdeck_admin::command::Runs;
@@ -9,15 +9,15 @@ use crate::{
     model::{Dialog, Model, msg::Effect},
 };
 
-/// No key that quits is this one, so a second press in a hurry abandons nothing.
+/// The key that abandons the commands. It differs from the quit keys, so that pressing quit twice abandons nothing.
 pub(crate) const ABANDON: char = 'A';
 
-/// Returns the changes that still run.
+/// Returns the running commands that change the cluster.
 pub(crate) fn unfinished(model: &Model) -> impl Iterator<Item = &Output> {
     model.outputs.iter().filter(|output| output.is_change && output.ended.is_none())
 }
 
-/// Whether one of them must not be stopped halfway.
+/// Returns true if any of those commands must not be interrupted.
 pub(crate) fn has_uninterruptible(model: &Model) -> bool {
     unfinished(model)
         .filter_map(|output| model.pending.get(&output.act)?.verb)
@@ -32,7 +32,7 @@ pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Notes which changes run now, so that their ends are reported.
+/// Remembers which changes are running, so that we can report their outcomes.
 pub(crate) fn begin(model: &mut Model) {
     if !matches!(model.dialog, Some(Dialog::Leaving(_))) {
         model.dialog = Some(Dialog::Leaving(unfinished(model).map(|output| output.act).collect()));
@@ -47,7 +47,7 @@ pub(crate) fn is_over(model: &Model) -> bool {
     matches!(model.dialog, Some(Dialog::Leaving(_))) && unfinished(model).next().is_none()
 }
 
-/// Says what has become of each change that ran when the console was told to end.
+/// Reports the outcome of each change that was running when the console was told to quit.
 pub(crate) fn report(model: &Model) -> Vec<String> {
     let Some(Dialog::Leaving(awaited)) = &model.dialog else { return Vec::new() };
     if model.is_throwaway {

@@ -1,4 +1,4 @@
-//! Moves through a lesson: takes the keys of its reader, and what its runner reports.
+//! Advances a lesson in response to the reader's keys and the runner's reports.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use raftdeck_cluster::{history::simulation::Stop, world::fact::Fact};
@@ -15,7 +15,7 @@ use crate::model::{
     view::View,
 };
 
-/// Takes what the runner reports.
+/// Handles a report from the runner.
 pub(crate) fn take(model: &mut Model, news: News) {
     let now_ms = model.now.run_ms;
     let is_replay = matches!(news, News::Part(Part::Replay));
@@ -26,7 +26,7 @@ pub(crate) fn take(model: &mut Model, news: News) {
     let Some(lesson) = model.lesson.as_mut() else { return };
     match news {
         News::Acts(..) => {
-            // What prepares the cluster belongs to no step.
+            // Commands before the first page only set up the cluster, and belong to no step.
             lesson.has_acted = !lesson.pages.is_empty();
             lesson.acts_since.get_or_insert(now_ms);
         }
@@ -36,7 +36,7 @@ pub(crate) fn take(model: &mut Model, news: News) {
         News::Part(part) => lesson.add(part, now_ms),
     }
     turn(model);
-    // It may have come after its page was shown.
+    // The request for a replay may arrive after its page is already on screen.
     if is_replay && model.lesson.as_ref().is_some_and(|lesson| lesson.at.is_some_and(|at| at + 1 == lesson.pages.len()))
     {
         replay(model);
@@ -49,14 +49,15 @@ fn set_time(model: &mut Model, mode: Mode) {
     }
 }
 
-/// In slow motion, time runs while the runner has commands, and stands while it waits for the reader.
+/// In slow motion, lets time run while the runner executes commands, and stops it while the runner waits for the
+/// reader.
 fn follow_runner(model: &mut Model, news: &News) {
     let before_ms = model.now.run_ms.saturating_sub(1);
     let Some(lesson) = model.lesson.as_mut().filter(|lesson| lesson.stops_time) else { return };
     match news {
         News::Acts(..) if lesson.pages.is_empty() => set_time(model, Mode::Skipping),
         News::Acts(..) if lesson.acts_since.is_none() => {
-            // The pages that were read are about the past from now on.
+            // Time is about to move, so pin the earlier pages to the moment they describe.
             for page in &mut lesson.pages {
                 page.at_ms.get_or_insert(before_ms);
             }
@@ -67,7 +68,7 @@ fn follow_runner(model: &mut Model, news: &News) {
     }
 }
 
-/// Shows the next page if there is one, and if time has come to it.
+/// Shows the next page, if it exists and time has reached it.
 pub(crate) fn turn(model: &mut Model) {
     let shown_ms = model.playback.as_ref().map(|playback| playback.at_ms());
     let Some(lesson) = model.lesson.as_mut().filter(|lesson| lesson.turns && !lesson.is_free) else { return };
@@ -78,7 +79,7 @@ pub(crate) fn turn(model: &mut Model) {
     }
 }
 
-/// Shows a page with the moment and the place that it is about.
+/// Shows a page, switching to the moment and the view that it describes.
 pub(crate) fn show(model: &mut Model, at: usize) {
     let Some(lesson) = model.lesson.as_mut() else { return };
     (lesson.at, lesson.turns, lesson.replays_to, lesson.is_free) = (Some(at), false, None, false);
@@ -114,8 +115,8 @@ fn go(model: &mut Model, at_ms: Option<u64>) {
     }
 }
 
-/// Goes back to where the last commands began, or to the first campaign after that if the view is about elections. From there
-/// on, each step shows the next event.
+/// Starts an event-by-event replay of the page's commands. It begins where the commands began or, in the election view,
+/// at the first campaign after that.
 fn replay(model: &mut Model) {
     let acts = model.lesson.as_ref().and_then(|lesson| lesson.page()?.acts);
     let Some((since_ms, until_ms)) = acts else { return };
@@ -126,12 +127,12 @@ fn replay(model: &mut Model) {
     replay_to(model, until_ms);
 }
 
-/// What a step of a replay shows: among messages each one, else only what matters.
+/// Returns what a replay stops at: every observation in the messages view, and only notable events elsewhere.
 fn step_of(model: &Model) -> Stop {
     if model.view == View::Messages { Stop::OBSERVATION } else { Stop::EVENT }
 }
 
-/// Sets the end of a replay. There is none if no event is left.
+/// Continues the replay until `until_ms`, or ends it if no event is left before then.
 fn replay_to(model: &mut Model, until_ms: u64) {
     let is_followed = playback::is_followed(model, step_of(model), until_ms);
     if let Some(lesson) = &mut model.lesson {
@@ -139,7 +140,7 @@ fn replay_to(model: &mut Model, until_ms: u64) {
     }
 }
 
-/// Goes on: to the next event, the next page, or the next step.
+/// Advances to the next event, the next page or the next step.
 pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
     let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
     if let Some(until_ms) = lesson.replays_to {
@@ -150,7 +151,7 @@ pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
     let next = lesson.at.map_or(0, |at| at + 1);
     if next < lesson.pages.len() {
         let at_ms = lesson.pages[next].at_ms;
-        // Once more: do not wait until time has come to it.
+        // A second press skips the wait and shows the page immediately.
         if std::mem::replace(&mut lesson.turns, true) {
             show(model, next);
             return Vec::new();
@@ -176,7 +177,7 @@ pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
                 let is_stopped = model.is_time_stopped();
                 set_time(model, if is_stopped { Mode::Running } else { Mode::Skipping });
             } else if waits && model.playback.is_some() && !model.playing() {
-                playback::pause(model); // Plays on, up to the present, until there is a page.
+                playback::pause(model); // Resumes playback until there is a page.
             }
             return Vec::new();
         }
@@ -184,7 +185,7 @@ pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
     begin(model, order)
 }
 
-/// Gives an order, and shows the present until there is something to read.
+/// Sends an order to the runner, and shows the present until there is a page to read.
 fn begin(model: &mut Model, order: Order) -> Vec<Effect> {
     let Some(lesson) = model.lesson.as_mut() else { return Vec::new() };
     (lesson.phase, lesson.turns, lesson.is_free) = (Phase::Busy, true, false);
@@ -201,7 +202,7 @@ fn begin(model: &mut Model, order: Order) -> Vec<Effect> {
     vec![Effect::Lesson(order)]
 }
 
-/// Handles a key of the lesson. Returns none if the key means what it does without a lesson.
+/// Handles a key press during a lesson. Returns `None` if the key should have its normal meaning.
 pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Effect>> {
     let lesson = model.lesson.as_mut()?;
     let has_left_once = std::mem::take(&mut lesson.leaves);

@@ -1,8 +1,8 @@
-//! Members that the console was not started with: they joined later, or came back at another address.
+//! Discovers members that joined after the console started, or that came back at another address.
 //!
-//! Each node reports the nodes that it knows. A new one gets a row and a connection at once. An address changes only for a node
-//! that cannot be reached at the old one, and only if the leader reports it, or a follower in the newest term if the leader
-//! itself moved. So old information of a node that was cut off changes no address.
+//! Each node reports the nodes it knows. A new node immediately gets a row and a connection. We only change a node's
+//! address if the old one is unreachable, and only on the word of a leader. If the leader itself has moved, a follower
+//! in the latest term will do. This way, stale information from a node that was cut off cannot change an address.
 
 use raftdeck_cluster::{
     snapshot::status::Status,
@@ -20,8 +20,8 @@ use raftdeck_text::tone::Tone;
 
 use crate::model::{Model, msg::Effect};
 
-/// Takes the members that a node reported with a status. The commands connect to the new ones. Those of the first status of
-/// a stream are no news.
+/// Processes the members that a node reported in its status, and returns effects that connect to new addresses. Members
+/// found in a stream's first status are added without an event.
 pub(crate) fn update(
     model: &mut Model,
     (from, is_first): (Slot, bool),
@@ -48,7 +48,7 @@ pub(crate) fn update(
             // The node at this address has not reported its id yet.
             None if model.live.nodes.iter().any(|n| n.api == api) => continue,
             None if model.live.nodes.len() >= NODES_MAX => continue,
-            // A node remembers the addresses of those that were removed.
+            // Nodes still remember the addresses of removed members.
             None if model.live.removed(&Node::new(Some(NodeId(node)), String::new(), String::new())) => continue,
             None => {
                 if !is_first {

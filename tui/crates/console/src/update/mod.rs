@@ -1,4 +1,5 @@
-//! Changes the model by one message, and returns the commands to run. It has no clock, no network and no terminal.
+//! Applies one message to the model and returns the effects to run. Nothing here uses a clock, the network or the
+//! terminal.
 
 pub(crate) mod actions;
 pub(crate) mod clock;
@@ -74,7 +75,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
 }
 
 fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
-    // Senders stamp their messages, so one may be slightly older than the one before.
+    // Senders timestamp their own messages, so one may be slightly older than the last. Never move time backwards.
     if msg.at.run_ms >= model.now.run_ms {
         model.now = msg.at;
     }
@@ -97,17 +98,17 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
         Body::Key(event) => return key(model, &event),
         Body::Tick => {}
         Body::Node(slot, news) => return node(model, slot, news),
-        // What they would change is not on the screen.
+        // The terminal is too small to show what these would change.
         Body::Wheel(_) | Body::Click(..) | Body::Paste(_) if model.is_cramped => {}
         Body::Click(column, row) => return mouse::click(model, column, row),
         Body::Wheel(by) if model.dialog.is_none() => navigation::vertical(model, by),
         Body::Wheel(_) => {}
         Body::Paste(text) => dialog::paste(model, &text),
-        // A larger terminal counts once a frame is drawn on it.
+        // Growing only takes effect once a frame has been drawn at the new size.
         Body::Resize(columns, rows) => model.is_cramped |= is_too_small(columns, rows),
         Body::Table(list, part, query, answer) => feeds::take(model, list, part, query, answer),
         Body::Edited(text) => dialog::edited(model, &text),
-        // A lesson shows only what its text speaks of.
+        // Ignore the journal in a lesson, which should show only what its text talks about.
         Body::Journal(_) if model.lesson.is_some() => {}
         Body::Journal(page) => model.add_fact(Fact::Journal(page)),
         Body::Keys(slot, read) => model.add_fact(Fact::Keys(slot, read)),
@@ -137,7 +138,7 @@ fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Takes a message about a node. Its status may name members that the console does not know yet.
+/// Handles a message about a node. A status may reveal members that the console does not know yet.
 fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
     if model.live.node(slot).is_none() {
         return Vec::new();
@@ -149,7 +150,7 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
     let mut caller = None;
     let status = match &mut news {
         NodeMsg::Snapshot(status) | NodeMsg::Status(status) => {
-            // The history keeps the status without the addresses, which would be a large part of it.
+            // Strip the member addresses before storing the status, since they would take up much of the history.
             let known = Arc::make_mut(status).take_known(is_first);
             caller = Arc::make_mut(status).take_caller();
             Some((Arc::clone(status), known))
@@ -164,7 +165,8 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
     status.map_or_else(Vec::new, |(status, known)| members::update(model, (slot, is_first), &status, known))
 }
 
-/// A terminal sends Esc and a quick second key as Alt with that key. Returns the second key, unless Alt edits a text with it.
+/// Terminals report Esc followed quickly by another key as Alt plus that key. Returns that second key, unless the Alt
+/// combination is a text-editing key.
 fn after_escape(model: &Model, event: &KeyEvent) -> Option<KeyEvent> {
     let edits_words = model.dialog.is_some() && matches!(event.code, KeyCode::Char('b' | 'f' | 'd'));
     let is_single_byte = matches!(event.code, KeyCode::Char(_) | KeyCode::Tab);
@@ -183,7 +185,7 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     }
     model.is_cursor_placed = true;
     match keymap::always(event) {
-        // In a dialog, Ctrl-C closes only that.
+        // In a dialog, Ctrl-C only closes the dialog.
         Some(Action::Quit) if model.dialog.is_some() && !model.is_cramped => {
             return dialog::key(model, &KeyCode::Esc.into());
         }
@@ -204,7 +206,7 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     if let Some(row) = model.keys.find(event, place) {
         return act(model, row.binding.action);
     }
-    // If the key works in several other places, name the nearest.
+    // The key is not bound here. Point the operator to the nearest place where it is.
     let far = |row: &&BoundKeys| (!row.binding.when.meets(When::In(place.view)), row.binding.when != When::Node);
     if let Some(binding) = model.keys.of(event).min_by_key(far).map(|row| row.binding) {
         is_elsewhere(model, binding.name, binding.when);

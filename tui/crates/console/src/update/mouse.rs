@@ -1,4 +1,4 @@
-//! What a click does: it selects what was drawn there, and opens what is selected already.
+//! Handles mouse clicks. A click selects an item, or opens it if it is already selected.
 
 use ratatui::layout::Position;
 
@@ -14,7 +14,7 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
     }
     match hits.last().cloned() {
         Some(Hit::Button(button)) => return dialog::press(model, button),
-        // The dialog has not been drawn yet.
+        // A dialog is open but not drawn yet, so the click hit something that it covers.
         _ if model.dialog.is_some() => {}
         Some(Hit::Key(key)) => return super::key(model, &key),
         Some(Hit::Action(action)) => return act(model, action),

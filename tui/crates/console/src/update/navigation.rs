@@ -1,7 +1,7 @@
 //! Moving the cursor, selecting, and what Enter and Esc mean in each view.
 //!
-//! A list that grows at its end follows the newest row until the operator moves up. Then it stays, and the rows that arrive
-//! are counted; `G` follows again.
+//! A list that grows at its end follows the newest row until the operator scrolls up. It then stays in place and counts
+//! the new rows, until `G` makes it follow again.
 
 use std::collections::BTreeSet;
 
@@ -29,10 +29,10 @@ use crate::{
     },
 };
 
-/// For an arrow key, a distance across its direction counts this many times as much as one along it.
+/// When an arrow key picks a card, distance across the key's direction weighs this much more than distance along it.
 const ASIDE_WEIGHT: isize = 2;
 
-/// Sets the filter of the view; an empty one shows everything. If the text is not a filter, the last one stays in force.
+/// Sets the view's filter. An empty filter shows everything. If the text is invalid, the previous filter stays active.
 pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
     let (name, fields) = model.filtered().ok_or("this view has nothing to filter")?;
     model.filters.insert(name, Filter::new(text, &fields)?);
@@ -40,7 +40,7 @@ pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
     match (model.list(), &mut model.browse.page) {
         (_, Some(page)) if model.view == View::Page => page.top = 0,
         (Some(list), _) => {
-            // An action must not reach rows that the filter hides.
+            // Clear the marks, so that an action cannot affect rows that the filter hides.
             model.unmark();
             rows::restart(model, list);
         }
@@ -94,7 +94,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
     model.browse.rows.insert(view, row);
 }
 
-/// Moves the cursor through the nodes in their order. In the picture, only those with a card count.
+/// Moves the cursor through the nodes in their sort order. In the picture, skips nodes that have no card.
 fn move_among_nodes(model: &mut Model, by: isize) {
     let world = model.shown();
     let mut slots = model.order.of(world, &world.overview());
@@ -145,7 +145,7 @@ pub(crate) fn sideways(model: &mut Model, way: Direction) {
     }
 }
 
-/// Moves the newest index of the logs pane. At the end of the log, the pane follows it again.
+/// Scrolls the logs pane by `by` entries. On reaching the end of the log, the pane follows new entries again.
 fn horizontal(model: &mut Model, by: isize) {
     let (first, last) = (model.shown().first_index().0, model.shown().last_index().0);
     let from = model.log_held.map_or(last, |held| held.0);
@@ -219,7 +219,7 @@ pub(crate) fn go(model: &mut Model, view: View) {
 }
 
 fn show(model: &mut Model, view: View) {
-    // Marks and zoom outlast a look at the page of a row.
+    // Marks and zoom survive a visit to a row's page.
     if view != model.view && ![view, model.view].contains(&View::Page) {
         model.unmark();
     }
@@ -227,8 +227,8 @@ fn show(model: &mut Model, view: View) {
     model.view = view;
 }
 
-/// Closes what is open in the view, follows the newest rows again, and clears the filter and the marks. If there is nothing to close, goes
-/// back to the view before; from the first one, to the present.
+/// Handles Esc. Closes whatever is open in the view, resumes following new rows, and clears the filter and the marks.
+/// If there is nothing to close, returns to the previous view, and from the cluster view to the present.
 pub(crate) fn back(model: &mut Model) {
     model.toast = None;
     if model.opened_flight().is_some() {
@@ -258,7 +258,7 @@ pub(crate) fn back(model: &mut Model) {
     }
 }
 
-/// Takes the lines of a log, or why they could not be read.
+/// Stores the lines read from a node's log, or the error.
 pub(crate) fn read(model: &mut Model, slot: Slot, read: Result<Vec<String>, String>) {
     let log = &mut model.browse.log;
     if log.of == Some(slot) && log.held.is_none() {

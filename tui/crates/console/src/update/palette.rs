@@ -1,22 +1,22 @@
-//! The palette (`:` and `?`): finds every action and every verb by a few letters of its name, and runs command lines.
+//! The palette (`:` and `?`): finds any action or verb from a few letters of its name, and runs command lines.
 //!
-//! Both are the same list; `?` has only what has a key or a name, those of the present view first, and a legend. A text with a space in
-//! it is a command line, such as `kill n3`.
+//! Both keys open the same list. `?` shows only the key bindings, those of the current view first, and adds a legend.
+//! Text that contains a space is treated as a command line, such as `kill n3`.
 //!
-//! Invariant: Enter runs only what was named, in full or by its beginning, or selected with the arrows. A row that merely contains
-//! the typed letters is shown and not run: it may be one that changes the cluster.
+//! Invariant: Enter only runs an entry that was named in full or by a prefix, or selected with the arrow keys. An entry
+//! that merely contains the typed letters is shown but not run, since it might change the cluster.
 
 use crossterm::event::{KeyCode, KeyEvent};
 
 use super::{actions, command_line, commands, fuzzy};
 use crate::model::{Dialog, Model, Palette, bindings::When, keymap::BoundKeys, msg::Effect, text_field::Field};
 
-/// After `:`, these are the verbs of the command line, and not the keys of the same names.
+/// After `:`, these names mean the CLI verbs rather than the key bindings of the same name.
 const VERBS_FIRST: [&str; 3] = ["up", "down", "suspend"];
 
 const HISTORY_MAX: usize = 200;
 
-/// The words by which people look for an action, where its name and its help lack them.
+/// Extra search words for actions whose name and help text lack them.
 const SYNONYMS: [(&str, &str); 22] = [
     ("cut", "partition isolate disconnect network split brain"),
     ("cut-one-way", "partition asymmetric network"),
@@ -67,7 +67,7 @@ fn find(typed: &str, entry: &Entry<'_>) -> Option<Match> {
     }
 }
 
-/// An action with its row of the key table, or the first word of a command line.
+/// A palette entry: either an action with its binding, or the first word of a command line.
 #[derive(Debug)]
 pub(crate) struct Entry<'a> {
     pub(crate) name: &'a str,
@@ -75,7 +75,7 @@ pub(crate) struct Entry<'a> {
     pub(crate) row: Option<&'a BoundKeys>,
 }
 
-/// Returns the entries that match the typed text, best first. Those that are not allowed are left out.
+/// Returns the allowed entries that match the typed text, best first.
 pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>> {
     let (typed, place) = (palette.field.text(), model.place());
     let mut rows = Vec::from_iter(model.keys.rows.iter().filter(|row| model.allows(row.binding.action)));
@@ -105,8 +105,8 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
     all
 }
 
-/// Returns the highlighted entry: the one that was selected, the one whose full name was typed, or the best action that starts with
-/// the typed text.
+/// Returns the index of the highlighted entry. That is the selected entry, or else the entry whose full name was typed,
+/// or else the best match if it is an action that starts with the typed text.
 pub(crate) fn highlighted(palette: &Palette, entries: &[Entry<'_>]) -> Option<usize> {
     let typed = palette.field.text().trim().to_lowercase();
     if palette.is_selected {
@@ -127,7 +127,7 @@ fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
     let entries = entries(model, palette);
     let chosen =
         highlighted(palette, &entries).map(|at| &entries[at]).filter(|_| palette.is_selected || !line.contains(' '));
-    // An action that is not allowed has no entry, and says why.
+    // A disallowed action has no entry. Look it up by name anyway, so that the operator learns why it is refused.
     let named = model
         .keys
         .named(&name)

@@ -1,4 +1,4 @@
-//! The keys of the picture of the cluster.
+//! Handles the keys of the cluster picture.
 
 use raftdeck_shared::wire::SentMessage;
 
@@ -14,17 +14,18 @@ use raftdeck_cluster::{
     world::node::Node,
 };
 
-/// Stands for the election timeout if no node reports one, as a single node does not.
+/// The election timeout to assume if no node reports one, as in a single-node cluster.
 const ELECTION_TIMEOUT_MS: u64 = 600;
 
-/// A presenter's clicker sends PageDown and PageUp. In the picture of a cluster in slow motion, they step through time.
+/// Maps PageDown and PageUp, which a presenter's clicker sends, to steps through time. Applies only in the picture of a
+/// slow-motion cluster.
 pub(super) fn as_clicker(model: &Model, action: Action) -> Action {
     if !(model.may_set_clock() && model.view == View::Cluster && model.is_stage() && model.focus == Pane::Nodes) {
         return action;
     }
     match action {
         Action::PageUp => Action::Event(Direction::Back),
-        // A clicker has no key that returns to the present.
+        // A clicker has no key for returning to the present, so stepping past the last event does that.
         Action::PageDown if model.playback.is_some() && !playback::is_followed(model, Stop::EVENT, u64::MAX) => {
             Action::Live
         }
@@ -61,13 +62,14 @@ fn show_picture(model: &mut Model) {
     model.shows_matrix = false;
 }
 
-/// A narrow dashboard has room for the matrix only while that has the focus.
+/// Toggles the matrix of links. The focus moves with it, because a narrow overview shows the matrix only while it is
+/// focused.
 pub(crate) fn switch_matrix(model: &mut Model) {
     model.shows_matrix = !model.shows_matrix;
     model.focus = if model.shows_matrix { Pane::Links } else { Pane::Nodes };
 }
 
-/// Moves the focus to the next pane. On the stage, the nodes and the links are one.
+/// Moves the focus to the next pane. In the picture layout, the nodes and the links are a single pane.
 pub(crate) fn turn_focus(model: &mut Model, by: isize) {
     model.focus = model.focus.turned(by, model.shown().has_groups());
     if model.focus == Pane::Links && model.is_stage() {
@@ -75,7 +77,7 @@ pub(crate) fn turn_focus(model: &mut Model, by: isize) {
     }
 }
 
-/// Replays the last election or fault before the moment that is shown, or else the last of all.
+/// Replays the last election or fault before the moment shown. If there is none, replays the most recent one.
 pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
     let timeouts = model.live.nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
     let timeout_ms = timeouts.fold(ELECTION_TIMEOUT_MS, u64::max).min(KEPT_MS);

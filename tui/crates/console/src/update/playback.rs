@@ -1,7 +1,7 @@
 //! Moves through time: pause, play, step, jump, and back to the present.
 //!
-//! In a recording, the present is its end. In a simulation it is as far as has been simulated, and a move beyond that makes the
-//! simulation run on.
+//! In a recording, "the present" is its end. In a simulation, it is the latest simulated moment, and moving beyond that
+//! makes the simulation run further.
 
 use raftdeck_cluster::{
     history::{
@@ -17,7 +17,7 @@ use crate::model::{Model, Source, bindings::Direction};
 
 pub(super) const STEP_MS: u64 = 100;
 
-/// About as long as an election at classroom speed.
+/// How long `play_to` aims to take: about as long as an election at classroom speed.
 const PLAY_TO_MS: u64 = 6_000;
 
 /// The newest time of the history.
@@ -28,7 +28,8 @@ fn end_ms(model: &Model) -> u64 {
     }
 }
 
-/// The present, or what takes its place. The clock of a node may be ahead of the console's.
+/// Returns the latest time that playback can reach. The history may be ahead of the console's clock, as a node's clock
+/// may be.
 fn present_ms(model: &Model) -> u64 {
     match &model.source {
         Source::Cluster => end_ms(model).max(model.live.now.run_ms),
@@ -36,7 +37,8 @@ fn present_ms(model: &Model) -> u64 {
     }
 }
 
-/// Moves on what is played. At its end a running cluster is shown live again; a simulation is waited for.
+/// Advances playback. On reaching the end, a running cluster goes back to live, while a simulation waits for more
+/// output.
 pub(crate) fn advance(model: &mut Model) {
     let end_ms = end_ms(model);
     let Some(playback) = model.playback.as_mut().filter(|playback| playback.playing) else { return };
@@ -57,7 +59,7 @@ pub(crate) fn open_recording(model: &mut Model, records: Vec<Record>) {
 
 /// Shows the beginning of a simulation.
 pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: Stretch) {
-    model.skin.zone = Zone::Utc; // Its time of the day is the time since its start.
+    model.skin.zone = Zone::Utc; // A simulation's time of day is the time since its start.
     model.live = World::default();
     model.history = History::of_simulation(model.live.clone());
     model.source = Source::Simulation(Box::new(SimulationProgress::new(simulation)));
@@ -65,14 +67,15 @@ pub(crate) fn open_simulation(model: &mut Model, simulation: Simulation, first: 
     to(model, 0);
 }
 
-/// Whether the simulation has to advance now.
+/// Returns true if we need more output from the simulator.
 pub(crate) fn needs_simulation(model: &Model) -> bool {
     let Source::Simulation(run) = &model.source else { return false };
     let is_near = model.playback.as_ref().is_some_and(|playback| playback.is_near(run.upto_ms));
     run.ending.is_none() && (run.goal.is_some() || is_near)
 }
 
-/// Takes what was simulated. Shows the goal once it is reached, and the newest moment until then.
+/// Adds the simulator's output to the history. If there is a goal, shows the latest moment until the goal is reached,
+/// and then shows the goal.
 pub(crate) fn take(model: &mut Model, stretch: Stretch) {
     for record in stretch.records {
         model.add_record(record);
@@ -108,7 +111,7 @@ pub(crate) fn take(model: &mut Model, stretch: Stretch) {
     hold(model);
 }
 
-/// Pauses, or plays what is paused. A simulation that runs to a goal gives it up.
+/// Toggles between pause and play. If a simulation is running towards a goal, cancels the goal instead.
 pub(crate) fn pause(model: &mut Model) {
     if let Source::Simulation(run) = &mut model.source
         && run.goal.take().is_some()
@@ -132,7 +135,7 @@ pub(crate) fn pause(model: &mut Model) {
     }
 }
 
-/// Plays up to a time, so fast that it takes a few seconds at most.
+/// Plays up to `run_ms`, fast enough to get there within a few seconds.
 pub(crate) fn play_to(model: &mut Model, run_ms: u64) {
     if !model.playing() {
         pause(model);
@@ -142,7 +145,7 @@ pub(crate) fn play_to(model: &mut Model, run_ms: u64) {
     }
 }
 
-/// Shows the newest moment. A simulation that already shows it runs to its end.
+/// Jumps to the latest moment. If a simulation is already there, runs it to its end.
 pub(crate) fn end(model: &mut Model) {
     let Some(playback) = &mut model.playback else { return };
     let was_playing = std::mem::take(&mut playback.playing);
@@ -165,7 +168,7 @@ pub(crate) fn end(model: &mut Model) {
     }
 }
 
-/// Goes to a time of the run, within the history. A simulation runs on to it.
+/// Seeks to `run_ms`, clamped to the history. A simulation runs further if needed.
 pub(crate) fn to(model: &mut Model, run_ms: u64) {
     let Some((first, _)) = model.history.span() else { return };
     let end_ms = present_ms(model);
@@ -193,13 +196,13 @@ pub(crate) fn step(model: &mut Model, way: Direction) {
     to(model, if way == Direction::Back { at_ms.saturating_sub(STEP_MS) } else { at_ms + STEP_MS });
 }
 
-/// Goes to the next record that fits, or to the one before. A simulation runs until there is one.
+/// Jumps to the next or previous record that matches `stop`. A simulation runs until there is one.
 pub(crate) fn jump(model: &mut Model, way: Direction, stop: Stop) {
     hold(model);
     let Some(playback) = &model.playback else { return };
     let found = match way {
         Direction::Forward => model.history.find(playback.position, false, stop.fits),
-        // The newest record that is shown does not count.
+        // Skip the record that is currently shown.
         Direction::Back => model.history.find(playback.position.saturating_sub(1), true, stop.fits),
     };
     if let Some(position) = found {
@@ -221,7 +224,7 @@ pub(crate) fn jump(model: &mut Model, way: Direction, stop: Stop) {
     model.notify(Tone::Warn, text);
 }
 
-/// Whether a record that fits follows the moment that is shown, not after this time.
+/// Returns true if a record that matches `stop` lies between the moment shown and `until_ms`.
 pub(crate) fn is_followed(model: &Model, stop: Stop, until_ms: u64) -> bool {
     let Some(playback) = &model.playback else { return false };
     let next = model.history.find(playback.position, false, stop.fits);
@@ -235,7 +238,7 @@ pub(crate) fn speed(model: &mut Model, way: Direction) {
     }
 }
 
-/// Pauses, and gives up the goal of a simulation.
+/// Pauses playback and cancels the simulation's goal, if any.
 pub(crate) fn hold(model: &mut Model) {
     if let Source::Simulation(run) = &mut model.source {
         run.goal = None;

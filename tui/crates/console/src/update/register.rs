@@ -1,4 +1,4 @@
-//! Writes `x` to the selected node of the slow demo, and reads it there.
+//! In the slow demo, writes and reads the key `x` on the selected node.
 
 use raftdeck_admin::{
     command::operation::only,
@@ -19,7 +19,8 @@ use crate::model::{
     register::{Request, SentWrite},
 };
 
-/// Sends the next value. For a follower, it goes to the node that this follower takes for the leader, as after a redirect.
+/// Writes the next value. If the selected node is a follower, the write goes to its leader, as it would after a
+/// redirect.
 pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
     let node = selected(model, "write-x")?;
     let leader = node.live_status().and_then(|status| model.live.by_id(NodeId(status.leader)));
@@ -36,7 +37,8 @@ pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
     register.sent.extend(after.map(|after| SentWrite { value, after }));
     let act = begin(model, Request::Write { value, receiver, answer: None });
     if !knows_leader {
-        // If the node learned of a leader while the write was under way, it would pass the write on, and repeat it while time stands.
+        // Refuse the write here. If the node found a leader while the write was in flight, it would forward the write
+        // and keep retrying it while time is stopped.
         answered(model, act, Call::Write(value), Err(ClientError::NotDone("it knows no leader".into())));
         return Ok(Vec::new());
     }

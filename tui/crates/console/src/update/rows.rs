@@ -1,4 +1,4 @@
-//! The keys of every list: cursor, pages, order, and the actions that the list declares.
+//! Handles the keys common to all lists: cursor, paging, sorting, and the actions that each list declares.
 
 use raftdeck_admin::command::operation::only;
 use raftdeck_cluster::{
@@ -23,9 +23,9 @@ use crate::{
     },
 };
 
-/// Shows a list, and gives it the keys.
+/// Shows a list and gives it the focus.
 pub(crate) fn show(model: &mut Model, list: &'static List) {
-    // Marks that the next action would not take must not stay on the screen.
+    // Clear the marks of the previous list, since the next action would not apply to them.
     if model.list() != Some(list) {
         model.unmark();
     }
@@ -35,7 +35,7 @@ pub(crate) fn show(model: &mut Model, list: &'static List) {
     }
 }
 
-/// Gives the keys to the list that is so many places further in its view.
+/// Moves the focus to the list `by` places further in the view.
 pub(crate) fn turn(model: &mut Model, list: &List, by: isize) {
     let all =
         Vec::from_iter(model.view.lists().filter(|other| *other == list || model.check_role("", other.roles).is_ok()));
@@ -56,7 +56,8 @@ pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
     }
 }
 
-/// If the row of a cursor has gone, the cursor takes the one in its place.
+/// Updates the cursors after the rows have changed. If a cursor's row is gone, the cursor moves to the row now in its
+/// place.
 pub(crate) fn settle(model: &mut Model) {
     for list in model.lists_shown() {
         let is_loading = list.read.is_some() && model.is_live() && model.answer(list, Part::Rows).is_none();
@@ -71,7 +72,8 @@ pub(crate) fn settle(model: &mut Model) {
     }
 }
 
-/// Moves by some rows. Beyond the ends of a page are the other pages, and beyond those the other lists on the screen.
+/// Moves the cursor by `by` rows. At the end of a page it moves on to the next page, and after the last page to the
+/// next list on screen. The same applies backwards.
 pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
     let (listed, shown) = (model.listed(list), model.lists_shown());
     let is_at_end = if by < 0 { listed.cursor == 0 } else { listed.cursor + 1 >= listed.len() };
@@ -84,7 +86,7 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
     let is_beyond = is_at_end && by != isize::MAX;
     match (&listed.table.next, beside) {
         _ if by == isize::MIN => (listing.cursor, listing.resting, listing.pages) = (None, None, Vec::new()),
-        // The rows that are shown are still those of the page before.
+        // The requested page has not arrived, so the rows on screen still belong to the previous page.
         _ if !is_loaded && by > 0 && listing.cursor.as_deref() == Some("") => {}
         (Some(next), _) if is_beyond && by > 0 => {
             listing.pages.extend(is_loaded.then(|| next.clone()));
@@ -102,14 +104,14 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
     }
 }
 
-/// Goes back to the first page and its first row. Returns whether it was on another page.
+/// Moves to the first row of the first page. Returns true if the list was on another page.
 pub(crate) fn restart(model: &mut Model, list: &List) -> bool {
     let listing = model.listing_mut(list);
     (listing.cursor, listing.resting, listing.is_all_marked) = (None, None, false);
     !std::mem::take(&mut listing.pages).is_empty()
 }
 
-/// Sorts by a column, or as the source does.
+/// Sorts by a column. `None` restores the source's order.
 pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
     let listing = model.listing_mut(list);
     (listing.sort, listing.is_reversed) = (column.filter(|column| *column < list.columns.len()), false);
@@ -119,7 +121,7 @@ pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
 /// Opens the page of a row.
 pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
     model.filters.remove(View::Page.name());
-    // The page asks at once, so that the history gets what it shows.
+    // Request the details immediately, so that the history records what the page shows.
     if let Some(feed) = model.listing_mut(list).feeds.get_mut(&Part::Details) {
         feed.asked = None;
     }
@@ -127,7 +129,7 @@ pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
     navigation::go(model, View::Page);
 }
 
-/// Opens the page of the row under the cursor, on which the cursor then stays.
+/// Opens the page of the row under the cursor, and pins the cursor to that row.
 pub(crate) fn details(model: &mut Model, list: &'static List) {
     if let Some(row) = model.row().filter(|_| model.view != View::Page) {
         select(model, list, model.listed(list).cursor);
@@ -197,7 +199,7 @@ fn jump(model: &mut Model, Destination { list, filter, row }: Destination) {
     show(model, list);
 }
 
-/// Shows these jobs, or all jobs if these are shown already.
+/// Filters the jobs list by `jobs`. If that filter is already active, clears it.
 fn toggle_jobs(model: &mut Model, from: &List, jobs: Query) {
     let is_shown = *from == lists::jobs::LIST && model.filter().is_some_and(|filter| filter.query == jobs);
     let filter = if is_shown { Filter::default() } else { Filter::of_query(jobs) };
@@ -220,7 +222,7 @@ fn follow_remedy(model: &mut Model) -> Result<Vec<Effect>, String> {
     if *destination.list != lists::errors::LIST {
         return Err(format!("no command does this: {}", finding.remedy()));
     }
-    // Only the operator knows which of the errors are mended.
+    // Only the operator knows which errors have been fixed, so just show the list of errors.
     jump(model, destination);
     Ok(Vec::new())
 }

@@ -1,4 +1,4 @@
-//! What an action applies to, in every list and pane: the marked rows, or else the one under the cursor.
+//! Determines the targets of an action in any list or pane: the marked rows, or else the row under the cursor.
 
 use std::sync::Arc;
 
@@ -16,17 +16,17 @@ use crate::{
     model::{Model, listing::Part, view::View},
 };
 
-/// Each marked row may become a command of its own.
+/// Maximum number of marked rows. Each one may become a separate command.
 const MARKS_MAX: usize = 10_000;
 
-/// Returns the chosen rows, of which there is at least one. All jobs that match a query count as one row.
+/// Returns the target rows, of which there is at least one. If all jobs of a query are marked, they form a single row.
 pub(crate) fn rows(model: &Model) -> Result<Vec<Row>, String> {
     let Some(list) = model.list() else {
         let rows = Vec::from_iter(nodes(model).into_iter().map(|node| lists::nodes::row(&model.live, node)));
         return if rows.is_empty() { Err("no node under the cursor".into()) } else { Ok(rows) };
     };
     let listing = model.listing(list);
-    // The page of a row shows no marks, so its actions are about that row.
+    // A row's page shows no marks, so its actions apply only to that row.
     if model.view == View::Page || !has_marks(model, list) {
         return Ok(vec![model.row().ok_or_else(|| format!("no row of {} under the cursor", list.name))?]);
     }
@@ -37,7 +37,7 @@ pub(crate) fn rows(model: &Model) -> Result<Vec<Row>, String> {
         let query = model.filter().ok_or("the filter of the marked jobs is gone")?.query.clone();
         return Ok(vec![Row::default().paused(query.states() == [JobState::Suspended]).of(ObjectId::Jobs(query))]);
     }
-    // An object may have changed since it was marked.
+    // Refresh the marked rows, since their objects may have changed since they were marked.
     let mut marks = listing.marks.clone();
     for row in &model.listed(list).table.rows {
         if let Some(marked) = marks.get_mut(&row.id) {
@@ -47,7 +47,7 @@ pub(crate) fn rows(model: &Model) -> Result<Vec<Row>, String> {
     Ok(marks.into_values().collect())
 }
 
-/// Returns the chosen nodes of the cluster view.
+/// Returns the target nodes of the cluster view.
 pub(crate) fn nodes(model: &Model) -> Vec<&Node> {
     let slots = if model.marked.is_empty() { vec![Slot(model.cursor)] } else { model.marked.iter().copied().collect() };
     slots.into_iter().filter_map(|slot| model.live.node(slot)).collect()
@@ -78,7 +78,7 @@ pub(crate) fn toggle_mark(model: &mut Model, list: &List) -> Result<(), String> 
 pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
     let listed = model.listed(list);
     let listing = model.listing(list);
-    // The nodes act on all jobs of a query themselves, so the console need not read them.
+    // The nodes can act on all jobs of a query themselves, so we need not fetch every page.
     let is_by_query = list.has_query && list.count.is_some();
     let is_page_marked = !listing.marks.is_empty() && listed.rows().all(|row| listing.marks.contains_key(&row.id));
     let was_all = listing.is_all_marked
@@ -105,7 +105,7 @@ pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
     Ok(())
 }
 
-/// Marks the rows of the next page. If not all pages can be marked, none is.
+/// Marks the rows of one more page. If any page cannot be marked, clears all marks.
 pub(crate) fn mark_page(model: &mut Model, list: &List, page: Result<Arc<Table>, String>) {
     if model.listing(list).marking.is_some()
         && let Err(why) = page.and_then(|page| add_marks(model, list, &page))

@@ -1,9 +1,9 @@
-//! Messages as a chart: a lane for each node, and one for the clients if wanted; a row for each event. The order is that of hybrid
-//! time, so a cause is above its effect.
+//! Draws messages as a sequence chart, with a lane for each node, an optional lane for clients, and a row for each
+//! event. Rows are ordered by hybrid time, so a cause is always above its effect.
 //!
-//! An arrow goes from the sender to the receiver, in the row in which the message was received. A lost message ends in a cross, in the
-//! row in which it was sent. An arrow to the clients is an answer. Acknowledgements are shown together, above the commit that
-//! they allow. An election has the answers of the voters instead of the requests that they received.
+//! An arrow runs from sender to receiver, in the row where the message was received. A lost message ends in a cross, in
+//! the row where it was sent. An arrow to the clients is a reply. Acknowledgements share one row, above the commit that
+//! they enable. For an election, we show the voters' replies rather than the requests they received.
 
 use std::collections::BTreeSet;
 
@@ -34,22 +34,23 @@ use super::{
 };
 use crate::{model::Model, style::text::fit};
 
-/// Cells of the time.
+/// The width of the timestamp column.
 const STAMP: usize = 13;
 
-/// The least width of a lane.
+/// The minimum width of a lane.
 const LANE_MIN: usize = 8;
 
 pub(super) struct Chart<'a> {
     pub(super) nodes: Vec<&'a Node>,
-    /// The lanes before those of the nodes: that of the clients, or none.
+    /// The number of lanes before the nodes' lanes: 1 if clients have a lane, otherwise 0.
     clients: usize,
     wide: usize,
     voters: &'a Voters,
 }
 
 impl<'a> Chart<'a> {
-    /// Gives each node a lane. If not all fit, first the leader, those that are down, and those that the rows mention.
+    /// Gives each node a lane. If not all fit, prefers the leader, then nodes that are down, then nodes that the rows
+    /// mention.
     pub(super) fn new(
         model: &'a Model,
         overview: &'a Overview,
@@ -115,8 +116,8 @@ impl<'a> Chart<'a> {
         Line::from_iter(std::iter::once(skin.span(Tone::Dim, " ".repeat(STAMP) + &clients)).chain(nodes))
     }
 
-    /// Returns the text of a row, and the lanes between which its arrow is drawn. Without the second lane, there is nothing to
-    /// draw.
+    /// Returns a row's text and tone, and the lanes where its arrow starts and ends. Without an end lane, there is
+    /// nothing to draw.
     fn arrow(&self, model: &Model, row: TraceStep<'_>) -> (String, Tone, Option<usize>, Option<usize>) {
         let trace = model.shown().trace();
         let o = match row {
@@ -137,7 +138,7 @@ impl<'a> Chart<'a> {
             Some(Answered::Client) => (text, tone, Some(own), clients),
             Some(Answered::Worker(name, ids)) => match self.find(|node| node.name == name) {
                 Some(lane) => (format!("{} claimed", job_events::jobs(&ids)), tone, Some(own), Some(lane)),
-                // A worker outside of the nodes is a client.
+                // A worker that does not run inside a node counts as a client.
                 None => (text, tone, Some(own), clients),
             },
         }
@@ -222,7 +223,7 @@ impl<'a> Chart<'a> {
         let head = if to > from { glyphs.right } else { glyphs.left };
         let is_lost = matches!(shown, TraceStep::Lost(_));
         canvas.text_at(to, 0, tone, if is_lost { glyphs.cut } else { head });
-        // In a narrow lane, keep the answer of `vote: yes` and the entry of `append 7`, but the beginning of a loss.
+        // In a narrow lane, keep the end of `vote: yes` or `append 7`. For a lost message, keep the beginning.
         let text =
             match [": ", "? ", "append "].iter().find_map(|at| text.split_once(at)).filter(|_| width(&text) + 1 > room)
             {
@@ -243,12 +244,12 @@ impl<'a> Chart<'a> {
         canvas.text_at(left + (room - width(&text)) / 2, 0, tone, &text);
     }
 
-    /// Draws the acknowledgements of all nodes that the leader, in the column `to`, has counted. Its own disk counts too.
+    /// Draws the acknowledgements that the leader in column `to` has counted, including that of its own disk.
     fn acks(&self, model: &Model, on_disk: &[u64], to: usize, canvas: &mut Canvas<'_>) {
         let glyphs = &model.skin.glyphs;
         let mut from: Vec<usize> =
             on_disk.iter().filter_map(|node| self.of(NodeId(*node))).map(|lane| self.middle(lane)).collect();
-        // An arrow passes over the lanes of nearer nodes, which are drawn after it.
+        // Draw the farthest nodes first, because their arrows cross the lanes of nearer nodes.
         from.sort_by_key(|from| std::cmp::Reverse(from.abs_diff(to)));
         for from in from {
             let (left, room) = (from.min(to) + 1, from.abs_diff(to).saturating_sub(1));

@@ -1,4 +1,4 @@
-//! The object under the cursor, beside or below its list. It has only what its row does not show in full.
+//! The details of the row under the cursor, shown beside or below its list. Omits fields that the row shows in full.
 
 use raftdeck_text::{
     cells::{clean, width},
@@ -12,19 +12,19 @@ use crate::{
     style::text::{fit, fold},
 };
 
-/// Cells of a label, with the spaces around it.
+/// Minimum width of a label, including its padding.
 const LABEL_CELLS_MIN: usize = 14;
 
-/// Ends a field of which further lines are left out.
+/// Appended to a field whose remaining lines are cut off.
 const MORE: &str = " ...";
 
 struct Field {
     label: &'static str,
     tone: Tone,
     lines: Vec<String>,
-    /// The list names it among its details.
+    /// True if the list declares this field in its `details`, which gives it priority.
     is_leading: bool,
-    /// The number of its lines that are drawn.
+    /// How many of the field's lines are drawn.
     shown: usize,
 }
 
@@ -36,16 +36,18 @@ pub(super) struct Details<'a> {
 }
 
 impl<'a> Details<'a> {
-    /// `in_row` names the fields that the list shows in full. Returns `None` if there will never be more to say.
+    /// `in_row` names the fields that the list shows in full. Returns `None` if there is nothing more to show or to
+    /// fetch.
     pub(super) fn new(model: &'a Model, list: &'static List, listed: &Row, in_row: &[&str]) -> Option<Details<'a>> {
-        // While the cursor follows the newest row, it may move faster than details arrive. Then the last ones stay, with their id.
+        // A cursor that follows the newest row may move faster than details arrive. Keep showing the last details, with
+        // their id in the title.
         let listing = model.listing(list);
         let last_answer = listing.feeds.get(&Part::Details).and_then(|feed| feed.answer.as_ref());
         let last_read = last_answer.filter(|_| listing.cursor.is_none() && model.is_live()).map(|(_, table, _)| table);
         let read = model.answer(list, Part::Details).map(|(table, _)| table).or(last_read);
         let mut row = read.and_then(|table| table.rows.first()).unwrap_or(listed).clone();
         let title = if row.id == listed.id { "Details".to_owned() } else { format!("Details of {}", clean(&row.id)) };
-        // A leading field, such as an error, may have more lines than its cell shows.
+        // Always keep a leading field, such as an error, since it may have more lines than its cell shows.
         row.fields.retain(|(label, ..)| list.details.contains(label) || !in_row.contains(label));
         (!row.fields.is_empty() || list.read_details.is_some()).then_some(Details { model, list, title, row })
     }
@@ -71,7 +73,7 @@ impl<'a> Details<'a> {
                 let label = if at == 0 { format!(" {}", field.label) } else { String::new() };
                 let mut text = field.lines[at].clone();
                 if at + 1 == field.shown && field.shown < field.lines.len() {
-                    // Indented JSON has little in each line, so its last row takes what fits of the rest.
+                    // Indented JSON has little on each line, so pack as much of the rest as fits into the last row.
                     if field.lines[0].starts_with(['{', '[']) {
                         text.extend(field.lines[field.shown..].iter().map(|line| format!(" {}", line.trim())));
                     }
@@ -99,7 +101,8 @@ fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> 
     fields
 }
 
-/// Gives rows to the fields in turn, so that a long one hides no other. Returns the rows that are left.
+/// Hands out rows to the fields round-robin, so that a long field cannot hide the others. Returns the number of rows
+/// left.
 fn share(fields: &mut [Field], mut rows: usize) -> usize {
     while rows > 0
         && let Some(field) =

@@ -1,5 +1,5 @@
-//! One election: the candidates, the answer of each voter and the reason of each refusal; and below, the messages from the first pre-vote
-//! to the new leader's first commit.
+//! The election view. It shows one election's candidates, each voter's reply and the reasons for refusals. Below that,
+//! a chart shows the messages from the first pre-vote to the new leader's first commit.
 
 use raftdeck_cluster::world::{
     messages::{lost::Loss, trace::TraceStep, votes::Election},
@@ -19,13 +19,13 @@ use crate::{
     style::text::fit,
 };
 
-/// Cells of the first column of the table, and of the column of a voter.
+/// The widths of the table's first column and of each voter's column.
 const WIDTHS: (usize, usize) = (11, 6);
 
-/// Cells behind the columns of the voters.
+/// The width reserved after the voters' columns.
 const RESULT: usize = 28;
 
-/// The least height of the chart, its head included.
+/// Minimum height of the chart, including its header.
 const CHART_MIN: usize = 4;
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
@@ -94,7 +94,7 @@ fn takes_part(model: &Model, election: &Election, node: &Node) -> bool {
     model.shown().has_replica(node) || has_answered(election, node)
 }
 
-/// Returns the voters that get a column: if not all fit, those that answered.
+/// Returns the voters that get a column. If not all fit, keeps only those that replied.
 fn voters<'a>(model: &'a Model, election: &Election, width: usize) -> Vec<&'a Node> {
     let world = model.shown();
     let room = width.saturating_sub(WIDTHS.0 + RESULT) / WIDTHS.1;
@@ -138,7 +138,7 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
     lines
 }
 
-/// Draws the messages. If there is not enough room, the pre-votes are left out, and then the first rows.
+/// Draws the messages. If they do not fit, drops the pre-votes first, and then the oldest rows.
 fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let room = canvas.height() - 1;

@@ -1,4 +1,5 @@
-//! The events, the newest at the bottom, and below them the invariants that are checked all the time.
+//! The events pane, with the newest event at the bottom. Below the events are the invariants that we check
+//! continuously.
 
 use raftdeck_cluster::world::{
     events::{Line as Event, Stamp, shown},
@@ -19,10 +20,10 @@ use crate::{
     style::text::{count, fit, shorten},
 };
 
-/// The least height at which the checks are shown while no invariant is broken.
+/// Minimum height for showing the checks. A broken invariant is shown at any height.
 const CHECKS_FROM: usize = 11;
 
-/// The least width at which the checks say how much they have compared.
+/// Minimum width for showing how many comparisons each check has made.
 const CHECKS_WIDTH: usize = 70;
 
 /// In the overview, an event keeps its colour for this long.
@@ -30,7 +31,7 @@ const NEWS_MS: u64 = 15_000;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
-    // The overview has only what a person would mention, until the operator turns to this pane.
+    // The overview shows only notable events, until the operator focuses, filters or scrolls this pane.
     let is_brief = !model.is_stage()
         && model.focus != Pane::Events
         && model.filter().is_none()
@@ -57,7 +58,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
             0,
             Tone::Dim,
             match (world.live(), &model.source) {
-                // The overview says why in its pane of queues, which is wider.
+                // The overview gives the reason in its queues pane, which is wider.
                 (0, _) if is_brief => "",
                 (0, _) if world.refusal().is_some() => " the nodes refuse these credentials",
                 (0, _) => " no node answers yet, retrying; `raftdeck up` starts a local cluster",
@@ -75,11 +76,11 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         let stamp = skin.span(Tone::Dim, format!(" {:<12} ", time_of(model, event.stamp.at_ms)));
         labelled(stamp, &skin.span(event.tone, &event.text), width)
     };
-    // The last election keeps the first row, however much follows it.
+    // Pin the last election to the first row, however many events follow it.
     let won = world.events.rare().rfind(|o| o.new_role() == Some(Role::Leader)).map(|o| Stamp::of(o));
     let mut pinned =
         events.iter().rfind(|event| Some(event.stamp) == won).filter(|_| model.reading.is_none() && rows > 1);
-    // From the newest event upwards. If a long event fits only in part, its start is shown.
+    // Fill the rows from the newest event upwards. If a long event only partly fits, show its start.
     let mut lines: Vec<Line<'_>> = Vec::new();
     for event in events[..end].iter().rev() {
         pinned.take_if(|pinned| pinned.stamp == event.stamp);
@@ -110,14 +111,14 @@ fn draw_brief(model: &Model, events: &[Event], mut canvas: Canvas<'_>) {
     }
 }
 
-/// The journals reach back several days, so an old event needs its date.
+/// Formats an event's time. Old events get a date, because the journals go back several days.
 pub(super) fn time_of(model: &Model, at_ms: u64) -> String {
     let zone = model.skin.zone;
     let now_ms = model.shown().now.unix_ms;
     if now_ms.saturating_sub(at_ms) < DAY_MS / 2 { zone.stamp(at_ms) } else { zone.brief(at_ms, now_ms) }
 }
 
-/// Returns what is checked, and how much was compared. A check that has compared nothing yet is not shown as good.
+/// Returns the checks and their comparison counts. A check is not shown as passing until it has compared something.
 fn checks(model: &Model, width: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let checks = &model.shown().checks;

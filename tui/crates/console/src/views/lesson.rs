@@ -1,4 +1,4 @@
-//! The pane of a lesson, below the views: one text at a time, in plain words.
+//! The lesson pane below the view, which shows one page of text at a time.
 
 use raftdeck_text::tone::Tone;
 use ratatui::layout::Margin;
@@ -12,10 +12,10 @@ use crate::{
     style::theme::Surface,
 };
 
-/// Fewest lines of text, so that the views above keep their size from page to page.
+/// Minimum number of text lines, so that the view above keeps its size from page to page.
 const LINES_MIN: usize = 4;
 
-/// The rows of the lesson with its borders; 0 without one.
+/// Returns the height of the pane including its borders, or 0 if there is no lesson.
 pub(super) fn height(model: &Model, width: u16) -> u16 {
     let Some(lesson) = &model.lesson else { return 0 };
     let lines = lines(model, lesson, usize::from(width).saturating_sub(4)).len();

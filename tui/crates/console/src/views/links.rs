@@ -1,5 +1,5 @@
-//! The links: a row for each node, a column for each peer, for the messages that the row's node receives; and below them the votes of the
-//! newest election.
+//! The links pane: a matrix showing how each node (row) receives messages from each peer (column). Below it are the
+//! votes of the latest election.
 
 use raftdeck_cluster::{
     faults,
@@ -20,7 +20,7 @@ use crate::{
     style::text::fit,
 };
 
-/// Cells of a column with its space.
+/// The width of a column, including its separator.
 const COLUMN: usize = 7;
 
 fn label(model: &Model) -> usize {
@@ -30,7 +30,7 @@ fn label(model: &Model) -> usize {
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     let label = label(model);
-    // Only whole columns.
+    // Show only as many columns as fit completely.
     let all = world.nodes.len();
     let room = (canvas.width().saturating_sub(2 + label) / COLUMN).min(all);
     let peers: Vec<&Node> = listed(model, overview, room, |_| true).map(|(_, node)| node).collect();
@@ -62,7 +62,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     if missed > 0 {
         legend.push(skin.span(Tone::Warn, format!(" console missed {missed} events")).into());
     }
-    // The votes are between the table and the legend, as far as there is room, with an empty line before and after them.
+    // The votes go between the table and the legend, space permitting, with an empty line on each side.
     let end = height.saturating_sub(legend.len()).max(rows + 2);
     canvas.below(end).lines(legend);
     let votes = newest_votes(model, &peers, (label, COLUMN), width);
@@ -85,7 +85,7 @@ fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String
         return if overview.up(id) { ("?".into(), Tone::Dim) } else { down };
     };
     let leader = overview.leader.and_then(|slot| world.node(slot)?.id);
-    // A node reports the state of its outgoing links, so the sender knows whether messages reach this row.
+    // Nodes report the state of their outgoing links, so ask the sender whether its messages reach this row's node.
     let incoming = match peer.live_status().and_then(|sender| sender.peer(id)) {
         _ if node.last_status().is_some_and(|own| own.faults.iter().any(|f| faults::cut(f) == Some(other))) => {
             LinkState::Cut
@@ -97,7 +97,7 @@ fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String
         (LinkState::Cut, _) => (glyphs.cut.into(), Tone::Bad),
         (LinkState::Down, _) => down,
         (LinkState::Up | LinkState::Unspecified, Some(ms)) if ms <= SLOW_MS => (ms.to_string(), Tone::Plain),
-        // Followers do not exchange messages.
+        // Only warn about links to or from the leader, since followers do not exchange messages.
         (LinkState::Up | LinkState::Unspecified, Some(ms))
             if leader.is_some_and(|leader| [id, other].contains(&leader))
                 && world.has_replica(node)
@@ -109,7 +109,8 @@ fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String
     }
 }
 
-/// Returns the votes of the newest election in the columns of the links, and the reasons of refusals. Empty if none was seen.
+/// Returns the latest election's votes, aligned with the matrix, and the reasons for refusals. Empty if we saw no
+/// election.
 fn newest_votes(model: &Model, voters: &[&Node], widths: (usize, usize), width: usize) -> Vec<Line<'static>> {
     let (world, skin) = (model.shown(), &model.skin);
     let elections = world.elections();

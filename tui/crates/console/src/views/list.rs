@@ -1,4 +1,4 @@
-//! Draws lists: those of a view one below the other, or one of them alone.
+//! Draws a view's lists, either stacked vertically or one at a time.
 
 use std::collections::BTreeMap;
 
@@ -32,17 +32,17 @@ use crate::{
     style::text::{fit, fit_name},
 };
 
-/// The greatest width of a column while others need the room. The last column usually has a long text, of which less has to show.
+/// Maximum column widths when space is short. The last column usually holds long text, of which we can show less.
 const COLUMN_MAX: usize = 28;
 const LAST_COLUMN_MAX: usize = 20;
 
-/// The widths of the columns follow from so many rows around the cursor.
+/// How many rows around the cursor we measure to choose the column widths.
 const MEASURED_MAX: usize = 200;
 
-/// The width from which the row under the cursor has its details beside the lists.
+/// From this width on, the selected row's details go beside the lists.
 const WIDTH_DETAILS: u16 = 160;
 
-/// Details below the lists need so many rows, with their title.
+/// Minimum height of the details below the lists, including their title.
 const DETAILS_ROWS_MIN: usize = 3;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
@@ -63,7 +63,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     lists(model, details(area), canvas);
 }
 
-/// The rows that the lists leave free show the details of the selected row.
+/// Draws the lists, and the selected row's details in any rows left over.
 fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
     let (shown, focus) = (model.lists_shown(), model.list());
     let mut top = if model.view == View::Queues { depth::draw(model, canvas.below(0)) } else { 0 };
@@ -71,7 +71,8 @@ fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
         top = siblings(model, canvas.below(0));
     }
     let lists = Vec::from_iter(shown.into_iter().map(|list| (list, model.listed(list))));
-    // A list needs its title. The other rows go to them in turn, more to the one that has the keys, and what none wants to the last.
+    // Each list gets a row for its title. The other rows are handed out round-robin, favouring the focused list. The
+    // last list gets any rows that no list wants.
     let wanted = Vec::from_iter(
         lists
             .iter()
@@ -80,7 +81,7 @@ fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
     let room = canvas.height().saturating_sub(top + 1);
     let free = room.saturating_sub(wanted.iter().sum());
     let below = match &selected {
-        // A long list leaves a third to details that its columns lack, unless it is enlarged.
+        // If the list declares extra details, reserve a third of the height for them, unless zoomed.
         Some(details) if !details.list.details.is_empty() && !model.zoom => free.max(room / 3),
         Some(_) => free,
         None => 0,
@@ -114,7 +115,7 @@ fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Names the lists of a view that shows one of them. Returns the rows that this takes.
+/// Draws the names of all lists, for a view that shows only one at a time. Returns the number of rows used.
 fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
     let mut line = Line::default();
     for list in model.view.lists().filter(|list| model.allows(Action::List(list))) {
@@ -126,7 +127,7 @@ fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
     1
 }
 
-/// Says what is wrong with a part of a list: it is refused, missing or old.
+/// Returns a notice if the data for a part of a list is refused, missing or stale.
 pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, String)> {
     if !model.is_live() {
         let when = if matches!(model.source, Source::Cluster) {
@@ -148,7 +149,7 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
     }
     let feed = model.listing(list).feeds.get(&part)?;
     if model.is_time_stopped() && (feed.error.is_some() || feed.answer.is_none()) {
-        // Before it answers, a leader has its followers confirm that it still leads.
+        // A leader serves a read only after its followers confirm its leadership, which needs time to run.
         return Some((
             Tone::Warn,
             format!("this read waits while time stands; {} lets it run", model.keys.label("pause")),
@@ -173,7 +174,7 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
     }
 }
 
-/// The lines above the rows. What a list without rows has to say is in its title.
+/// Returns the notes to show above the rows. Dim notices such as "loading" are shown in place of the rows instead.
 fn notes(model: &Model, list: &List, listed: &Listed) -> Vec<(Tone, String)> {
     let trouble = trouble(model, list, Part::Rows).filter(|(tone, _)| *tone != Tone::Dim);
     let counted = model.answer(list, Part::Count).into_iter().flat_map(|(table, _)| &table.notes);
@@ -187,7 +188,7 @@ fn notes(model: &Model, list: &List, listed: &Listed) -> Vec<(Tone, String)> {
         .collect()
 }
 
-/// Names a list or the page of a row, with the group and the node that it is about.
+/// Returns the title of a list or a row's page, including the group and node that it refers to.
 pub(super) fn title(model: &Model, list: &List, name: &str) -> String {
     let name = format!("{}{}", name[..1].to_uppercase(), &name[1..]);
     match list.scope {
@@ -279,7 +280,7 @@ fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: b
     }
 }
 
-/// Returns the columns that fit, each with its place among those of the list. Long texts share the cells that are left.
+/// Returns the columns that fit, keyed by their index in the list's columns. Long texts share any leftover width.
 fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usize> {
     let measured = listed.rows().skip(window(listed.len(), MEASURED_MAX, listed.cursor)).take(MEASURED_MAX);
     let mut wanted = BTreeMap::new();

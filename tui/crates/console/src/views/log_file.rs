@@ -1,5 +1,5 @@
-//! The page of a node: its details, and below them its log, wrapped, with the matches of the search marked. If the console cannot read
-//! the log, what the node observed is shown instead.
+//! A node's page: its details, and below them its log with search matches highlighted. If the console cannot read the
+//! log, it shows the node's observations instead.
 
 use raftdeck_cluster::world::{fact::Slot, node::Node};
 use raftdeck_shared::ids::NodeId;
@@ -12,7 +12,7 @@ use crate::{
     style::text::{fit, fold},
 };
 
-/// Cells of the time of a line.
+/// The width of a line's timestamp.
 const STAMP: usize = 9;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
@@ -38,7 +38,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     }
     let (room, height) = (canvas.width().saturating_sub(STAMP), canvas.height());
     let rows_of = |at: usize| rows(model, &log.lines[at], room).into_iter().map(move |row| (at, row));
-    // The line under the cursor is in the upper half, and the end of the log at the bottom.
+    // Keep the selected line in the upper half, unless that would leave a gap after the end of the log.
     let held = log.held.unwrap_or(log.lines.len()).min(log.lines.len());
     let later = Vec::from_iter((held..log.lines.len()).flat_map(rows_of).take(height));
     let mut shown =
@@ -52,7 +52,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     }
 }
 
-/// The fields of the node, as many to a row as fit.
+/// Returns the node's fields, packing as many into each row as fit.
 fn details(model: &Model, node: &Node, room: usize) -> Vec<Line<'static>> {
     let (skin, mut lines) = (&model.skin, vec![Line::default()]);
     for (label, value, tone) in nodes::row(model.shown(), node).fields.iter().skip(1) {
@@ -68,7 +68,7 @@ fn details(model: &Model, node: &Node, room: usize) -> Vec<Line<'static>> {
     lines
 }
 
-/// The rows of a line of the log. Its time is short and local, and the level INFO goes without saying.
+/// Wraps a log line into rows, shortening its timestamp to local time and omitting the INFO level.
 fn rows(model: &Model, line: &str, room: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let stamped = line

@@ -1,4 +1,4 @@
-//! The keys that matter most in the current place, in the order of their importance. The footer and the help both show this list.
+//! The most useful keys in the current view, in order of importance. Both the footer and the help show this list.
 
 use raftdeck_cluster::world::fact::Slot;
 
@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// With the cluster's clock at hand, these come first.
+/// These keys come first when the operator controls the cluster's clock.
 const FIRST_WITH_CLOCK: [&str; 8] = ["pause", "event-on", "kill", "restart", "cut", "submit", "write-x", "read-x"];
 
 pub(super) struct MainKey {
@@ -26,7 +26,7 @@ pub(super) struct MainKey {
 }
 
 impl MainKey {
-    /// The keys for help and for quitting stand beside the sections, and not in the footer.
+    /// Returns true for the help and quit keys, which go in the section bar rather than the footer.
     pub(super) fn is_in_bar(&self) -> bool {
         matches!(self.word, Some("help" | "quit"))
     }
@@ -52,7 +52,7 @@ pub(super) fn list(model: &Model) -> Vec<MainKey> {
     }
 }
 
-/// Whether the picture is shown, and the keys of time act on the cluster.
+/// Returns true if the picture is shown and the time keys control the cluster's clock.
 pub(super) fn has_clock(model: &Model) -> bool {
     model.keys_set_clock() && model.view == View::Cluster && model.is_stage()
 }
@@ -74,7 +74,7 @@ fn of_the_present(model: &Model) -> Vec<MainKey> {
     keys
 }
 
-/// Returns the word of a key in the footer. The overview and the picture leave their rarer keys to the help.
+/// Returns a key's footer label, if any. The overview and the picture show their less common keys only in the help.
 fn word(model: &Model, row: &BoundKeys) -> Option<&'static str> {
     let is_selected_up = model.live.node(Slot(model.cursor)).is_some_and(|node| node.live());
     match row.binding.action {
@@ -82,7 +82,7 @@ fn word(model: &Model, row: &BoundKeys) -> Option<&'static str> {
         Action::Mark | Action::Zoom | Action::Pause if model.is_overview() && !model.zoom => None,
         Action::Mark if model.view == View::Cluster && model.is_stage() => None,
         Action::Pause if has_clock(model) => Some(if model.is_time_stopped() { "run" } else { "stop time" }),
-        // The keys of the clock leave room for only one of these two.
+        // The clock keys leave room for only one of kill and restart, so hide the one that does not apply.
         Action::OnNodes(operation) if has_clock(model) && operation == if is_selected_up { RESTART } else { KILL } => {
             None
         }
@@ -90,7 +90,7 @@ fn word(model: &Model, row: &BoundKeys) -> Option<&'static str> {
     }
 }
 
-/// Some keys work everywhere, but have an effect only in some views.
+/// Returns false if the action is bound here but of no use in this view.
 fn has_effect(model: &Model, action: Action, place: Place) -> bool {
     let is_list = When::Lists.holds(place);
     match action {
@@ -111,7 +111,7 @@ fn has_effect(model: &Model, action: Action, place: Place) -> bool {
                     (Action::Heal, View::Faults) | (Action::Form(_), View::Jobs | View::Queues)
                 )
         }
-        // Beside the actions of a list, this would read as a pause of the row.
+        // Next to a list's actions, "pause" would seem to pause the selected row.
         Action::Pause => place.list.is_none(),
         Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
         Action::OnNodes(operation) if operation == TIMEOUT => model.is_stage(),

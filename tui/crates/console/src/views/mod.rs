@@ -1,7 +1,7 @@
-//! The drawing: a function of the model, and of nothing else.
+//! Draws the screen, as a pure function of the model.
 //!
-//! The text of a cell carries the fact; its colour only repeats it. Each view is a file that draws on the [`Canvas`] that it is
-//! given, however small that is.
+//! Information must always be in the text; colour only reinforces it. Each view has its own file and must cope with
+//! whatever [`Canvas`] it is given, however small.
 
 mod bars;
 mod chart;
@@ -49,7 +49,7 @@ use crate::model::{
     view::{Pane, View},
 };
 
-/// A commit or a write of a disk that takes longer is slow. Nodes send heartbeats more often.
+/// A commit or disk write that takes longer than this counts as slow. The heartbeat interval is shorter than this.
 const SLOW_US: u64 = 100_000;
 
 pub(crate) fn draw(model: &Model, frame: &mut Frame<'_>) -> Drawn {
@@ -77,7 +77,7 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
     let findings = (!model.is_teaching()).then(|| verdict::findings(model));
     header::draw(model, &overview, findings.as_deref(), canvas.part(top));
     let whole = tabs.union(body);
-    // The graph of the overview has the tally in its title.
+    // The overview's graph shows the tally in its title, so no separate row is needed.
     let has_graph = model.is_overview() && !model.zoom && model.focus == Pane::Nodes;
     let tally = model.tally.as_ref().filter(|_| !has_graph);
     let [body, tally_row] = rows(body, [FILL, Length(tally.is_some().into())]);
@@ -85,7 +85,7 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         canvas.part(tally_row).overlay_right(2, 0, tally::line(model, tally, usize::from(area.width) - 4));
     }
     let [view, lesson] = rows(body, [FILL, Length(lesson::height(model, body.width))]);
-    // The upper border of a lesson is the lower one of the view.
+    // The view shares its lower border with the lesson pane.
     let panes = Rect { height: (view.height + 1).min(body.height), ..view };
     let cluster = Panes { model, overview: &overview, findings: findings.as_deref() };
     match model.view {
@@ -95,7 +95,8 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         view => single(view, model, &overview, canvas.part(panes)),
     }
     lesson::draw(model, canvas.part(lesson));
-    // A pause must not move the panes, so its timeline lies on their lower border. The overview has that of its graph.
+    // Draw the timeline on the panes' lower border, so that pausing does not move them. The overview's graph has its
+    // own.
     if model.playback.is_some() && model.lesson.is_none() && !model.is_overview() {
         timeline::draw_position(model, canvas.part(Rect { y: body.bottom() - 1, ..bar }.inner(Margin::new(1, 0))));
     }
@@ -112,7 +113,7 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         Some(Dialog::Leaving(_)) => leaving::draw(model, canvas.part(body)),
         Some(Dialog::Filter(_)) | None => {}
     }
-    // A message covers the lower edge of the panes, where there is nothing to read.
+    // The toast covers the lower edge of the panes, where there is nothing to read.
     footer::toast(model, canvas.part(panes));
 }
 
@@ -133,7 +134,7 @@ fn is_lit(model: &Model, node: &Node) -> bool {
     model.lesson.as_ref().is_some_and(|lesson| lesson.lights(node.id))
 }
 
-/// Draws the two facts that matter, and how much room is missing.
+/// Draws the fallback for a terminal that is too small: the required size, the verdict and the leader.
 fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let findings = if model.is_teaching() { Vec::new() } else { verdict::findings(model) };
@@ -150,7 +151,7 @@ fn essentials(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     );
 }
 
-/// Draws any view but that of the cluster.
+/// Draws any view other than the cluster view.
 fn single(view: View, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
     match view {
         View::Messages => messages::draw(model, overview, canvas),

@@ -1,4 +1,5 @@
-//! What the table, the logs and the picture all say about a node: its role, its side of a partition, and its election timer.
+//! Node state shared by the table, the logs and the picture: a node's role, its side of a partition and its election
+//! timer.
 
 use raftdeck_cluster::{
     health::quorum::is_frozen,
@@ -14,7 +15,7 @@ use raftdeck_text::tone::Tone;
 
 use crate::model::Model;
 
-/// Returns the tone of a node's side in a partition. A side that can have a leader is good.
+/// Returns the tone of a node's side in a partition: good if that side can elect a leader, otherwise bad.
 pub(super) fn side(overview: &Overview, node: &Node) -> Option<Tone> {
     let has_quorum = overview.sides[overview.side(node)?].iter().any(|node| overview.network.can_lead(*node));
     Some(if has_quorum { Tone::Good } else { Tone::Bad })
@@ -80,7 +81,7 @@ pub(super) fn until_election(status: &Status) -> Option<(u64, u64)> {
 /// Returns how many of the cells of an election timer are filled, and their tone.
 pub(super) fn election_bar(model: &Model, status: &Status, cells: usize) -> Option<(usize, Tone)> {
     let (left, timeout) = until_election(status)?;
-    // On the stage all bars have one scale, so the shortest one ends first.
+    // In the picture layout all bars share one scale, so the shortest bar is the one that expires first.
     let timeouts = model.shown().nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
     let scale = if model.is_stage() { timeouts.fold(timeout, u64::max) } else { timeout };
     let filled = (left.saturating_mul(cells as u64).div_ceil(scale) as usize).min(cells);

@@ -13,7 +13,7 @@ use crate::{
     style::text::{fit, fold},
 };
 
-/// Cells of a label, with the spaces around it.
+/// The width of a label, including its padding.
 const LABEL: usize = 14;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
@@ -38,7 +38,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let trouble = trouble(model, list, part).or(gone).filter(|(tone, _)| row.is_none() || *tone != Tone::Dim);
     fields.splice(..0, trouble.map(|(tone, text)| ("", tone, Arc::new(vec![text]))));
 
-    // An output is made for the whole width of a terminal.
+    // Do not indent a command's output, which is formatted for the full width.
     let indent = |label: &str| if label == "output" && list.name == "commands" { 0 } else { LABEL };
     let (width, height) = (canvas.width().saturating_sub(2), canvas.height().saturating_sub(2));
     let lines = || {

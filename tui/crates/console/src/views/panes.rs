@@ -1,4 +1,4 @@
-//! The panes of the cluster view, for both of its layouts: the dashboard and the stage.
+//! Draws the panes of the cluster view, for both of its layouts: the overview and the stage (the large picture).
 
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind, injected},
@@ -30,7 +30,7 @@ impl Panes<'_> {
         // On the stage, the picture stands for both the nodes and the links.
         let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_stage());
         let has_focus = model.focus == which || (is_picture(which) && is_picture(model.focus));
-        // The nodes have the focus nearly always, and their cursor shows it.
+        // Do not highlight the nodes pane: it nearly always has the focus, and its cursor shows that.
         let canvas = canvas.with_focus(has_focus && model.focus != Pane::Nodes);
         canvas.drawn.hits.push((canvas.area, Hit::Pane(which)));
         match which {
@@ -48,12 +48,13 @@ impl Panes<'_> {
         }
     }
 
-    /// The text of a lesson tells of its jobs itself.
+    /// Returns true if the logs pane has a line that tracks a job. A lesson describes its jobs in its own text instead.
     pub(super) fn has_job_line(self) -> bool {
         self.model.is_stage() && self.model.lesson.is_none()
     }
 
-    /// The stage has no pane for problems, so the title of the picture names the faults, or else the worst problem.
+    /// Returns the note for the picture's title. The stage has no problems pane, so the note names the faults, or else
+    /// the worst problem.
     fn picture_state(self) -> (Tone, String) {
         let Panes { model, overview, findings } = self;
         let world = model.shown();
@@ -88,7 +89,7 @@ impl Panes<'_> {
     }
 }
 
-/// The rows that no pane has yet.
+/// The number of rows not yet assigned to any pane.
 pub(super) struct Spare(pub(super) usize);
 
 impl Spare {
@@ -101,7 +102,7 @@ impl Spare {
         }
     }
 
-    /// Grows a pane only if it gets all that it wants.
+    /// Grows a pane to `wanted` rows, but only if there is room for all of them.
     pub(super) fn grow_fully(&mut self, height: &mut usize, wanted: usize) {
         if *height + self.0 >= wanted {
             self.grow(height, wanted);

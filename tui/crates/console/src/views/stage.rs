@@ -1,6 +1,7 @@
-//! The cluster view for a demonstration: the picture, the logs below it, and the events if there is room.
+//! The stage: the cluster view's layout for demonstrations. It has the picture, the logs below it, and the events if
+//! they fit.
 //!
-//! The places of the panes follow from the size of the screen and of the cluster, and never from what happens.
+//! The layout depends only on the size of the screen and of the cluster, so panes never move when something happens.
 
 use ratatui::layout::Rect;
 
@@ -12,8 +13,8 @@ use super::{
 };
 use crate::model::view::Pane;
 
-/// The rows of the picture, with its upper border and its caption: the fewest for small cards, for cards of three rows in three
-/// tiers, for large cards, and for the largest.
+/// The picture's height, including its upper border and caption, for four card sizes: small cards, three-row cards in
+/// three tiers, large cards, and the largest cards.
 const PICTURE_ROWS: [usize; 4] = [9, 13, 22, 34];
 
 const EVENT_ROWS: usize = 9;
@@ -28,20 +29,20 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     let around_logs = 1 + usize::from(panes.has_job_line());
     let [mut picture, mut logs, mut events] = [0; 3];
     let mut spare = Spare(canvas.height().saturating_sub(1));
-    // A long question of a lesson takes its row from the logs, which are mostly equal.
+    // A lesson's long question may take a row from the logs, most of which are identical anyway.
     let log_rows_min = if model.lesson.is_some() && replicas > 3 { 2 } else { 3 };
     spare.grow(&mut logs, around_logs + replicas.min(log_rows_min));
     spare.grow(&mut picture, PICTURE_ROWS[0]);
     if replicas > 5 {
         spare.grow(&mut picture, PICTURE_ROWS[1]);
     }
-    // Equal logs can share a row, so the room between the cards comes first.
+    // Identical logs can share a row, so give the room between the cards priority.
     spare.grow(&mut picture, PICTURE_ROWS[0] + 2);
     spare.grow_fully(&mut logs, around_logs + replicas);
     spare.grow(&mut logs, around_logs + replicas.min(4));
     spare.grow(&mut picture, PICTURE_ROWS[1]);
     spare.grow_fully(&mut logs, around_logs + replicas + 1);
-    // A cluster that is too large for the picture has its table of nodes there, which needs no more rows.
+    // If the cluster is too large for the picture, the nodes table replaces it and needs no more rows.
     if Picture::new(model, overview, canvas.area).is_none() {
         spare.grow_fully(&mut events, EVENT_ROWS);
     }
@@ -51,7 +52,7 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     spare.grow_fully(&mut events, EVENT_ROWS);
     picture += spare.0;
 
-    // A pane without a place of its own takes another one while it has the focus.
+    // A pane without its own area borrows another pane's while it has the focus.
     let upper = if model.focus == Pane::Groups { model.focus } else { Pane::Nodes };
     let middle = if model.focus == Pane::Events && events == 0 { model.focus } else { Pane::Logs };
     let mut top = canvas.area.y;

@@ -1,4 +1,4 @@
-//! A time axis with its elections and faults, each named by a word.
+//! A time axis with labelled marks for elections and faults.
 
 use std::ops::RangeInclusive;
 
@@ -9,10 +9,10 @@ use ratatui::layout::Rect;
 use super::widgets::canvas::Canvas;
 use crate::model::Model;
 
-/// A mark gives way to a later one by at most this many cells. Beyond that, it is left out.
+/// How far a mark may be shifted to make room for a later one. If that is not enough, the mark is dropped.
 const SHIFT_MAX: usize = 14;
 
-/// A shorter axis keeps its room for faults and elections.
+/// Below this width, we omit heals and restarts to leave room for faults and elections.
 const WIDTH_WITH_REPAIRS: usize = 60;
 
 /// The axis of the past covers at most this time on each side of the moment that is shown.
@@ -35,7 +35,7 @@ fn label(model: &Model, mark: TimelineEvent) -> (Tone, String) {
     }
 }
 
-/// Writes the marks of a span of unix time over the line in the first row.
+/// Draws the marks within `span` (Unix time) over the line in the first row.
 pub(super) fn draw_marks(model: &Model, timeline: &Timeline, span: &RangeInclusive<u64>, mut canvas: Canvas<'_>) {
     let mut free_cells = canvas.width();
     let mut later = None;
@@ -58,16 +58,16 @@ pub(super) fn draw_marks(model: &Model, timeline: &Timeline, span: &RangeInclusi
     }
 }
 
-/// Draws where the moment that is shown lies among the marks before and after it.
+/// Draws a pointer at the moment shown, with the marks before and after it.
 pub(super) fn draw_position(model: &Model, mut canvas: Canvas<'_>) {
     let Some((first, last)) = model.history.span() else { return };
     let shown_ms = model.shown().now.unix_ms;
     let start_ms = first.unix_ms.clamp(shown_ms.saturating_sub(AROUND_MS), shown_ms);
     let end_ms = last.unix_ms.clamp(shown_ms, shown_ms.saturating_add(AROUND_MS));
     let span = start_ms..=end_ms;
-    // The live timeline also has what follows, but only of its own group.
+    // Prefer the live timeline, which also has the later marks. But it only covers the group that is selected now.
     let world = if model.live.group() == model.shown().group() { &model.live } else { model.shown() };
-    // Each side of the pointer has its own marks, so that the pointer covers no word.
+    // Lay out each side of the pointer separately, so that the pointer never covers a label.
     let pointer = column(shown_ms, &span, canvas.width());
     let before = Rect { width: pointer as u16, ..canvas.area };
     let after = Rect { x: before.right() + 1, ..canvas.area };

@@ -1,4 +1,4 @@
-//! The last line, with the keys that work here, and the message of the console.
+//! The footer, which lists the keys that work here, and the toast above it.
 
 use raftdeck_cluster::world::events::filter::Filter;
 use raftdeck_text::{cells::width, tone::Tone};
@@ -18,10 +18,10 @@ use crate::{
     },
 };
 
-/// Most rows of a message.
+/// Maximum height of a toast, in rows.
 const TOAST_ROWS_MAX: usize = 3;
 
-/// Draws the message, or what is in progress, into the last rows.
+/// Draws the toast, or else the progress of a running command, over the last rows.
 pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     let pending = model.pending.iter().next_back();
     let (tone, text) = match (&model.toast, pending, model.goal()) {
@@ -33,7 +33,7 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
         }
         (None, None, None) => return,
     };
-    // The stage shows a success itself, and a second row would cover the job that it follows.
+    // The picture already shows a success, and a second row would cover the line that tracks the job.
     let is_brief = tone == Tone::Good && model.view == View::Cluster && model.is_stage();
     let text = if is_brief { fit(text.trim(), canvas.width().saturating_sub(4), false) } else { text };
     let rows = fold(text.trim(), canvas.width().saturating_sub(4));
@@ -45,8 +45,8 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Draws the keys, or the filter that is being typed. If not all keys fit, the last ones are left out, except for the one that runs a
-/// command, and in a list those that open and filter. Beside the keys of the clock, none is kept in this way.
+/// Draws the keys, or the filter being typed. Keys that do not fit are dropped from the end. We always keep a list's
+/// open and filter keys. We also keep the final key, which opens the palette, unless the clock keys are shown.
 pub(crate) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     if let Some(Dialog::Filter(field)) = &model.dialog {

@@ -1,6 +1,6 @@
-//! The header: the verdict, the leader, the quorum, and at the right the cluster's name and the time that is shown.
+//! The header: the verdict, the leader and the quorum on the left, and the cluster's name and the time on the right.
 //!
-//! Parts that do not fit are left out by their weight.
+//! If the header is too narrow, parts are dropped in order of their weight.
 
 use raftdeck_admin::users::rows::role_list;
 use raftdeck_cluster::{
@@ -27,7 +27,7 @@ use crate::{
 const NAME_CELLS_MAX: usize = 16;
 const CLUSTER_CELLS_MAX: usize = 24;
 
-/// From this width on, the time has its zone, and the groups are counted in all their states.
+/// From this width on, the header shows the time zone and the number of groups in every state.
 const WIDTH_WORDY: usize = 130;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ enum Place {
     Right,
 }
 
-/// The part with the greatest weight is left out first. A part of weight 0 always stays.
+/// A part of the header. The part with the highest weight is dropped first, and weight 0 is never dropped.
 struct Part {
     place: Place,
     weight: u8,
@@ -114,13 +114,13 @@ fn cluster_parts(model: &Model, overview: &Overview, findings: Option<&[Finding]
     if !overview.network.voters.outgoing.is_empty() {
         parts.push(part(Place::Left, 4, skin.span(Tone::Warn, "members change")));
     }
-    // The overview has its table of queues.
+    // The overview already shows this in its table of queues.
     if !model.is_overview() && waiting(&overview.jobs) > 0 {
         parts.push(part(Place::Left, 2, figure("", count(waiting(&overview.jobs)), " waiting")));
     }
     let latency = overview.leader.and_then(|slot| world.node(slot)?.last_status()?.commit_latency);
     if let Some(latency) = latency.filter(|_| !world.is_slow_motion()) {
-        // One slow commit is no trouble, unless there is a problem or a lesson points at it.
+        // One slow commit is no cause for a warning. Only warn if there are problems too, or in a lesson or simulation.
         let is_slow = latency.p99_us >= crate::views::SLOW_US && findings.is_none_or(|all| !all.is_empty());
         let p99 = span_us(latency.p99_us);
         parts.push(if is_slow {
@@ -132,7 +132,7 @@ fn cluster_parts(model: &Model, overview: &Overview, findings: Option<&[Finding]
     parts
 }
 
-/// Says who leads, or else why nobody does.
+/// Names the leader, or explains why there is none.
 fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
     let (world, skin) = (model.shown(), &model.skin);
     let term = |term: u64| skin.span(Tone::Term(term), format!("term {term}"));
@@ -155,12 +155,12 @@ fn leadership(model: &Model, overview: &Overview) -> Line<'static> {
     }
 }
 
-/// Says how many nodes work together, and how many more may fail.
+/// Describes how many nodes are working together, and how many more failures the cluster can survive.
 fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
     let skin = &model.skin;
     let VoteCount { have, of } = overview.votes;
     let needed = overview.votes.needed();
-    // Without any node, nothing is known about the quorum.
+    // If no node answers, we know nothing about the quorum.
     if model.shown().live() == 0 {
         return Vec::new();
     }
@@ -181,13 +181,14 @@ fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
     ]
 }
 
-/// Names the cluster and the user. The name of a context always stays, because it may be all that tells production from a test.
+/// Names the cluster and the user. A context's name is never dropped, since it may be the only way to tell production
+/// from a test cluster.
 fn identity_parts(model: &Model) -> Vec<Part> {
     let skin = &model.skin;
     let name = |name: &str| format!(" {}", fit(name, width(name).min(CLUSTER_CELLS_MAX), false));
     let mut parts = vec![match &model.context {
         Some(context) => part(Place::Right, 0, skin.span(Tone::Title, name(context))),
-        // A cluster with users is more than a demonstration.
+        // A cluster with users is not just a demo, so its name gets a higher priority.
         None if model.user.is_some() => part(Place::Right, 2, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
         None => part(Place::Right, 6, skin.span(Tone::Dim, name(&model.shown().cluster_id))),
     }];
@@ -203,7 +204,7 @@ fn identity_parts(model: &Model) -> Vec<Part> {
     parts
 }
 
-/// Says whether the present is shown, and as of which time.
+/// Shows whether the screen is live or in the past, and as of what time.
 fn time_parts(model: &Model, overview: &Overview, is_wordy: bool) -> Vec<Part> {
     let (world, skin) = (model.shown(), &model.skin);
     let glyphs = &skin.glyphs;
@@ -236,7 +237,7 @@ fn time_parts(model: &Model, overview: &Overview, is_wordy: bool) -> Vec<Part> {
         return chip(format!("{} {word}{speed}", glyphs.paused));
     }
     let mut parts = Vec::new();
-    // The quorum already counts the nodes that are down for everybody.
+    // Skip nodes that are down for everyone, since the quorum already accounts for them.
     let is_unseen = |node: &Node| !node.live() && !world.gone(node) && !world.is_down(overview, node);
     if world.nodes.iter().any(is_unseen) {
         let seen = world.live().min(world.members());
@@ -249,7 +250,7 @@ fn time_parts(model: &Model, overview: &Overview, is_wordy: bool) -> Vec<Part> {
     let live = vec![skin.span(Tone::Good, format!(" {}", glyphs.live)), Span::raw(format!(" LIVE{speed}"))];
     parts.push(part(Place::Right, 0, live));
     if let Some(at_ms) = world.nodes.iter().filter_map(Node::live_status).map(|status| status.at_ms).max() {
-        // The screen of an idle cluster is not drawn again until something changes, so its time stands still.
+        // An idle cluster's screen is not redrawn until something changes, so say that the time is not ticking.
         let prefix = if model.redraw_after().is_none() { "as of " } else { "" };
         let zone = if is_wordy { format!(" {}", skin.zone.name(at_ms)) } else { String::new() };
         parts.push(part(Place::Right, 6, skin.span(Tone::Dim, format!("{prefix}{}{zone}", skin.zone.clock(at_ms)))));

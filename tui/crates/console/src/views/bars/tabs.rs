@@ -1,4 +1,4 @@
-//! The bar of the five sections below a view, and the tabs of the open one above it.
+//! The bar of five sections below the view, and the open section's tabs above the view.
 
 use raftdeck_text::tone::Tone;
 
@@ -19,10 +19,10 @@ use crate::{
     },
 };
 
-/// The line of a scenario is shown in the bar if it has at least this many cells.
+/// The minimum room in which the bar shows a scenario's current line.
 const SCRIPT_CELLS_MIN: usize = 12;
 
-/// The rows of the tabs. The overview, the picture and lessons have none.
+/// Returns the height of the tab row. The overview, the picture and lessons have no tabs.
 pub(crate) fn height(model: &Model) -> u16 {
     let has_tabs = match model.tab() {
         Tab::View(View::Cluster) | Tab::Picture => false,
@@ -44,7 +44,7 @@ pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     canvas.line(0, line);
 }
 
-/// Draws the sections, the line of the scenario that runs, and the keys for help and for quitting. A lesson explains itself.
+/// Draws the sections, the running scenario's current line (except in a lesson), and the help and quit keys.
 pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
     let mut line = Line::default();
     for section in &SECTIONS {
@@ -71,7 +71,7 @@ pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
     canvas.line(0, line);
 }
 
-/// `binding` is the name of the key that opens it.
+/// Returns the spans of a tab or section. `binding` is the name of the key binding that opens it.
 fn entry(model: &Model, binding: &str, title: &str, is_open: bool) -> [Span<'static>; 2] {
     let skin = &model.skin;
     let place = model.place();

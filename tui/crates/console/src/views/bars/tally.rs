@@ -1,4 +1,4 @@
-//! The words of the demo that count its jobs, and say whether the cluster has lost one or completed one twice.
+//! The demo's tally, which counts its jobs and shows whether the cluster has lost any or completed any twice.
 
 use raftdeck_admin::load::ledger::Tally;
 use raftdeck_text::tone::Tone;
@@ -8,7 +8,7 @@ use crate::{
     views::widgets::canvas::{Line, Span},
 };
 
-/// Returns as much of the tally as fits into `room` cells. The two promises always stay.
+/// Returns as much of the tally as fits in `room` cells. The "lost" and "completed twice" counts are never dropped.
 pub(crate) fn line(model: &Model, tally: &Tally, room: usize) -> Line<'static> {
     let skin = &model.skin;
     let promise = |count: u64, what: &str| {

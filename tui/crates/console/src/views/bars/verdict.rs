@@ -1,4 +1,4 @@
-//! The first words on every screen: whether anything is wrong.
+//! The verdict at the start of the header, which says whether anything is wrong.
 
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind},
@@ -32,7 +32,8 @@ pub(crate) fn chip(model: &Model, overview: &Overview, findings: Option<&[Findin
     Span::styled(format!(" {mark} {words} "), style)
 }
 
-/// Lessons and simulations have no findings. Their verdict is what the picture shows.
+/// Returns the verdict's tone and text. Lessons and simulations have no findings, so their verdict describes the
+/// picture.
 pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) -> (Tone, String) {
     let world = model.shown();
     let health = world.health();
@@ -58,13 +59,13 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
     if health.groups().iter().any(|group| group.stalled_ms.is_some()) {
         return (Tone::Bad, "No commits".into());
     }
-    // The other nodes only redirect to the leader, so clients may fail as this console does.
+    // The other nodes only redirect to the leader, so if we cannot reach it, clients may not be able to either.
     if health.groups().iter().filter_map(|group| group.leader).any(is_leader_unseen) {
         return (Tone::Bad, "Leader unreachable".into());
     }
     match findings.first() {
         Some(worst) => (tone(worst), values::count(findings.len(), "problem")),
-        // An election is no problem until it takes too long, but neither is all well.
+        // An election only becomes a problem if it takes too long, but we should not claim that all is well.
         None if !health.can_commit() => (Tone::Warn, "No leader".into()),
         None if health.has_faults() => (Tone::Warn, "Fault".into()),
         None => (Tone::Good, "No problems".into()),
@@ -83,7 +84,8 @@ fn what_the_picture_shows(model: &Model, overview: &Overview) -> Option<(Tone, S
     }
 }
 
-/// Returns the tone of a problem. Red means that something is wrong now, and a node that is down or cut off is such a thing.
+/// Returns the tone of a problem. Red means that something is wrong right now, which includes a node that is down or
+/// cut off.
 pub(crate) fn tone(finding: &Finding) -> Tone {
     let is_missing_node = finding.kind.is_connection_failure()
         || matches!(finding.kind, Kind::Unreachable | Kind::CutOff | Kind::FaultInjected);

@@ -1,4 +1,4 @@
-//! The question before a command runs: its cluster, its objects, and their state before and after.
+//! The confirmation shown before a command runs: the cluster, the affected objects, and their state before and after.
 
 use raftdeck_admin::command::Preview;
 use raftdeck_shared::plain::plain;
@@ -13,7 +13,7 @@ use crate::{
 
 const WIDTH_MAX: usize = 84;
 
-/// The lines of a dialog. Texts are folded and never cut, because the end of a name may be what tells it from another.
+/// The lines of a dialog. Text is wrapped and never truncated, because two names may differ only at the end.
 pub(crate) struct Text<'a> {
     model: &'a Model,
     pub(crate) width: usize,
@@ -89,7 +89,7 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     canvas.hit(row, start + 11..start + 20, Hit::Button(Button::Go));
 }
 
-/// Adds the preview of each command, until there are enough lines. Thousands of rows may be marked.
+/// Adds each command's preview, stopping at `lines_max` because thousands of rows may be marked.
 fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
     let cluster = commands::cluster(text.model);
     let is_alone = confirm.more.is_empty();
@@ -106,7 +106,7 @@ fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
             continue;
         };
         match &first {
-            // What all have in common is said once.
+            // Do not repeat what the first preview has already said.
             Some(first) => {
                 for (own, said) in [
                     (&mut preview.after, &first.after),

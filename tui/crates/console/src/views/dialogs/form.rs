@@ -1,4 +1,4 @@
-//! A form: its fields, what is wrong with them, and the command line that it makes.
+//! Draws a form: its fields, any error, and the equivalent command line.
 
 use raftdeck_text::{
     cells::{clean, width},

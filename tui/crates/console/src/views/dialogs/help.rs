@@ -1,4 +1,4 @@
-//! The help of `?`: first the main keys of this place and its legend; after a key, the search of all bindings.
+//! The help that `?` opens. It starts with the current view's main keys and legend, and typing searches all bindings.
 
 use raftdeck_text::{cells::width, tone::Tone};
 
@@ -20,7 +20,7 @@ const TITLE: &str = "Keys (type to search, down lists all, esc closes)";
 const WIDTH_MAX: usize = 100;
 const KEYS_MAX: usize = 12;
 
-/// The cells of the frame with its padding, and its rows.
+/// The columns and rows taken up by the frame and its padding.
 const FRAME_CELLS: usize = 4;
 const FRAME_ROWS: usize = 2;
 
@@ -36,7 +36,7 @@ const PAIRS: [(&str, &str, &str); 4] = [
     ("slower", "faster", "run the clock slower; faster"),
 ];
 
-/// These fill the list in a place that has few keys of its own.
+/// General keys that fill up the list if the view has few keys of its own.
 const OF_ANY_PLACE: [&str; 5] = ["problems", "slow-replay", "back", "theme", "mouse"];
 
 pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
@@ -55,7 +55,7 @@ pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     canvas.popup(TITLE, WIDTH_MAX, lines.len() + FRAME_ROWS).lines(lines);
 }
 
-/// Returns the main keys of this place, each with what it does.
+/// Returns the main keys of the current view, with their descriptions.
 fn keys(model: &Model) -> Vec<MainKey> {
     let mut keys = main_keys::list(model);
     if model.lesson.as_ref().is_some_and(|lesson| !lesson.is_free) {
@@ -80,7 +80,7 @@ fn keys(model: &Model) -> Vec<MainKey> {
     keys
 }
 
-/// Returns the marks of this place, each with its meaning.
+/// Returns the glyphs used in the current view, with their meanings.
 fn legend(model: &Model) -> Vec<(String, &'static str)> {
     let glyphs = &model.skin.glyphs;
     let leader_and_down = (format!("{} {}", glyphs.leader, glyphs.down), "the leader; a node that is down");
@@ -118,7 +118,7 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
     }
 }
 
-/// Pads a text to a column whose last cell stays empty.
+/// Fits a text into a column, leaving the last cell empty as a separator.
 fn column(text: &str, cells: usize) -> String {
     fit(text, cells - 1, false) + " "
 }

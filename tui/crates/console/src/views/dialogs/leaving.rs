@@ -1,4 +1,4 @@
-//! The commands for which the console waits before it ends.
+//! Lists the commands that the console is waiting for before it exits.
 
 use raftdeck_text::tone::Tone;
 

@@ -1,4 +1,4 @@
-//! The list of `:`: all actions and verbs by name, with their keys; or what may follow in a command line.
+//! Draws the `:` palette: the matching actions and verbs with their keys, or the completions of a command line.
 
 use raftdeck_text::{cells::clean, tone::Tone};
 

@@ -1,4 +1,4 @@
-//! A log as a bar. A line stands for its older entries, to scale, and each square for one recent entry.
+//! Draws a log as a one-row bar. A line represents the older entries, to scale, and each square is one recent entry.
 
 use raftdeck_cluster::world::{
     log::replication::{difference, keeps_up, log_ends, reference},
@@ -16,10 +16,11 @@ use crate::{
 
 const SQUARES_MAX: usize = 12;
 
-/// Statuses are sampled, so under load a healthy follower seems to lag by hundreds of entries. Its bar lags by at most this many.
+/// Maximum lag drawn for a follower that keeps up. Statuses are sampled, so under load even a healthy follower appears
+/// to lag by hundreds of entries.
 const IN_FLIGHT_MAX: u64 = 2;
 
-/// A conflict among the older entries takes a cell for each of its entries, up to this many.
+/// A conflict among the older entries gets one cell per entry, up to this maximum.
 const CONFLICT_CELLS_MAX: u64 = 4;
 
 /// Returns exactly `cells` spans, or `None` if the node has reported no log.
@@ -48,7 +49,8 @@ pub(crate) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usiz
     let conflict_start = (0..cells).rfind(|cell| index_at(*cell) <= first_conflict).unwrap_or_default();
     let conflict_cells = conflict_start..conflict_start + conflicting.min(CONFLICT_CELLS_MAX) as usize;
     let missing = if node.live() { skin.faint() } else { skin.shade(Tone::Bad, 100) };
-    // No status shows the entries that a node fetches while it catches up, but committed entries are the same in all logs.
+    // Statuses do not show the entries that a node fetches while catching up. Committed entries are the same in all
+    // logs, so we take their terms from the reference log.
     let newest = reference(world, overview)?;
     let term_at = |index: u64| {
         let committed = || newest.log.term_at(Index(index)).filter(|_| index <= status.commit);

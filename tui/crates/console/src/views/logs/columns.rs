@@ -1,17 +1,17 @@
-//! Which entries the logs pane shows: the newest, and the place where the logs part. In between, long runs of equal entries are
-//! folded, so that this place stays on the screen however many entries follow it.
+//! Chooses which entries the logs pane shows: the newest ones, and the point where the logs diverge. Long runs of
+//! similar entries in between are folded, so that the divergence stays on screen however many entries follow it.
 
 use std::collections::BTreeSet;
 
 use raftdeck_shared::ids::Index;
 
-/// Columns of a run that is folded: its first entry, the fold, and its last entry.
+/// The number of columns in a folded run: its first entry, the fold, and its last entry.
 const FOLDED: u64 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Column {
     Entry(Index),
-    /// More entries like this one.
+    /// Stands for omitted entries like the one at this index.
     Fold(Index),
 }
 
@@ -28,8 +28,8 @@ pub(crate) fn newest(last: u64, room: usize) -> Vec<Column> {
     (first..=last).take(room).map(|index| Column::Entry(Index(index))).collect()
 }
 
-/// Returns the entries from one to another. A run of equal entries begins at each of `starts`. The newest runs are the last to be
-/// folded.
+/// Returns the columns for entries `first` to `last`, folded to fit `room`. Each index in `starts` begins a run of
+/// similar entries. The oldest runs are folded first.
 pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize) -> Vec<Column> {
     if room == 0 || last.saturating_sub(first) < room as u64 {
         return newest(last, room);
@@ -50,7 +50,7 @@ pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
         spare = spare.saturating_sub(hidden);
     }
     columns.reverse();
-    // There are too many runs: the middle is left out.
+    // If there are too many runs even when folded, omit the middle.
     if columns.len() > room {
         let kept = room * 2 / 5;
         let rest = columns.len() - room.saturating_sub(kept + 1);
@@ -61,7 +61,7 @@ pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
     columns
 }
 
-/// Adds the pinned entries that the columns lack. The oldest of the other entries make room for them.
+/// Adds any pinned entries that the columns lack, evicting the oldest unpinned entries to make room.
 pub(crate) fn with_pinned(columns: Vec<Column>, pinned: &BTreeSet<Index>) -> Vec<Column> {
     if pinned.iter().all(|index| columns.contains(&Column::Entry(*index))) {
         return columns;

@@ -16,35 +16,35 @@ use raftdeck_shared::ids::Index;
 use super::columns::{Column, folded, newest, with_pinned};
 use crate::model::Model;
 
-/// The least cells of an entry without a name, and the least and the most cells of one with a name. One more cell separates entries.
+/// Width limits for entries with and without a name. One further cell separates entries.
 const UNNAMED_CELLS_MIN: usize = 2;
 const NAMED_CELLS_MIN: usize = 7;
 const NAMED_CELLS_MAX: usize = 11;
 
-/// Names leave room for this many entries: enough to show where logs part, and how they end.
+/// Names must leave room for this many entries, which is enough to show where the logs diverge and how they end.
 const COLUMNS_MIN: usize = 7;
 
-/// On the stage, this many of the newest jobs stay in view, however many other entries follow them.
+/// In the picture layout, this many of the newest jobs stay in view, however many other entries follow them.
 const PINNED_JOBS: usize = 3;
 
-/// The first entry of a term stays in view until this many follow it.
+/// The first entry of the latest term stays in view until more than this many entries follow it.
 const NEW_TERM_ENTRIES: u64 = 30;
 
-/// Entries before the place where the logs part.
+/// How many entries to show before the point where the logs diverge.
 const BEFORE: u64 = 1;
 
-/// A column with its place.
+/// A column with its position and width.
 #[derive(Clone, Copy)]
 pub(crate) struct Field {
     pub(crate) column: Column,
-    /// Its first cell, counted from that of the first column.
+    /// The offset from the start of the first column, in cells.
     pub(crate) start: usize,
     pub(crate) cells: usize,
     pub(crate) has_name: bool,
 }
 
-/// Chooses the columns for the logs of these nodes. Names go to jobs that are in doubt first, on the stage then to other jobs and
-/// writes, and then to the newest entries.
+/// Chooses the columns for these nodes' logs. If there is no room to name every entry, jobs in doubt get names first.
+/// In the picture layout, other jobs and writes come next. The remaining names go to the newest entries.
 pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells: usize) -> Vec<Field> {
     let world = model.shown();
     let highest_term = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term).max();
@@ -90,13 +90,14 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
     fields
 }
 
-/// Whether an entry has a job or a write that is stored, and not committed.
+/// Returns true if the entry holds a job or a write that is stored but not committed.
 fn is_in_doubt(world: &World, overview: &Overview, entry: EntryId) -> bool {
     let is_followed = world.entries.noun(entry).is_some();
     is_followed && matches!(world.fate(overview, entry), Some(Fate::Stored(_) | Fate::Superseded(_)))
 }
 
-/// Returns the newest entries, and the first of the newest term and the first that a node lacks or has of another term.
+/// Returns the columns to show while following the log: the newest entries, the first entry of the latest term, and the
+/// first entry that some node lacks or has with a different term.
 fn following<'a>(
     world: &'a World,
     overview: &Overview,

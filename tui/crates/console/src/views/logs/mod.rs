@@ -1,8 +1,9 @@
-//! The logs side by side, by index: what each node has stored and committed, and what the leader knows of that.
+//! The logs pane: the nodes' logs aligned by index, showing what each has stored and committed and what the leader
+//! knows.
 //!
-//! An entry's colour is its term, and it is filled once its node knows that it is committed. An entry that the leader will overwrite
-//! is red and struck through. An entry that no status has shown is a question mark, and those that a snapshot has replaced are one block.
-//! With fewer rows than nodes, equal logs share a row.
+//! An entry's colour shows its term, and the entry is filled once its node knows that it is committed. An entry that
+//! the leader will overwrite is red and struck through. An entry that no status has shown is a question mark, and
+//! entries replaced by a snapshot form one block. If there are fewer rows than nodes, identical logs share a row.
 
 pub(super) mod bar;
 pub(super) mod columns;
@@ -44,11 +45,11 @@ use crate::{
     },
 };
 
-/// How long an entry lights up when it is committed, in the cluster's time, and how long an overwritten one stays.
+/// How long a newly committed entry is highlighted, in cluster time, and how long an overwritten entry stays visible.
 const COMMIT_LIGHT_MS: u64 = 600;
 const OVERWRITTEN_MS: u64 = 800;
 
-/// The cells of the longest role, with a space before it.
+/// The width of the longest role, plus a leading space.
 const ROLE_CELLS: usize = 14;
 
 /// A narrower pane leaves out the roles.
@@ -64,7 +65,7 @@ struct LogLine<'a> {
     same: Vec<&'a Node>,
 }
 
-/// Returns the rows in which this many logs have their indexes above them, and an empty row below each.
+/// Returns the height needed for `logs` logs with an index row on top and an empty row below each log.
 pub(super) fn spaced_rows(logs: usize) -> usize {
     1 + 2 * logs
 }
@@ -81,7 +82,8 @@ struct Logs<'a> {
     figures: [String; 3],
 }
 
-/// With `has_job_line`, the last row follows a job. Otherwise the lower border does, for a job of this console.
+/// Draws the pane. With `has_job_line`, the last row tracks a job's progress. Otherwise the lower border tracks a job
+/// submitted by this console.
 pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut pane: Canvas<'_>) {
     let Some(room) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
     let (world, skin) = (model.shown(), &model.skin);
@@ -155,7 +157,7 @@ impl<'a> Logs<'a> {
         }
         let Some(newest) = reference(self.model.shown(), self.overview) else { return };
         let term_of = |field: &Field| newest.log.term_at(field.column.index());
-        // The newest terms matter most, so older ones give way.
+        // Place the newest terms first, since they matter most. Older labels are dropped if they do not fit.
         for run in self.fields.chunk_by(|a, b| term_of(a) == term_of(b)).rev() {
             let Some(term) = term_of(&run[0]) else { continue };
             let start = self.indent + run[0].start - 1;
@@ -215,7 +217,7 @@ impl<'a> Logs<'a> {
             let peer = self.leader?.last_status()?.peer(node.id?)?;
             Some((peer.match_index, peer.next_index))
         };
-        // Nodes that share a row may have different indexes at the leader.
+        // Nodes that share a row may differ in their match and next indexes. Show those only if all agree.
         let progress = progress_of(&row.node).filter(|own| row.same.iter().all(|node| progress_of(node) == Some(*own)));
         let numbers = [Some(status.commit), progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
         let cell = |(number, title): (Option<u64>, &String)| {
@@ -255,7 +257,7 @@ impl<'a> Logs<'a> {
             Column::Entry(_) => {
                 canvas.drawn.entries.push((canvas.area, row.slot, entry));
                 let mut name = model.entry_name(entry, field.cells).filter(|_| field.has_name);
-                // Without colours, the first entry of each term says which it is.
+                // Without colours, label the first entry of each term with the term.
                 let is_first = field.start == 0 || node.log.term_at(Index(index.0.saturating_sub(1))) != Some(term);
                 if let Some(name) = name.as_mut().filter(|_| skin.theme == Theme::Mono && is_first) {
                     let both = format!("{term} {name}");
@@ -296,7 +298,7 @@ impl<'a> Logs<'a> {
     }
 }
 
-/// Returns the rows that fit. In a partition, they are in the order of the picture.
+/// Returns at most `room` rows, merging identical logs if needed. In a partition, the order follows the picture.
 fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<LogLine<'a>> {
     let world = model.shown();
     let all = listed(model, overview, usize::MAX, |node| world.has_replica(node));

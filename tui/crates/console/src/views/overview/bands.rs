@@ -1,4 +1,4 @@
-//! The elections and faults behind the graph of the overview, as labelled bands, and the graph's time axis.
+//! Draws the overview graph's time axis, and the labelled bands behind the graph that mark elections and faults.
 
 use std::ops::Range as Columns;
 
@@ -11,7 +11,7 @@ use crate::{
     views::widgets::canvas::{Canvas, Line, Span},
 };
 
-/// The least distance between two times on the axis.
+/// Minimum distance between two labels on the time axis.
 const TICK_CELLS_MIN: u16 = 20;
 
 #[derive(Clone)]
@@ -61,7 +61,7 @@ impl Bands {
         Rect { x: band.columns.start, width: band.columns.len() as u16, ..self.plot }.intersection(self.plot)
     }
 
-    /// The areas of the graph cover these bands, so draw them first.
+    /// Draws the fault bands. Call this before drawing the graph's areas, which cover the bands.
     pub(crate) fn draw_faults(&self, canvas: &mut Canvas<'_>) {
         let skin = canvas.skin;
         for band in &self.faults {
@@ -97,7 +97,7 @@ impl Bands {
             row.taken.extend(self.elections.iter().map(|band| band.columns.clone()));
         }
 
-        // The newest come first, because what does not fit is left out.
+        // Place the newest labels first, because labels that do not fit are dropped.
         for band in self.faults.iter().rev() {
             let label = Line::from(skin.span(band.tone, format!(" {} ", band.label)));
             let cells = label.width() as u16;
@@ -113,7 +113,7 @@ impl Bands {
             }
             let cells = label.width() as u16;
             let Columns { start, end } = band.columns;
-            // Beyond the band of the previous election, the label would seem to belong to that one.
+            // Stay to the right of the previous election's band, or the label would seem to belong to that election.
             let leftmost = self.elections[..at].last().map_or(0, |previous| previous.columns.end);
             let further_left = (start.saturating_sub(2 * cells).max(leftmost)..=start.saturating_sub(cells)).rev();
             let near = if has_own_row { end } else { start.saturating_sub(1) };
@@ -144,7 +144,7 @@ struct LabelRow {
 }
 
 impl LabelRow {
-    /// Draws a label at the first of these columns that is free, if any is.
+    /// Draws a label at the first free position in `starts`, if there is one.
     fn place(&mut self, label: Line<'_>, mut starts: impl Iterator<Item = u16>, canvas: &mut Canvas<'_>) {
         let cells = label.width() as u16;
         let is_free = |start: &u16| {

@@ -13,11 +13,11 @@ use crate::{
     },
 };
 
-/// The least height of a view that has room for the large graphs, and the least width of each.
+/// The minimum height of a view that shows the large graphs, and the minimum width of each graph.
 const HEIGHT_MIN: usize = 16;
 const WIDTH_MIN: usize = 38;
 
-/// The width of the labels of the vertical axis, and the least distance of those of the time axis.
+/// The width of the vertical axis's labels, and the minimum distance between labels on the time axis.
 const LABEL: usize = 6;
 const TICK_MIN: usize = 15;
 
@@ -53,7 +53,7 @@ pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     // Without a journal, as in a recording, only the waiting jobs are known.
     let mut graphs =
         Vec::from_iter(GRAPHS.iter().take(if model.shown().figures.is_empty() { 1 } else { GRAPHS.len() }));
-    // Failures take the place of another graph only if there are some.
+    // Only give the failure graph a prominent place if there have been failures.
     if model.shown().series(Metric::DiscardedPerMinute, model.range.ms, 1)[0].unwrap_or(0) == 0 {
         graphs.retain(|graph| graph.metric != Metric::DiscardedPerMinute);
     } else {
@@ -78,7 +78,7 @@ fn draw_one(model: &Model, graph: &Graph, rows: usize, mut canvas: Canvas<'_>) {
     for (row, label) in [(rows - 1, "0".to_owned()), (0, (graph.label)(top))] {
         canvas.text(row, Tone::Dim, &format!("{label:>LABEL$}"));
     }
-    // Zero is the lowest line, so that it differs from no value at all.
+    // Draw zero as the lowest bar, to distinguish it from a missing value.
     let values = values.into_iter().map(|value| value.map(|value| value.max(f64::MIN_POSITIVE)));
     let plot = Rect { x: canvas.area.x + LABEL as u16 + 1, height: rows as u16, ..canvas.area };
     graph::draw_area(values, top as f64, graph.tone, Growth::Up, canvas.part(plot));
@@ -100,7 +100,7 @@ fn time_axis(model: &Model, cells: usize, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Returns the least of 1, 2, 5, 10, 20 and so on units that is not below a value.
+/// Rounds `value` up to 1, 2, 5, 10, 20, ... times `unit`.
 fn round_up(value: u64, unit: u64) -> u64 {
     let decades = std::iter::successors(Some(unit), |decade| decade.checked_mul(10));
     let mut steps = decades.flat_map(|decade| [1, 2, 5].map(|factor| decade.saturating_mul(factor)));

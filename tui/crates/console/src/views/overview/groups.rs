@@ -1,4 +1,5 @@
-//! The groups, the worst first: a row for each group or, if there are many, a character for each in the row of each node.
+//! The groups pane, worst group first. Each group normally has a row. If there are many groups, each node has a row
+//! instead, with one character per group.
 
 use raftdeck_admin::groups::rows::tone;
 use raftdeck_cluster::{
@@ -16,13 +17,13 @@ use crate::{
     },
 };
 
-/// The number of groups from which each is one character wide.
+/// From this many groups on, we use the compact form with one character per group.
 const COMPACT_FROM: usize = 30;
 
-/// Rows of the compact form beside those of the nodes: the frame, and the two digits of a group.
+/// The rows that the compact form needs apart from the nodes: the frame, and two rows for the groups' digits.
 const COMPACT_ROWS: usize = 4;
 
-/// Cells of a row beside those of the nodes.
+/// The width of a table row, excluding the node columns.
 const TABLE_CELLS: usize = 49;
 
 fn word(state: State) -> String {
@@ -83,7 +84,7 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     let (world, skin) = (model.shown(), &model.skin);
     let room = canvas.width().saturating_sub(TABLE_CELLS);
     let cell = (room / nodes.len().max(1)).min(names + 2);
-    // Without a column for each node, a row names its replicas.
+    // If there is no room for a column per node, each row lists its replicas by name.
     let has_columns = cell > names;
     let name = |node: &&Node| {
         skin.span(
@@ -145,7 +146,7 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
     }
 }
 
-/// The number of a group is read downwards.
+/// Returns the lines of the compact form, in which each group's number is written vertically.
 fn compact(model: &Model, groups: &[Group], nodes: &[&Node], names: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let line = |label: &str, cell: &dyn Fn(&Group) -> Span<'static>, end: String| {

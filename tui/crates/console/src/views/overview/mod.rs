@@ -1,6 +1,6 @@
 //! The overview. It answers, in this order: is anything wrong, who leads, do the logs agree, is work flowing?
 //!
-//! The nodes and the queues get their rows first. If the queues leave enough room, the picture stands beside them.
+//! The nodes and the queues get their space first. If they leave enough room, the picture goes beside them.
 
 pub(super) mod bands;
 pub(super) mod depth;
@@ -28,7 +28,7 @@ const BORDERS: usize = 2;
 /// From this height on, the problems and the graph have more rows.
 const HEIGHT_TALL: usize = 34;
 
-/// The smallest picture that is worth showing, and the least width of the panels beside it.
+/// The minimum useful size of the picture, and the minimum width of the panels beside it.
 const PICTURE_WIDTH_MIN: u16 = 56;
 const PICTURE_HEIGHT_MIN: usize = 22;
 const TABLES_WIDTH_MIN: u16 = 60;
@@ -38,7 +38,7 @@ const GROUPS_WIDTH_MIN: u16 = 72;
 
 const EVENTS_HEIGHT_MIN: usize = 5;
 
-/// The heights of the graph: the least on a low screen and on a tall one, and the greatest.
+/// The graph's minimum height on a short and on a tall screen, and its maximum height.
 const GRAPH_HEIGHT_LOW: usize = 5;
 const GRAPH_HEIGHT_TALL: usize = 7;
 const GRAPH_HEIGHT_MAX: usize = 19;
@@ -69,7 +69,7 @@ fn queues_height(queues: usize) -> usize {
     queues.max(2) + BORDERS
 }
 
-/// Returns the picture or the groups with their place, if all nodes and all queues fit beside them.
+/// Returns the side pane (the picture or the groups) and its area, if all nodes and queues fit beside it.
 fn side_pane(panes: Panes<'_>, queues: usize, area: Rect) -> Option<(Pane, Rect)> {
     let all = usize::from(area.height);
     let needed = (nodes_height(panes) + queues_height(queues) + EVENTS_HEIGHT_MIN).max(PICTURE_HEIGHT_MIN);
@@ -95,7 +95,8 @@ fn draw_beside(panes: Panes<'_>, queues: &[Queue<'_>], side: Rect, mut canvas: C
     work::draw(panes.model, queues, canvas.below(side.height.into()));
 }
 
-/// Hands out the rows in rounds, so that each panel has its essentials before another gets more.
+/// Draws the panels without a side pane. Rows are handed out in rounds, so that each panel gets its minimum before any
+/// gets more.
 fn draw_stacked(panes: Panes<'_>, queues: &[Queue<'_>], graph_height_min: usize, mut canvas: Canvas<'_>) {
     let all = canvas.height();
     let all_nodes = nodes_height(panes);

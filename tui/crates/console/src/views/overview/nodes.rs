@@ -1,6 +1,6 @@
-//! The nodes, one row each. A node that is gone keeps its last row, marked.
+//! The nodes pane, with one row per node. A node that has left the cluster keeps its row and is marked as gone.
 //!
-//! The overview has few columns. Enlarged, the pane has all figures of Raft.
+//! The pane normally shows a few columns. When zoomed, it shows all of the Raft figures.
 
 use raftdeck_cluster::{
     diagnosis::Kind,
@@ -42,10 +42,10 @@ use crate::{
     },
 };
 
-/// Cells of the election bar.
+/// The width of the election timer's bar.
 const BAR: usize = 8;
 
-/// The greatest width of a column. Only the last one can be wider.
+/// Maximum width of a column. Only the last column may be wider.
 const COLUMN_MAX: usize = 17;
 
 /// A text and its meaning.
@@ -53,9 +53,9 @@ type Cell = (String, Tone);
 
 struct Column {
     title: &'static str,
-    /// If not all columns fit, the one with the greatest weight is left out first, one of weight 0 never.
+    /// If not all columns fit, the column with the highest weight is dropped first. Weight 0 is never dropped.
     weight: u8,
-    /// Its least width.
+    /// The minimum width.
     width: usize,
     is_number: bool,
     cell: fn(&NodeLine<'_>) -> Cell,
@@ -72,7 +72,7 @@ const fn number(title: &'static str, weight: u8, width: usize, cell: fn(&NodeLin
 const LOG: &str = "log";
 const STATE: &str = "state";
 
-/// The bar of the log takes the width that the other columns leave, up to this.
+/// The log bar takes whatever width the other columns leave, up to this maximum.
 const LOG_CELLS_MAX: usize = 44;
 const LOG_CELLS_USUAL: usize = 12;
 
@@ -89,7 +89,7 @@ const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
 const BRIEF_WITH_GROUPS: [Column; 7] =
     [NAME, text("leads", 2, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
 
-/// The columns in the order of the screen. The last one gets the remaining width.
+/// The columns of the zoomed pane, from left to right. The last one gets the remaining width.
 const DETAILED: [Column; 17] = [
     NAME,
     ROLE,
@@ -167,7 +167,8 @@ fn summary(model: &Model, overview: &Overview, hidden: &[NodeLine<'_>]) -> (Tone
     }
 }
 
-/// Describes a change of members that is in flight: the old and the new ones, and what is missing to a majority of each.
+/// Describes a membership change in progress: the old and new voters, and how many votes each set is short of a
+/// majority.
 pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
     let voters = &overview.network.voters;
     let reached = overview.network.strongest();
@@ -210,7 +211,7 @@ fn fitted(model: &Model, rows: &[NodeLine<'_>], room: usize) -> Table<&'static C
     table
 }
 
-/// Returns the nodes that fit into so many rows, in the chosen order.
+/// Returns the nodes that fit into `rows` rows, in the chosen order.
 pub(crate) fn listed<'a>(
     model: &'a Model,
     overview: &Overview,
@@ -253,12 +254,12 @@ impl NodeLine<'_> {
         let is_name = tone == Tone::Title;
         let is_selected = self.slot.0 == model.cursor;
         Line::from(match tone {
-            // Without a background for the row, the cursor covers only the name, so that the row keeps its colours.
+            // If the theme has no row background, highlight only the name, so that the row keeps its colours.
             _ if is_name && (is_lit(model, self.node) || (is_selected && !skin.is_painted())) => {
                 skin.span(Tone::Cursor, text)
             }
             _ if is_name && self.tone() == Tone::Bad => skin.span(Tone::Bad, text),
-            // The values of a node that does not report are old.
+            // Dim the values of a node that is not reporting, since they are stale.
             Tone::Plain if !self.node.live() => skin.span(Tone::Dim, text),
             Tone::Good => skin.strong(tone, text),
             _ if column.key.title == STATE && self.tone() == Tone::Bad => {
@@ -311,7 +312,7 @@ impl NodeLine<'_> {
             .is_some_and(|status| self.has_faults() && status.faults.iter().all(|own| faults::cut(own).is_some()));
         let trouble = match side(self.overview, self.node) {
             Some(Tone::Bad) if self.node.live() => ("cut off".into(), Tone::Bad),
-            // The majority has the other ends of the cut links, and works.
+            // A node on the majority side only has the other end of the cut links, and works fine.
             Some(_) if has_only_cuts => none(),
             _ => self.fault(),
         };
@@ -330,7 +331,7 @@ impl NodeLine<'_> {
         (Vec::from_iter(parts.iter().map(|(text, _)| text.as_str())).join(", "), *tone)
     }
 
-    /// The jobs that wait in the replicas of the node.
+    /// Returns the number of jobs waiting in the node's replicas.
     fn waiting(&self) -> Cell {
         let of_groups = |s: &Status| {
             s.groups
@@ -347,7 +348,8 @@ impl NodeLine<'_> {
         self.reported(|status| (status.term.to_string(), Tone::Term(status.term)))
     }
 
-    /// Whether a node reports this problem of this one. Short peaks of lag and latency are normal under load.
+    /// Returns true if any node reports this problem for this node. We rely on that rather than on the raw figures,
+    /// because brief spikes of lag and latency are normal under load.
     fn has_problem(&self, kind: Kind) -> bool {
         let mut all = self.model.shown().nodes.iter().filter_map(Node::live_status).flat_map(|status| &status.problems);
         all.any(|problem| Some(NodeId(problem.node)) == self.node.id && Kind::of(problem) == kind)
@@ -367,12 +369,13 @@ impl NodeLine<'_> {
         })
     }
 
-    /// Returns up to which entry the leader knows this node's log to match its own, and how many entries it is behind.
+    /// Returns the leader's match index for this node, and how many entries the node is behind.
     fn progress(&self) -> Option<(u64, u64)> {
         let status = self.replica()?;
         let leader = self.model.shown().node(self.overview.leader?)?.last_status()?;
         let matched = leader.peer(status.id())?.match_index;
-        // The node's own status may be newer than what the leader knows. Its entries beyond its commit may be of another leader.
+        // The node's own status may be newer than the leader's view of it. But its uncommitted entries may come from
+        // another leader, so count them only if they match this leader's log.
         let (term, last) = status.log_end();
         let is_same = leader.tail.term_at(last) == Some(term) || term.0 == leader.term;
         let has = matched.max(if is_same { status.last } else { status.commit });
@@ -390,7 +393,8 @@ impl NodeLine<'_> {
         }
     }
 
-    /// Returns how long ago the node heard the leader; if it is silent itself, how long ago it was heard.
+    /// Returns how long ago the node heard from the leader. If the node itself is silent, returns how long ago we heard
+    /// from it.
     fn last_contact(&self) -> Cell {
         self.reported(|status| match status.role() {
             _ if self.is_gone() => none(),
@@ -430,7 +434,7 @@ impl NodeLine<'_> {
             Conn::Live => plain("live".into()),
             Conn::Silent { .. } => (format!("{} ago", span_ms(self.node.age_ms(now))), Tone::Warn),
             Conn::Connecting => ("connect".into(), Tone::Warn),
-            // A simulated node, which its scenario restarts.
+            // A simulated node is never retried; its scenario restarts it.
             Conn::Retrying { at_run_ms: NEVER, .. } => none(),
             Conn::Retrying { at_run_ms, .. } => {
                 (format!("try {}", span_ms(at_run_ms.saturating_sub(now.run_ms))), Tone::Warn)

@@ -32,18 +32,18 @@ use crate::{
 
 const OBJECT_CELLS_MAX: usize = 16;
 
-/// The cells before the object, for the mark.
+/// The indent before the object's name, which holds the mark.
 const INDENT: usize = 3;
 
-/// The cells of the age with the spaces around it: `  for 1.2s `.
+/// The width of the age, including its padding: `  for 1.2s `.
 const AGE_CELLS: usize = 11;
 
-/// The line of a new problem is solid for this long.
+/// How long a new problem's line is highlighted.
 const NEW_MS: u64 = 1_000;
 
 struct ProblemLine {
     tone: Tone,
-    /// The problem to which it belongs.
+    /// The id of the problem that this line belongs to.
     id: String,
     /// None if it continues the row above.
     object: Option<String>,
@@ -52,7 +52,7 @@ struct ProblemLine {
     age: Option<String>,
 }
 
-/// Draws as many rows as the problems need and the canvas has. Returns their number.
+/// Draws the problems, using as many rows as they need and the canvas allows. Returns the number of rows used.
 pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut canvas: Canvas<'_>) -> usize {
     let skin = &model.skin;
     let broken = model.shown().checks.broken.first();
@@ -69,7 +69,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
     let room = canvas.width().saturating_sub(INDENT + object_cells + 2 + width(&arrow) + 1);
     let rows = rows(model, overview, findings, room, canvas.height().saturating_sub(above));
 
-    // The remedies stand in a column if that cuts no text, and the ages come last.
+    // Align the remedies in a column, unless that would truncate a text. The ages only get what room is left.
     let text_cells = rows.iter().filter(|row| row.object.is_some()).map(|row| width(&row.text)).max().unwrap_or(0);
     let advice_cells = rows.iter().map(|row| width(&row.advice)).max().unwrap_or(0);
     for (at, row) in rows.iter().enumerate() {
@@ -105,14 +105,14 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
     above + rows.len()
 }
 
-/// Returns when each problem first appeared on the screen. One that was there when the overview opened has no such time.
+/// Returns when each problem first appeared on screen, or `None` if it already existed when the overview opened.
 fn first_seen(model: &Model, findings: &[Finding]) -> BTreeMap<String, Option<u64>> {
     let before = model.last_frame.problems_seen.as_ref().filter(|_| model.is_live());
     let seen = |id: &String| before?.get(id).copied().unwrap_or(Some(model.now.run_ms));
     findings.iter().map(row_id).map(|id| (id.clone(), seen(&id))).collect()
 }
 
-/// `room` is what a line has for the text and the advice together.
+/// Lays out the problems in at most `rows_max` lines. `room` is the width for a line's text and advice together.
 fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, rows_max: usize) -> Vec<ProblemLine> {
     let (shown, hidden) = findings.split_at(findings.len().min(rows_max));
     let key = model.keys.label(LIST.name);
@@ -168,7 +168,7 @@ fn partition(model: &Model, overview: &Overview, finding: &Finding) -> Option<(S
     Some((who, format!("cut off (injected){doomed}")))
 }
 
-/// What follows from an injected fault is intended, and left out.
+/// Returns a line for each of a problem's consequences. We omit those of an injected fault, since they are intended.
 fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
     finding.effects.iter().filter(|_| finding.kind != Kind::FaultInjected).map(|effect| {
         let object = if effect.object == finding.object { String::new() } else { format!("{}: ", effect.object) };
@@ -180,7 +180,7 @@ fn remedy(model: &Model, finding: &Finding, room: usize) -> String {
     if finding.kind == Kind::FaultInjected && model.allows(Action::Heal) {
         return format!("{} heals", model.keys.label("heal"));
     }
-    // The line of the faults may be out of sight below that of the quorum.
+    // Mention healing here too, since the faults' own line may not fit below the quorum's line.
     if finding.kind == Kind::NoQuorum && model.shown().health().has_faults() && model.allows(Action::Heal) {
         return format!("{} heals the faults", model.keys.label("heal"));
     }
@@ -193,7 +193,7 @@ fn remedy(model: &Model, finding: &Finding, room: usize) -> String {
     if width(&remedy) <= room { remedy } else { finding.kind.hint().to_owned() }
 }
 
-/// Nothing needs to be investigated about a node that this console has killed, or can start.
+/// Returns advice to restart a node that this console killed or can start. Such a node needs no investigation.
 pub(crate) fn restart_advice(model: &Model, slot: Slot) -> Option<String> {
     let node = model.shown().node(slot).filter(|node| !node.connected())?;
     let is_killed = model.killed.contains(&slot);

@@ -42,7 +42,7 @@ const TREND_FROM_JOBS: u64 = 10;
 enum Field {
     Name,
     Waiting,
-    /// The backlog, over the range of the overview.
+    /// The backlog over the overview's time range.
     Trend,
     Oldest,
     Running,
@@ -67,7 +67,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     for (at, queue) in shown.iter().enumerate() {
         let (state_tone, state) = state(model, queue);
         let is_troubled = matches!(state_tone, Tone::Warn | Tone::Bad);
-        // Healthy queues step back while others are in trouble.
+        // Dim the healthy queues while others are in trouble.
         let is_quiet = queue.condition == Condition::Idle || (has_trouble && !is_troubled);
         let usual = if is_quiet { Tone::Dim } else { Tone::Plain };
         let cell = |column: &Column<Field>| {
@@ -128,7 +128,7 @@ fn table(model: &Model, queues: &[Queue<'_>], room: usize) -> Table<Field> {
         let cells = widest(&|queue| number(model, queue, key).len()).max(title.len());
         Column { is_number: true, ..text(key, title, weight, cells) }
     };
-    // A column that has nothing to tell is the first to go.
+    // Columns with nothing of interest get the highest weight, so they are dropped first.
     let if_any = |has_news: &dyn Fn(&Queue<'_>) -> bool, weight| if queues.iter().any(has_news) { weight } else { 9 };
     let name_cells = widest(&|queue| width(queue.name));
     let state_cells = widest(&|queue| width(&state(model, queue).1)).min(STATE_CELLS_MAX);
@@ -162,7 +162,7 @@ fn number(model: &Model, queue: &Queue<'_>, field: Field) -> String {
     let Some(status) = queue.status else { return unknown() };
     let now_ms = model.shown().now.unix_ms;
     let per_s = |events: fn(&HandlerFigures) -> u64| {
-        // Only a leader measures rates, so the last ones no longer hold.
+        // Only a leader measures rates, so without one the last figures are stale.
         if !queue.group.state.can_commit() {
             return unknown();
         }
@@ -181,7 +181,7 @@ fn number(model: &Model, queue: &Queue<'_>, field: Field) -> String {
 
 fn state(model: &Model, queue: &Queue<'_>) -> (Tone, String) {
     let world = model.shown();
-    // Without any node, nothing is known about the quorum.
+    // If no node answers, we know nothing about the quorum.
     if world.live() == 0 {
         return (Tone::Dim, "unknown".into());
     }
@@ -203,7 +203,8 @@ fn state(model: &Model, queue: &Queue<'_>) -> (Tone, String) {
     (tone, word.to_owned())
 }
 
-/// Returns the greatest backlog in each part of the range; nothing if it was always small. The last value is the present.
+/// Returns the peak backlog in each slice of the time range, ending with the current value. Returns nothing if the
+/// backlog was always small.
 fn trend(model: &Model, queue: &Queue<'_>, cells: usize) -> Vec<Option<u64>> {
     let world = model.shown();
     let mut values = world.series(Metric::QueueDepth(queue.name), Range::of_overview(world).ms, cells - 1);

@@ -1,6 +1,6 @@
 //! The graph of the overview. Completed jobs grow upwards and submitted ones downwards, on one scale, above a strip of failures.
 //!
-//! While the workers keep up, the two areas mirror each other. A low graph leaves out the submitted jobs.
+//! While the workers keep up, the two areas mirror each other. A short graph omits the submitted jobs.
 
 use raftdeck_cluster::world::work::{
     queues::{Queue, failed},
@@ -27,15 +27,15 @@ use crate::{
 
 const TITLE: &str = "Jobs per second";
 
-/// The cells at the left for the present rates, and then for the numbers of the vertical axis.
+/// The widths of the legend with the current rates, and of the vertical axis's labels.
 const LEGEND_CELLS: u16 = 17;
 const AXIS_CELLS: u16 = 5;
 
-/// The least rows of a graph that has the submitted jobs, and of one whose legend has large digits.
+/// The minimum heights for showing submitted jobs, and for using large digits in the legend.
 const ROWS_MIRRORED: u16 = 9;
 const ROWS_LARGE_DIGITS: u16 = 11;
 
-/// The backlog grows if this much more is submitted than completed, and at least one job a second more.
+/// We say that the backlog grows if submissions exceed completions by this factor, and by more than one job per second.
 const GROWTH_FACTOR: f64 = 1.3;
 
 pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) {
@@ -58,7 +58,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     let submitted_height = if is_mirrored { (inside.height - 2) / 2 } else { 0 };
     let [_, completed, submitted, failures] =
         rows(inside, [Length(labels_height), FILL, Length(submitted_height), Length(1)]);
-    // A few attempts fail in any healthy cluster.
+    // A few attempts fail in any healthy cluster, so only warn if the queue also has a problem.
     let is_failing =
         queues.iter().any(|queue| queue.problem.is_some() && queue.status.is_some_and(|status| failed(status) > 0));
     if let Some(work) = present {
@@ -110,7 +110,7 @@ fn submitted_note(model: &Model, work: Work) -> Line<'static> {
     note
 }
 
-/// Draws a present rate with its name, in the middle of the rows of its area.
+/// Draws a current rate and its name, centred vertically.
 fn draw_rate(name: &'static str, per_s: f64, tone: Tone, is_large: bool, mut canvas: Canvas<'_>) {
     let skin = canvas.skin;
     let number = rate(per_s);

@@ -1,7 +1,7 @@
-//! One node of the picture: its name and role on a coloured bar, and below that its term, what it is doing, and its timer.
+//! A node's card in the picture: its name and role on a coloured bar, with its term, its activity and its timer below.
 //!
-//! A large card also shows one value in large digits: that of `x` in the slow demo, and otherwise the term. A theme without
-//! backgrounds draws a frame instead.
+//! A large card also shows one value in large digits: `x` in the slow demo, and otherwise the term. Themes without
+//! backgrounds draw a frame around the card instead.
 
 use raftdeck_admin::keys::register::KEY;
 use raftdeck_cluster::{
@@ -38,16 +38,16 @@ use crate::{
     },
 };
 
-/// A card of this height has large digits and a line at its foot.
+/// From this height on, a card has large digits and a footer line.
 const LARGE_HEIGHT: usize = 6;
 
-/// The cells that the lines of a large card keep beside its digits.
+/// The minimum width left for text beside the large digits.
 const TEXT_CELLS_MIN: usize = 14;
 
 const OTHER_NAME_CELLS: usize = 6;
 const TIMER_CELLS_MAX: usize = 14;
 
-/// The foot of a card looks at this many of the newest entries.
+/// How far back from the end of the log the card's footer looks for a job or write.
 const RECENT_ENTRIES: u64 = 4;
 
 pub(super) struct Card<'a> {
@@ -104,7 +104,7 @@ impl Card<'_> {
     fn draw_background(&self, tone: Tone, is_framed: bool, canvas: &mut Canvas<'_>) {
         let skin = self.skin();
         let is_neutral = matches!(tone, Tone::Plain | Tone::Dim);
-        // While cards slide, one passes over another.
+        // Clear the area first, because cards pass over each other while they slide.
         let surface = if is_neutral { skin.surface(Surface::Card) } else { skin.tint(tone, 18) };
         for position in canvas.area.positions() {
             canvas.cell(position, surface, ' ');
@@ -120,7 +120,7 @@ impl Card<'_> {
         }
     }
 
-    /// Draws the name, and the role if there is room for it. Otherwise it draws the term, and returns false.
+    /// Draws the name and the role. If the role does not fit, draws the term instead and returns false.
     fn draw_title(&self, role: &str, tone: Tone, is_framed: bool, mut row: Canvas<'_>) -> bool {
         let (model, skin) = (self.model, self.skin());
         let is_neutral = matches!(tone, Tone::Plain | Tone::Dim);
@@ -140,7 +140,8 @@ impl Card<'_> {
         let right = if has_role { role.to_owned() } else { self.short_term().content.into_owned() };
         let name_cells = row.width().saturating_sub(width(marks) + width(&right) + 2).max(2);
         let name = model.shown().short_name(&self.node.name, name_cells);
-        // A name that a lesson points at stands out against its bar. So does the selected one in a frame, which has less weight.
+        // Highlight the name if a lesson points at it. Do the same for the selected card if it is framed, since a frame
+        // is less prominent than a bar.
         let name_style = match ((is_selected && is_framed) || is_lit(model, self.node), is_framed || is_neutral) {
             (true, true) => skin.solid(Tone::Plain),
             (true, false) => skin.style(Tone::You).patch(skin.tint(tone, 0)),
@@ -208,7 +209,7 @@ impl Card<'_> {
         }
     }
 
-    /// A value is dim if another node has applied a newer one.
+    /// Returns the tone of the node's value, which is dim if another node has applied a newer one.
     fn value_tone(&self) -> Tone {
         let newest = self.model.shown().key_summary().map(|keys| keys.revision);
         let own = self.node.keys.as_ref().and_then(|read| Some(read.as_ref().ok()?.revision));
@@ -256,7 +257,7 @@ impl Card<'_> {
         Line::from(vec![self.skin().span(Tone::Dim, label), value])
     }
 
-    /// The last row of a small card.
+    /// Returns the last row of a small card: the election timer, or the node's relation to the others.
     fn activity(&self, cells: usize) -> Line<'static> {
         match self.node.live_status() {
             Some(status) if status.role() != Role::Leader => self.timer(cells),
@@ -285,7 +286,7 @@ impl Card<'_> {
         }
     }
 
-    /// What stands beside the term on a small card.
+    /// Returns the note beside the term on a small card.
     fn note(&self, cells: usize) -> Line<'static> {
         let fault =
             self.fault().filter(|text| width(text) <= cells).map(|text| self.skin().span(Tone::Bad, text).into());
@@ -314,14 +315,15 @@ impl Card<'_> {
         ])
     }
 
-    /// For a candidate: a filled mark for each vote that it has, and an empty one for each that it still needs.
+    /// Returns a candidate's votes, as a filled mark for each vote received and an empty mark for each one still
+    /// needed.
     fn votes(&self, cells: usize) -> Option<Line<'static>> {
         let skin = self.skin();
         let status =
             self.node.live_status().filter(|status| matches!(status.role(), Role::Candidate | Role::PreCandidate))?;
         let votes = self.model.shown().votes(status.id());
         let share = self.overview.network.voters.share(|voter| votes.contains(&voter));
-        // The first election of a cluster needs the pre-votes of all.
+        // A cluster's first election needs pre-votes from all voters.
         let needed = if status.role() == Role::PreCandidate && status.last == 0 { share.of } else { share.needed() };
         let missing = needed.saturating_sub(share.have);
         let mut line = Line::from(vec![
@@ -342,13 +344,13 @@ impl Card<'_> {
         Some(self.labelled(label, name, cells))
     }
 
-    /// Returns the name of a node that a status mentions, unless that is none or this one.
+    /// Returns the short name of node `id`, unless `id` is 0 or this node's own id.
     fn other(&self, status: &Status, id: u64) -> Option<String> {
         let world = self.model.shown();
         (![0, status.node].contains(&id)).then(|| world.short_name(&world.name(NodeId(id)), OTHER_NAME_CELLS))
     }
 
-    /// Describes a fault of the node that no tear shows.
+    /// Describes a fault on this node that the picture does not already show as a tear.
     fn fault(&self) -> Option<String> {
         let world = self.model.shown();
         let status = self.node.live_status()?;
@@ -364,7 +366,8 @@ impl Card<'_> {
         }
     }
 
-    /// Says what has become of the newest job or write in the log: on a leader's card, and on any card if it is doomed.
+    /// Describes the fate of the newest job or write in the log. Only a leader's card shows this, unless the entry can
+    /// never commit.
     fn newest_entry(&self, cells: usize) -> Option<(Tone, String)> {
         let world = self.model.shown();
         let status = self.node.live_status().filter(|_| world.is_slow_motion())?;

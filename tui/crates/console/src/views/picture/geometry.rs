@@ -1,9 +1,10 @@
-//! Where the cards of the picture stand: in a ring, or on the sides of a partition. Both follow from sizes and counts alone.
+//! Positions the picture's cards, either in a ring or on the sides of a partition. Only sizes and node counts matter
+//! here.
 
 use ratatui::layout::{Position, Rect, Size};
 
-/// The seats of one to nine nodes, clockwise, in hundredths of the free width and height. They leave the middle to the links.
-/// If a count has several arrangements, the later ones are flatter.
+/// The card positions for one to nine nodes, clockwise, in percent of the free width and height. The middle stays free
+/// for links. Where a node count has several arrangements, the later ones are flatter.
 const SEATS: [&[&[(u16, u16)]]; 9] = [
     &[&[(50, 50)]],
     &[&[(3, 50), (97, 50)]],
@@ -23,26 +24,26 @@ const SEATS: [&[&[(u16, u16)]]; 9] = [
     &[&[(6, 0), (50, 0), (94, 0), (100, 50), (100, 100), (67, 100), (33, 100), (0, 100), (0, 50)]],
 ];
 
-/// Widths and heights of a card with a name of two letters, the best first.
+/// Card sizes (width, height) for a two-letter name, in order of preference.
 const CARDS: [(u16, u16); 13] =
     [(40, 8), (34, 6), (28, 6), (24, 6), (26, 3), (22, 3), (18, 3), (16, 3), (16, 2), (12, 2), (9, 2), (16, 1), (9, 1)];
 
-/// Cards from this width on are a luxury, so together they may cover only this share of the picture.
+/// Cards at least this wide are only used if together they cover at most this share of the picture.
 const LUXURY_WIDTH: u16 = 22;
 const COVERED_PERCENT_MAX: u32 = 42;
 
-/// On a larger area, the nodes would be too far apart to be seen together.
+/// Maximum size of the area used. Any larger, and the nodes would be too far apart to take in at a glance.
 const SIZE_MAX: Size = Size::new(180, 38);
 
-/// The least room between two cards that stand side by side.
+/// Minimum gap between two cards side by side.
 const GAP: u16 = 3;
 
-/// The most tiers of cards on one side of a partition.
+/// Maximum number of tiers of cards on one side of a partition.
 const TIERS_MAX: u16 = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Geometry {
-    /// What the cards and the links may use.
+    /// The area available to cards and links.
     pub(super) area: Rect,
     /// In the order of the nodes that were given.
     pub(super) cards: Vec<Rect>,
@@ -52,7 +53,7 @@ pub(super) struct Geometry {
 }
 
 impl Geometry {
-    /// Seats the nodes clockwise, on the largest cards that fit. A card is wider by up to `name_cells` for a long name.
+    /// Places the nodes clockwise, using the largest cards that fit. Cards grow by up to `name_cells` for long names.
     pub(super) fn ring(stage: Rect, nodes: usize, name_cells: u16) -> Option<Geometry> {
         let arrangements = SEATS.get(nodes.checked_sub(1)?)?;
         let area = padded(stage);
@@ -61,8 +62,9 @@ impl Geometry {
         Some(Geometry { area: stage, cards, ..Geometry::default() })
     }
 
-    /// Seats each side beside the next, with a tear between them. `sides` has the places of their nodes in the order of the cards.
-    /// The first node of a side gets the upper seat next to the tear. The first row of the stage stays free for the names of the sides.
+    /// Places the sides of a partition next to each other, with a tear between them. `sides` lists each side's card
+    /// indexes. A side's first node gets the top position next to the tear. The stage's first row stays free for the
+    /// sides' names.
     pub(super) fn split(stage: Rect, sides: &[Vec<usize>], name_cells: u16) -> Option<Geometry> {
         let area = Rect { y: stage.y + 1, height: stage.height.checked_sub(1)?, ..stage };
         let nodes = sides.iter().map(Vec::len).sum();
@@ -74,7 +76,7 @@ impl Geometry {
                 shapes.iter().cloned().flatten().find_map(|shape| shape.arrange(stage, area, sides, size))
             })
         };
-        // The links of a tall stack have to run around its cards, so narrower cards are the lesser evil.
+        // Prefer narrower cards to a tall stack, whose links would have to run around the cards.
         arranged(3, 3).or_else(|| arranged(TIERS_MAX, 1))
     }
 
@@ -82,7 +84,7 @@ impl Geometry {
         self.cards.iter().chain(&self.tears)
     }
 
-    /// Whether a text may stand here.
+    /// Returns true if `place` is inside the area and covers no card or tear.
     pub(super) fn is_free(&self, place: Rect) -> bool {
         self.area.intersection(place) == place && !self.obstacles().any(|obstacle| obstacle.intersects(place))
     }
@@ -141,7 +143,7 @@ impl Shape {
     }
 
     fn arrange(self, stage: Rect, area: Rect, sides: &[Vec<usize>], size: Size) -> Option<Geometry> {
-        // A row above the cards and one below them set them off from the edges of their side.
+        // Leave a row above and below the cards, if there is room.
         let margin = u16::from(area.height >= 16);
         let inner = Rect { y: area.y + margin, height: area.height - 2 * margin, ..padded(area) };
         let tear_width = if area.width >= 100 { 5 } else { 3 };
@@ -162,7 +164,7 @@ impl Shape {
         let mut left = inner.x;
         let mut side_start = stage.x;
         for (at, side) in sides.iter().enumerate() {
-            // A single column needs the spare cells most, because its leader is right beside the tear.
+            // A single column gets a larger share of the spare cells, because its leader is right beside the tear.
             let room = Rect { x: left, width: needed[at] + spare * shares[at] / shares.iter().sum::<u16>(), ..inner };
             // The first side fills its tiers from the right, so that its first node is next to the tear.
             let seats = seats_of_side(room, &tiers[at], size, at == 0);
@@ -188,10 +190,10 @@ fn seats_of_side(room: Rect, tiers: &[u16], size: Size, is_leftmost: bool) -> Ve
     let is_one_column = tiers.iter().all(|count| *count == 1);
     let mut seats = Vec::new();
     for (tier, count) in (0..).zip(tiers.iter().copied()) {
-        // A single node stands at the top too, opposite the leader of the other side.
+        // A lone node also goes at the top, opposite the other side's leader.
         let y = room.y + spread(room.height - size.height, tier, (tiers.len() as u16).max(2));
         for at in 0..count {
-            // A single column stands back from the tear, to leave room for the messages that end there.
+            // Keep a single column away from the tear, to leave room for the messages that end there.
             let from_tear = if is_one_column { free_width } else { spread(free_width, at, count) };
             seats.push(Position::new(room.x + if is_leftmost { free_width - from_tear } else { from_tear }, y));
         }

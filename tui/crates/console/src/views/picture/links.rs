@@ -1,4 +1,4 @@
-//! The links of the picture, and the messages on them. Only leaders, candidates, faults and messages have links.
+//! Draws the picture's links and the messages on them. We only draw links for leaders, candidates, faults and messages.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use crate::{
     views::widgets::canvas::{Canvas, Span},
 };
 
-/// The length of the trail behind a message, and the share of its colour at the far end.
+/// The length of the trail behind a message, and the percentage of colour left at its far end.
 const TRAIL_CELLS: usize = 14;
 const TRAIL_FADED_PERCENT: usize = 55;
 
@@ -77,7 +77,7 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
         wires.write(cursor, skin.span(Tone::You, skin.glyphs.cursor));
     }
 
-    // Texts come in the order of their importance, because those without room are left out.
+    // Add texts in order of importance, because those that find no room are dropped.
     let travelling = flights.iter().map(|(flight, link)| Travelling::new(*flight, route_of(*link), link.1));
     let mut travelling = Vec::from_iter(travelling.flatten());
     travelling.iter().for_each(|message| message.add_trail(picture, &mut wires));
@@ -130,9 +130,9 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
     let candidates = statuses.iter().flatten().filter(|status| status.role() == Role::Candidate).count();
     let mut pairs = Vec::new();
     for &from in &hubs {
-        // The nearest nodes choose their way first, so that the links fan out without crossing.
+        // Route the nearest nodes first, so that the links fan out without crossing.
         let mut others = Vec::from_iter(0..cards.len());
-        // The links of several rivals would cover the picture, so each has only those of its votes.
+        // With several candidates, all their links would cover the picture. Link each only to its voters.
         if let Some(rival) = statuses[from].filter(|status| status.role() == Role::Candidate && candidates > 1) {
             let votes = picture.model.shown().votes(rival.id());
             others.retain(|to| picture.nodes[*to].1.id.is_some_and(|id| votes.contains(&id)));
@@ -165,9 +165,9 @@ enum State {
     Voted,
     /// The other node is down.
     Silent,
-    /// With the words of its mark.
+    /// The link is cut. Holds the label's text.
     Cut(String),
-    /// It has another fault, which these words describe.
+    /// The link has some other fault. Holds the fault's description.
     Disturbed(String),
 }
 
@@ -214,7 +214,8 @@ fn add_mark(picture: &Picture<'_>, state: &State, route: &[Position], wires: &mu
     }
 }
 
-/// Returns the messages to draw, each with its link. Of those that a sender loses at one tear, the first stands for all.
+/// Returns the messages to draw, at most one per link. So if a sender loses several at one tear, only the first is
+/// shown.
 fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
     let world = picture.model.shown();
     let mut flights: Vec<(Flight, Link)> = Vec::new();
@@ -225,7 +226,7 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
         let Some((from, to)) = picture.card_of(NodeId(from)).zip(picture.card_of(NodeId(to))) else { continue };
         let link = (from, picture.tear_between(from, to).map_or(End::Card(to), End::Tear));
         let is_for_nobody = world.is_down(picture.overview, picture.nodes[to].1);
-        // A message that crossed just before the cut has no way to be drawn on.
+        // A message that crossed just before the cut has no route to draw it on.
         let has_crossed = matches!(link.1, End::Tear(_)) && !flight.is_lost;
         if !is_for_nobody && !has_crossed && flights.iter().all(|(_, known)| *known != link) {
             flights.push((flight, link));
@@ -235,11 +236,11 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
     flights
 }
 
-/// A message with its route, from the sender on.
+/// A message and its route, starting at the sender.
 struct Travelling {
     flight: Flight,
     route: Vec<Position>,
-    /// The cell of the route at which it is.
+    /// The message's current position, as an index into the route.
     head: usize,
 }
 
@@ -272,7 +273,7 @@ impl Travelling {
         wires.line(&self.route[start..=self.head + 1], Stroke::Heavy, style);
     }
 
-    /// Writes the message on its link, or only its arrow if there is no room or nothing to say. Returns the place.
+    /// Writes the message's label on its link, or just an arrow if there is no room or no text. Returns the area used.
     fn add_label(&self, picture: &Picture<'_>, is_crowded: bool, wires: &mut Wires<'_>) -> Option<Rect> {
         let (model, skin) = (picture.model, &picture.model.skin);
         let message = self.flight.message;

@@ -1,4 +1,4 @@
-//! A message in words: the label with which it travels, and its details when it is opened.
+//! Describes a message in the picture: its label while in flight, and its details when opened.
 
 use raftdeck_cluster::world::{log::entries::EntryId, messages::traffic::Flight};
 use raftdeck_shared::{
@@ -18,8 +18,8 @@ use crate::{
 const NAME_CELLS: usize = 9;
 const DETAILS_CELLS_MAX: usize = 100;
 
-/// Returns the tone and the words of the label on a link. Requests have the names of the Raft paper. Among many messages, a refusal
-/// has only one word, and a successful reply has none.
+/// Returns the tone and text of a message's label. Requests are named as in the Raft paper. In a crowded picture, most
+/// refusals shrink to one word and a successful append reply has no text.
 pub(super) fn label(model: &Model, message: &SentMessage, is_crowded: bool) -> (Tone, String) {
     let (tone, words) = match (message.kind(), message.refusal()) {
         (MessageKind::PreVoteRequest, _) => (Tone::Dim, "PreVote"),
@@ -77,7 +77,7 @@ pub(in crate::views) fn draw_details(model: &Model, flight: &Flight, mut canvas:
     let title =
         format!("{from} to {to} in term {} ({drops}{} next, esc closes)", message.term, model.keys.label("message"));
     let height = (lines.len() as u16 + 2).min(canvas.area.height);
-    // The other messages can still be clicked.
+    // Preserve the click targets that the popup would clear, so that other messages stay clickable.
     let hits = std::mem::take(&mut canvas.drawn.hits);
     let mut lowest = canvas.part(Rect { y: canvas.area.bottom() - height, height, ..canvas.area });
     lowest.popup(&title, cells, height.into()).lines(lines);

@@ -1,7 +1,7 @@
-//! The picture of the cluster: a card for each node, the messages between them, and one sentence about what has just happened.
+//! The picture of the cluster: a card for each node, the messages between them, and a caption about what just happened.
 //!
-//! It is a function of the world and its time, so the present, the past, recordings and lessons share it. Every message on it
-//! was reported by its sender.
+//! The picture depends only on the world and its time, so the same code draws the present, the past, recordings and
+//! lessons. Every message in it was reported by its sender.
 
 mod card;
 mod geometry;
@@ -26,7 +26,7 @@ use crate::{
     style::text::{fit, wrap},
 };
 
-/// A narrower pane gives the sentence a second line.
+/// Below this width, the caption gets a second line.
 const CAPTION_CELLS: u16 = 76;
 
 const NAME_CELLS_MAX: usize = 14;
@@ -37,9 +37,9 @@ const ROOMY_NODES_MAX: usize = 5;
 pub(super) struct Picture<'a> {
     model: &'a Model,
     overview: &'a Overview,
-    /// A node's place in this list is the number of its card.
+    /// A node's index in this list is also the index of its card.
     nodes: Vec<(Slot, &'a Node)>,
-    /// The cards on each side of a partition; empty while the nodes stand in their ring.
+    /// The cards on each side of a partition. Empty while the nodes form a ring.
     sides: Vec<Vec<usize>>,
     stage: Rect,
     geometry: Geometry,
@@ -47,7 +47,7 @@ pub(super) struct Picture<'a> {
 }
 
 impl<'a> Picture<'a> {
-    /// Returns `None` if the nodes are too many for a pane of this size.
+    /// Lays out the picture. Returns `None` if the nodes do not fit in the pane.
     pub(super) fn new(model: &'a Model, overview: &'a Overview, pane: Rect) -> Option<Picture<'a>> {
         let nodes = nodes(model.shown());
         let inside = pane.inner(Margin::new(1, 1));
@@ -58,7 +58,7 @@ impl<'a> Picture<'a> {
         Some(Picture { model, overview, nodes, sides, stage, geometry, caption })
     }
 
-    /// `state` stands at the right of the title.
+    /// Draws the picture, with `state` as the note to the right of the title.
     pub(super) fn draw(&self, (tone, state): (Tone, String), mut canvas: Canvas<'_>) {
         let Picture { model, overview, .. } = *self;
         let mut canvas = canvas.frame(&in_group(model, "Cluster"), tone, &state);
@@ -67,7 +67,7 @@ impl<'a> Picture<'a> {
         let before = (progress < 1.0).then(|| seat(&self.nodes, &seating.before, self.stage)).flatten();
         let before = before.map(|(_, geometry)| geometry).filter(|before| *before != self.geometry);
 
-        // A tear closes in the first half of the time, and opens in the second.
+        // Old tears close during the first half of the animation, and new tears open during the second.
         tear::draw_sides(self, &mut canvas);
         let old_tears = before.as_ref().map_or(&self.geometry.tears, |before| &before.tears);
         let (tears, opened) = if *old_tears == self.geometry.tears {
@@ -121,7 +121,7 @@ impl<'a> Picture<'a> {
     }
 }
 
-/// Seats the nodes by the sides of a partition. Without one, or without room for it, they stand in their ring.
+/// Arranges the nodes by their sides of a partition. Falls back to a ring if there is no partition or no room for one.
 fn seat(nodes: &[(Slot, &Node)], seating: &Sides, stage: Rect) -> Option<(Vec<Vec<usize>>, Geometry)> {
     let name_cells = (nodes.iter().map(|(_, node)| width(&node.name)).max()?.clamp(2, NAME_CELLS_MAX) - 2) as u16;
     let ring = Geometry::ring(stage, nodes.len(), name_cells)?;
@@ -133,14 +133,14 @@ fn seat(nodes: &[(Slot, &Node)], seating: &Sides, stage: Rect) -> Option<(Vec<Ve
     Some(split.map_or((Vec::new(), ring), |geometry| (sides, geometry)))
 }
 
-/// Returns where a card is that slides from one seat to another. It starts and stops gently.
+/// Returns the position of a card that is sliding from `from` to `to`, easing in and out.
 fn on_the_way(from: Rect, to: Rect, progress: f32) -> Rect {
     let eased = progress * progress * (3.0 - 2.0 * progress);
     let between = |from: u16, to: u16| (f32::from(from) + (f32::from(to) - f32::from(from)) * eased).round() as u16;
     Rect { x: between(from.x, to.x), y: between(from.y, to.y), ..to }
 }
 
-/// The nodes with a replica. One that has left keeps its place for as long as there is room.
+/// Returns the nodes that have a replica. Former members keep their cards as long as there is room.
 fn nodes(world: &World) -> Vec<(Slot, &Node)> {
     let mut nodes = Vec::from_iter(world.slots().filter(|(_, node)| world.has_replica(node)));
     if nodes.len() > ROOMY_NODES_MAX {

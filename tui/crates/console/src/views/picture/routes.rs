@@ -1,4 +1,4 @@
-//! Finds the way of each link: at right angles, around the cards, with few bends, and apart from the links before it.
+//! Routes the links: at right angles, around the cards, with few bends, and away from the links routed earlier.
 
 use std::{cell::RefCell, cmp::Reverse, collections::BinaryHeap, rc::Rc};
 
@@ -14,7 +14,7 @@ const BESIDE_CARD: u32 = 5;
 const BESIDE_LINK: u32 = 2;
 const ON_LINK: u32 = 20;
 
-/// The four directions, in the order of the bits of a piece of a link.
+/// The four directions, in the same order as the bits that select a link's glyph.
 pub(super) const DIRECTIONS: [(i32, i32); 4] = [(1, 0), (0, 1), (-1, 0), (0, -1)];
 
 /// Where a link ends.
@@ -27,15 +27,16 @@ pub(super) enum End {
 /// The card at which a link begins, and its other end.
 pub(super) type Link = (usize, End);
 
-/// The cells of a link. The first and the last are inside its ends, and are not drawn. It is empty if there is no way.
+/// The cells of a link, or empty if there is no route. The first and last cells lie inside the endpoints and are not
+/// drawn.
 pub(super) type Route = Rc<[Position]>;
 
 thread_local! {
-    /// The last result. Routing takes longer than all the rest of a frame, and its input rarely changes.
+    /// Caches the last result. Routing takes longer than the rest of a frame, and its input rarely changes.
     static LAST: RefCell<(Geometry, Vec<(Link, Route)>)> = RefCell::default();
 }
 
-/// Returns a route for each link. A route depends only on the links before it, so it stays when later ones come and go.
+/// Returns a route for each link. A route depends only on the links before it, so it stays put when later links change.
 pub(super) fn find(geometry: &Geometry, links: &[Link]) -> Vec<Route> {
     LAST.with_borrow_mut(|(known_geometry, known)| {
         if known_geometry != geometry {
@@ -112,7 +113,8 @@ impl Grid {
         }
     }
 
-    /// An A* search. A state is a cell together with the direction in which the route has entered it.
+    /// Finds the cheapest route with an A* search. A search state is a cell plus the direction in which the route
+    /// entered it.
     fn route(&self, from: Rect, to: End, geometry: &Geometry) -> Route {
         let (target, is_card) = match to {
             End::Card(card) => (geometry.cards[card], true),
@@ -123,7 +125,7 @@ impl Grid {
             let down = target.y.saturating_sub(cell.y).max((cell.y + 1).saturating_sub(target.bottom()));
             u32::from(across) * STEP_ACROSS + u32::from(down) * STEP_DOWN
         };
-        // For each state that is settled: the cell before it, and the direction in which that was entered.
+        // For each settled state: the previous cell, and the direction in which that cell was entered.
         let mut came_from: Vec<Option<(Position, usize)>> = vec![None; self.costs.len() * DIRECTIONS.len()];
         let mut open = BinaryHeap::new();
         for (inside, direction, cost) in ports(from, 1) {
@@ -180,8 +182,8 @@ impl Grid {
     }
 }
 
-/// Returns the cells at the edge of a card where a link may touch it, each with the direction that leads out and with a cost.
-/// The cost grows with the distance from the middle of the edge, and faster with a higher `per_cell`.
+/// Returns the cells on a card's edge where a link may attach, each with its outward direction and a cost. The cost
+/// grows with the distance from the middle of the edge, at a rate set by `per_cell`.
 fn ports(card: Rect, per_cell: u32) -> Vec<(Position, usize, u32)> {
     let middle = Position::new(card.x + card.width / 2, card.y + card.height / 2);
     let mut ports = Vec::new();

@@ -1,4 +1,4 @@
-//! A partition: a tinted and named area for each side, and a tear between them.
+//! Draws a partition: a tinted, labelled area for each side, and a zigzag tear between the sides.
 
 use raftdeck_text::tone::Tone;
 use ratatui::layout::{Position, Rect};
@@ -10,7 +10,7 @@ use crate::views::widgets::canvas::{Canvas, Line, Span};
 const DOTS: [[u32; 4]; 2] = [[0x01, 0x02, 0x04, 0x40], [0x08, 0x10, 0x20, 0x80]];
 const BLANK_BRAILLE: u32 = 0x2800;
 
-/// The corners of the tear, which repeat downwards: how many dots below the last each one is, and how far across, in percent.
+/// The corners of the zigzag, which repeat downwards: (dots below the previous corner, percent across).
 const CORNERS: [(usize, usize); 8] = [(7, 0), (6, 85), (7, 30), (5, 100), (8, 5), (6, 70), (5, 25), (8, 95)];
 
 /// The thickness of the tear, in dots.
@@ -40,7 +40,7 @@ pub(super) fn draw_sides(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     }
 }
 
-/// Draws a tear from the top down, as far as it has opened: from 0 to 1.
+/// Draws a tear from the top down. `opened` is the fraction to draw, from 0 to 1.
 pub(super) fn draw_tear(tear: Rect, opened: f32, canvas: &mut Canvas<'_>) {
     let skin = canvas.skin;
     let free_dots = usize::from(tear.width) * DOTS.len() - THICKNESS;

@@ -1,4 +1,4 @@
-//! The lines of the picture, and texts on top of them that cover neither a card nor each other.
+//! Collects the picture's lines, and places labels on top of them so that no label covers a card or another label.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) enum Stroke {
 
 #[derive(Clone, Copy)]
 struct Piece {
-    /// A bit for each of the [`DIRECTIONS`] in which it goes on.
+    /// A bit for each of the [`DIRECTIONS`] in which the line continues.
     sides: usize,
     stroke: Stroke,
     style: Style,
@@ -38,7 +38,7 @@ pub(super) struct Wires<'a> {
     texts: Vec<(Rect, Span<'static>)>,
 }
 
-/// Returns the place in [`DIRECTIONS`] of the step from one cell to its neighbour.
+/// Returns the index in [`DIRECTIONS`] of the step from one cell to its neighbour.
 pub(super) fn direction(from: Position, to: Position) -> usize {
     let step = (i32::from(to.x) - i32::from(from.x), i32::from(to.y) - i32::from(from.y));
     DIRECTIONS.iter().position(|direction| *direction == step).unwrap_or_default()
@@ -49,14 +49,14 @@ impl<'a> Wires<'a> {
         Wires { geometry, glyphs, pieces: BTreeMap::new(), texts: Vec::new() }
     }
 
-    /// Adds a line, without the first and the last of its cells. Where lines meet, the stronger one gives the look.
+    /// Adds a line, omitting its first and last cell. Where lines meet, the heavier stroke determines the style.
     pub(super) fn line(&mut self, cells: &[Position], stroke: Stroke, style: impl Fn(usize) -> Style) {
         for (at, step) in cells.windows(3).enumerate() {
             let sides = 1 << direction(step[1], step[0]) | 1 << direction(step[1], step[2]);
             let new = Piece { sides, stroke, style: style(at) };
             let piece = self.pieces.entry(step[1]).or_insert(new);
             *piece = match stroke {
-                // A trail shows which way its message has taken at a junction.
+                // A message's trail replaces the junction, to show which way the message went.
                 Stroke::Heavy => new,
                 _ if stroke >= piece.stroke => Piece { sides: piece.sides | sides, ..new },
                 _ => Piece { sides: piece.sides | sides, ..*piece },
@@ -64,7 +64,7 @@ impl<'a> Wires<'a> {
         }
     }
 
-    /// Writes a text, whatever is at its place.
+    /// Writes a text without checking that its place is free.
     pub(super) fn write(&mut self, place: Rect, text: Span<'static>) {
         self.texts.push((place, text));
     }
@@ -77,8 +77,8 @@ impl<'a> Wires<'a> {
         self.geometry.is_free(place) && self.texts.iter().all(|(other, _)| is_apart(other))
     }
 
-    /// Writes a text on a route, as near as possible to its cell `head`. Returns its place.
-    /// `text` gets the cell of the route that the label covers, and must always have the same width.
+    /// Writes a text on a route, as close as possible to index `head`, and returns its area. `text` is called with the
+    /// route index that the label covers, and must always return the same width.
     pub(super) fn label(
         &mut self,
         route: &[Position],
@@ -152,7 +152,7 @@ impl<'a> Wires<'a> {
     }
 }
 
-/// Returns the drawn cells of a route, by their distance from one of them.
+/// Returns the indexes of a route's drawn cells, ordered by distance from `head`.
 fn nearest(route: &[Position], head: usize) -> impl Iterator<Item = usize> + use<> {
     let drawn = 1..route.len().saturating_sub(1);
     let around = (1..route.len()).flat_map(move |distance| [head.checked_sub(distance), Some(head + distance)]);

@@ -1,6 +1,6 @@
-//! What all views draw with: a part of the screen that puts lines and lists in its place.
+//! The canvas that all views draw on: a rectangle of the screen, with helpers for drawing lines and lists.
 //!
-//! Nothing is drawn outside of the part: a line that is too long is cut, and a row that does not exist is left out.
+//! Drawing is clipped to the canvas: long lines are truncated, and rows outside it are ignored.
 
 use raftdeck_shared::plain::escaped;
 use raftdeck_text::{
@@ -20,7 +20,7 @@ use crate::{
     style::{text::wrap, theme::Skin},
 };
 
-/// Removes all that a cell has of a style, except for its background.
+/// Resets a cell's style, except for its background.
 const ONLY_BACKGROUND: Style = Style::new().fg(Color::Reset).remove_modifier(Modifier::all());
 
 /// Whether a character is a grapheme of width one: printable ASCII, a dot, an arrow, or a box, block or shape.
@@ -67,7 +67,7 @@ impl<'a> Canvas<'a> {
         self.part(self.area.rows().nth(row).unwrap_or_default())
     }
 
-    /// Sets whether the panels in this part have the keyboard's focus among others.
+    /// Sets whether the panels drawn on this canvas have the keyboard focus.
     pub(in crate::views) fn with_focus(self, has_focus: bool) -> Canvas<'a> {
         Canvas { has_focus, ..self }
     }
@@ -89,7 +89,7 @@ impl<'a> Canvas<'a> {
         if !is_simple {
             return line.render(area, self.buf);
         }
-        // Most lines need no segmentation into graphemes, which takes a quarter of a frame.
+        // Fast path: most lines need no grapheme segmentation, which would take a quarter of the frame time.
         let characters = line.iter().flat_map(|span| span.content.chars().map(|character| (character, span.style)));
         for (position, (character, style)) in area.positions().zip(characters) {
             self.buf[position].set_char(character).set_style(style);
@@ -142,7 +142,7 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    /// Says what a click on some columns of a row means.
+    /// Registers what a click on these columns of a row does.
     pub(in crate::views) fn hit(&mut self, row: usize, columns: std::ops::Range<usize>, hit: Hit) {
         if let Some(line) = self.area.rows().nth(row) {
             let [start, end] = [columns.start, columns.end].map(|column| column.min(self.width()) as u16);
@@ -188,7 +188,7 @@ pub(in crate::views) fn labelled(label: Span<'static>, text: &Span<'_>, room: us
     labels.zip(parts).map(|(label, part)| Line::from(vec![label, Span::styled(part, text.style)])).collect()
 }
 
-/// Returns the text of a field that is being edited, with its cursor. A text of more than `room` cells is cut at its beginning.
+/// Returns a field's text before, at and after its cursor. If the text exceeds `room` cells, its beginning is cut off.
 pub(in crate::views) fn edited(skin: &Skin, field: &Field, room: usize) -> [Span<'static>; 3] {
     let (before, after) = field.halves();
     let before = escaped(before.as_bytes());

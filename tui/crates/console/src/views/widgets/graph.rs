@@ -6,18 +6,19 @@ use ratatui::{layout::Position, style::Modifier};
 use super::canvas::{Canvas, Span};
 use crate::style::theme::Skin;
 
-/// How much of its colour an area has at its base and at the far edge, in percent.
+/// An area's colour intensity at its base and at its far edge, in percent.
 const SHADE_AT_BASE: usize = 34;
 const SHADE_AT_EDGE: usize = 92;
 
 /// The steps in which a cell can be filled.
 const EIGHTHS: usize = 8;
 
-/// A peak of more than this many times the usual high value is a burst. The scale then ends a little above the usual values.
+/// A peak above this multiple of the usual high value is a burst. The scale then ends a little above the usual high
+/// value.
 const BURST_FACTOR: f64 = 1.5;
 const HEADROOM_FACTOR: f64 = 1.25;
 
-/// The usual high value is the one that this share of the values does not exceed.
+/// The percentile that defines the usual high value.
 const USUAL_PERCENT: usize = 80;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub(in crate::views) enum Growth {
     Down,
 }
 
-/// Returns the highest value that a graph has to show in full. A burst is cut off, so that it does not flatten all the rest.
+/// Returns the top of a graph's scale. Bursts are clipped, so that they do not flatten the rest of the graph.
 pub(in crate::views) fn ceiling(values: impl Iterator<Item = f64>) -> f64 {
     let mut values = Vec::from_iter(values.filter(|value| *value > 0.0));
     values.sort_by(f64::total_cmp);
@@ -35,7 +36,7 @@ pub(in crate::views) fn ceiling(values: impl Iterator<Item = f64>) -> f64 {
     if *peak > BURST_FACTOR * usual { HEADROOM_FACTOR * usual } else { *peak }
 }
 
-/// Fills a canvas with an area. `top` is the value at its far edge, and an arrow marks each value beyond that.
+/// Draws an area graph. `top` is the value at the far edge, and larger values are marked with an arrow.
 pub(in crate::views) fn draw_area(
     values: impl Iterator<Item = Option<f64>>,
     top: f64,

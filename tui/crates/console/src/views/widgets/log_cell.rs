@@ -1,4 +1,5 @@
-//! One log entry. Its colour is its term, its fill is its commitment, and a conflict is red and struck through.
+//! Draws one log entry. The colour shows its term, the fill shows whether it is committed, and a conflict is red and
+//! struck through.
 
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::style::Modifier;
@@ -12,7 +13,7 @@ use crate::style::{
 /// Returns an entry as a box with its name. A box without a name shows its term, as in the Raft paper.
 pub(in crate::views) fn boxed(skin: &Skin, term: u64, fill: Fill, name: Option<&str>, cells: usize) -> Line<'static> {
     let text = match (name, fill) {
-        // Not every terminal can strike text through.
+        // Add a mark, since not every terminal can strike text through.
         (Some(name), Fill::Conflicting) if !skin.is_painted() && width(name) + 2 <= cells => {
             format!("{} {name}", skin.glyphs.down)
         }

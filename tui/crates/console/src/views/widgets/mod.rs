@@ -1,4 +1,4 @@
-//! The few things that all views are made of. None of them knows the model.
+//! The building blocks of all views. None of them depends on the model.
 
 pub(super) mod canvas;
 pub(super) mod graph;

@@ -15,8 +15,8 @@ use crate::style::{text::fit, theme::Surface};
 const CORNER_CELLS: usize = 2;
 
 impl Canvas<'_> {
-    /// Draws a panel whose note has one tone, and returns the part inside. Without room for both, the title ends at its first two
-    /// spaces, and the note is cut.
+    /// Draws a panel with a single-tone note, and returns the canvas inside it. If the title and the note do not both
+    /// fit, the title is cut at its first double space and the note is truncated.
     pub(in crate::views) fn frame(&mut self, title: &str, tone: Tone, note: &str) -> Canvas<'_> {
         // The title and the note each have a space on both sides, and a piece of the border is between them.
         let room = self.width().saturating_sub(2 * CORNER_CELLS + 5);
@@ -27,7 +27,7 @@ impl Canvas<'_> {
 
     /// Draws a panel, and returns the part inside.
     pub(in crate::views) fn panel(&mut self, title: &str, mut note: Line<'_>) -> Canvas<'_> {
-        // The upper border may have been the lower one of another panel.
+        // Clear the upper border, which may have been drawn as another panel's lower border.
         Clear.render(Rect { height: self.area.height.min(1), ..self.area }, self.buf);
         self.border(self.skin.glyphs.border, self.skin.frame());
         self.title(title);

@@ -1,11 +1,11 @@
-//! Sentences and key hints, with their important words set off.
+//! Sentences and key hints, with their important words highlighted.
 
 use raftdeck_text::tone::Tone;
 
 use super::canvas::{Line, Span};
 use crate::style::theme::Skin;
 
-/// Returns a sentence in which each term has its own colour. A warning keeps one colour throughout.
+/// Styles a sentence, giving each Raft term that it mentions its own colour. A warning keeps one colour throughout.
 pub(in crate::views) fn sentence(skin: &Skin, tone: Tone, text: &str) -> Line<'static> {
     if let Some(action) = text.strip_prefix("YOU ") {
         return Line::from(vec![skin.span(Tone::You, "You "), Span::raw(action.to_owned())]);

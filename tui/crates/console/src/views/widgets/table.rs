@@ -1,4 +1,4 @@
-//! A table: columns that give way to a narrow screen, and rows with a mark in front.
+//! A table that drops columns on a narrow screen, and has a margin for the cursor and marks.
 
 use raftdeck_text::{cells::width, tone::Tone};
 
@@ -14,7 +14,7 @@ pub(in crate::views) struct Column<K> {
     pub(in crate::views) title: String,
     pub(in crate::views) width: usize,
     pub(in crate::views) is_number: bool,
-    /// If not all columns fit, the one with the greatest weight is left out first. A column of weight 0 always stays.
+    /// If not all columns fit, the column with the highest weight is dropped first. Weight 0 is never dropped.
     pub(in crate::views) weight: u8,
 }
 
@@ -25,7 +25,7 @@ pub(in crate::views) struct Table<K> {
 }
 
 impl<K> Table<K> {
-    /// Keeps the columns that fit into `room` cells, of which the last stays empty.
+    /// Creates a table from the columns that fit in `room` cells. The last cell stays empty.
     pub(in crate::views) fn new(columns: Vec<Column<K>>, gap: usize, room: usize) -> Table<K> {
         let mut table = Table { columns, gap, room };
         while table.width() > room {
@@ -41,12 +41,12 @@ impl<K> Table<K> {
         MARGIN + cells + self.gap * self.columns.len().saturating_sub(1) + 1
     }
 
-    /// The cells that no column has yet.
+    /// Returns the number of cells not used by any column.
     pub(in crate::views) fn spare(&self) -> usize {
         self.room.saturating_sub(self.width())
     }
 
-    /// Widens a column up to this many cells, as far as there are spare ones.
+    /// Widens a column towards `cells`, as far as the spare cells allow.
     pub(in crate::views) fn widen(&mut self, is_meant: impl Fn(&K) -> bool, cells: usize) {
         let spare = self.spare();
         if let Some(column) = self.columns.iter_mut().find(|column| is_meant(&column.key)) {
@@ -63,8 +63,8 @@ impl<K> Table<K> {
         })
     }
 
-    /// Writes the titles into the upper border of a panel, which saves a row. `canvas` is the panel without its sides. Titles that
-    /// would touch the panel's own title or its note are left out.
+    /// Writes the column titles into a panel's upper border, which saves a row. `canvas` is the panel without its side
+    /// borders. Titles that would touch the panel's own title or note are omitted.
     pub(in crate::views) fn draw_titles_in_border(&self, title: &str, note: &str, canvas: &mut Canvas<'_>) {
         let free_from = MARGIN + width(title) + 2;
         let free_until = canvas.width().saturating_sub(if note.is_empty() { 1 } else { width(note) + 4 });
