@@ -1,11 +1,12 @@
-//! Makes the unary calls of tonic's clients and servers go through `shared/src/unary.rs`. Their signatures do not change.
+//! Routes the unary calls of tonic's generated clients and servers through `shared/src/unary.rs`, without changing
+//! their signatures.
 //!
-//! Tonic has no option for that, so its output is edited. If that gets another form, the generator panics.
+//! Tonic has no option for this, so we edit its output. The generator panics if that output changes shape.
 
-/// Begins the dispatch of a server.
+/// The line that starts a server's dispatch.
 const DISPATCH: &str = "            match req.uri().path() {\n";
 
-/// Comes before the dispatch, for all of its unary calls.
+/// Inserted before the dispatch, and shared by all its unary calls.
 const SERVER_SETTINGS: &str = "            let unary = tonic::server::Grpc::new(crate::unary::UntypedCodec)
                 .apply_compression_config(self.accept_compression_encodings, self.send_compression_encodings)
                 .apply_max_message_size_config(self.max_decoding_message_size, self.max_encoding_message_size);
