@@ -1,7 +1,7 @@
-//! Submits each line of its input as a job, and prints which of the four outcomes the call had.
+//! Submits each line of stdin as a job, and prints which of the four possible outcomes each call had.
 //!
 //! Try `echo hello | cargo run --example submit HOST:PORT`, with an API address from `raftdeck status`.
-//! `TIMEOUT_SECONDS` sets the deadline of each call, which is 10 by default.
+//! `TIMEOUT_SECONDS` sets the timeout of each call (default 10).
 
 use std::{error::Error, io, time::Duration};
 

@@ -1,4 +1,4 @@
-//! A client sends no field to a node that would drop it.
+//! Tests that a client never sends a field to a node that would ignore it.
 
 use std::{
     sync::{
@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Counts the questions for its status, and the operations that reach it.
+/// A fake node that counts the status requests and operations that it receives.
 #[derive(Default)]
 struct Node {
     status: Mutex<NodeStatus>,

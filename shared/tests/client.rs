@@ -1,4 +1,4 @@
-//! The client with a fake node, over gRPC: which attempts it makes, and which of its three errors it returns.
+//! Tests the client against a fake gRPC node: which attempts it makes, and which of its three errors it returns.
 
 use std::{
     collections::VecDeque,
@@ -42,7 +42,7 @@ struct Script {
     /// Attempts to open a session have an unknown outcome.
     opens_no_session: AtomicBool,
     opened: AtomicUsize,
-    /// The session and the number of each call that arrived.
+    /// The session id and sequence number of each call received.
     calls: Mutex<Vec<(u64, u64)>>,
 }
 
@@ -152,7 +152,7 @@ async fn a_request_fails_if_the_cluster_stays_full() {
 async fn the_outcome_is_unknown_if_an_earlier_attempt_may_have_succeeded() {
     for first in [Answer::Error(Code::Unknown), Answer::Silence] {
         let (node, client) = with_client([first, Answer::Error(Code::ResourceExhausted)]);
-        // The silent attempt is given up after two seconds.
+        // The client abandons the silent attempt after two seconds.
         let timeout = if matches!(first, Answer::Silence) { Duration::from_secs(2) + SHORT } else { SHORT };
         let error = outcome(&client, timeout).await.unwrap_err();
         assert!(matches!(error, ClientError::Unknown(_)), "{error:?}");

@@ -1,4 +1,4 @@
-//! Errors and limits of HTTP/2 itself, with a server that writes its frames by hand.
+//! Tests HTTP/2-level errors and limits, using a server that writes raw frames.
 
 use raftdeck_shared::{
     client::{self, Client, ClientError, Credentials, Keys},

@@ -26,7 +26,7 @@ enum Role {
     Leader,
     FollowerOf(String),
     Silent,
-    /// Answers the question at once, and a change after this time.
+    /// Answers the leader probe immediately, but a change only after this time.
     Busy(Duration),
     /// Answers everything after this time.
     Distant(Duration),
@@ -94,7 +94,7 @@ impl Cluster {
         cluster
     }
 
-    /// The followers name the address of `advertised`.
+    /// Makes a node the leader. The followers redirect to the address of `advertised`.
     fn elect(&self, leader: usize, advertised: &FakeNode<Node>) {
         for node in &self.0 {
             node.becomes(Role::FollowerOf(advertised.api.to_string()));

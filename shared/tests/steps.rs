@@ -1,4 +1,4 @@
-//! The steps of a job, with a fake node that records none for a while.
+//! Tests job steps against a fake node that temporarily fails to record them.
 
 use std::{
     future::pending,

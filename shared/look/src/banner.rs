@@ -1,6 +1,6 @@
-//! The banner at the top of a node's tab: its name, its role and its term, as large as the terminal allows.
+//! The banner at the top of a node's tab, which shows its name, role and term as large as the terminal allows.
 //!
-//! The node draws it while it runs. When the node has died, the process that keeps its tab open draws over it.
+//! A running node draws its own banner. After the node dies, the process that keeps the tab open draws over it.
 
 use crate::{
     colour::Rgb,
@@ -9,13 +9,13 @@ use crate::{
     terminal::{self, Colours},
 };
 
-/// The rows of the large letters.
+/// The height of the large letters, in rows.
 const LARGE_ROWS: usize = 3;
 
-/// A lower terminal keeps its rows for the events.
+/// In a shorter terminal we skip the large letters, to leave room for the events.
 const TERMINAL_ROWS_MIN: usize = 6;
 
-/// How a node is doing, which decides the colour of its banner.
+/// A node's condition, which determines the colour of its banner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mood {
     Leads,
@@ -35,7 +35,7 @@ pub struct Banner {
     pub summary: String,
 }
 
-/// Tells a node that it has its terminal to itself.
+/// The environment variable that tells a node that it has the terminal to itself.
 pub const OWN_TERMINAL_VARIABLE: &str = "RAFTDECK_OWNS_TERMINAL";
 
 /// Returns the rows that a banner takes in a terminal of this height.
@@ -44,7 +44,8 @@ pub fn height(terminal_rows: usize) -> usize {
 }
 
 impl Banner {
-    /// Returns the escape codes that draw the banner over the first rows of a terminal. The cursor ends in its last row.
+    /// Returns the escape codes that draw the banner over a terminal's top rows. The cursor ends in the banner's last
+    /// row.
     pub fn draw(&self, (columns, rows): (usize, usize), colours: Colours) -> String {
         let (own_style, term_style) = self.styles(colours);
         let mut lines = Vec::new();
@@ -56,11 +57,11 @@ impl Banner {
             }
         }
         lines.push(format!("\x1b[{own_style}m{}", padded(&format!(" {}", self.summary), columns)));
-        // A row must not wrap, even if the terminal has just become narrower.
+        // Disable wrapping, in case the terminal has just become narrower.
         format!("\x1b[?7l\x1b[H{}\x1b[0m\x1b[?7h", lines.join("\x1b[0m\r\n"))
     }
 
-    /// Returns the rows of the left part and of the term. Without room for everything, the role matters most.
+    /// Returns the large rows for the name and role, and for the term. If not everything fits, the role has priority.
     fn large_parts(&self, columns: usize) -> (Vec<String>, Vec<String>) {
         let nothing = vec![String::new(); LARGE_ROWS];
         let term = self.term.and_then(|term| font::large(&term.to_string(), 1));
@@ -80,7 +81,7 @@ impl Banner {
         fitting.unwrap_or((nothing.clone(), nothing))
     }
 
-    /// Returns the parameters of the escape codes for the banner, and for its term.
+    /// Returns the SGR parameters for the banner and for its term.
     fn styles(&self, colours: Colours) -> (String, String) {
         let palette: &Palette = if terminal::is_light() { &palette::LIGHT } else { &palette::DARK };
         let term = self.term.unwrap_or_default();
@@ -107,7 +108,7 @@ impl Banner {
     }
 }
 
-/// Returns the parameter that selects one of the 16 colours for text.
+/// Returns the SGR parameter that selects one of the 16 basic colours for text.
 fn basic_code(colour: u8) -> u8 {
     if colour < 8 { 30 + colour } else { 82 + colour }
 }

@@ -1,4 +1,4 @@
-//! True colours, how to mix them, and their nearest neighbours among a terminal's 256 colours.
+//! RGB colours, with mixing and conversion to the nearest of a terminal's 256 colours.
 
 /// The values that red, green and blue can take in colours 16 to 231.
 const CUBE_LEVELS: [u8; 6] = [0, 95, 135, 175, 215, 255];
@@ -19,7 +19,7 @@ impl Rgb {
         Rgb(red, green, blue)
     }
 
-    /// Moves this colour towards another one: not at all at 0 percent, and all the way at 100.
+    /// Blends this colour with `other`. 0 percent gives this colour, and 100 gives `other`.
     #[must_use]
     pub fn mix(self, other: Rgb, percent: u8) -> Rgb {
         let percent = u16::from(percent.min(100));
@@ -27,7 +27,7 @@ impl Rgb {
         Rgb(channel(self.0, other.0), channel(self.1, other.1), channel(self.2, other.2))
     }
 
-    /// Returns one of the 256 colours. The first 16 have no fixed value, because each terminal chooses its own.
+    /// Returns the value of one of the 256 colours, or `None` for the first 16, which each terminal defines for itself.
     pub fn of_index(index: u8) -> Option<Rgb> {
         if let Some(step) = index.checked_sub(GREYS_START) {
             let grey = 8 + 10 * step;
@@ -37,7 +37,8 @@ impl Rgb {
         Some(Rgb(CUBE_LEVELS[place / 36], CUBE_LEVELS[place / 6 % 6], CUBE_LEVELS[place % 6]))
     }
 
-    /// Returns the nearest of the 256 colours. A dark colour keeps its hue even if a grey is nearer, because the hue has a meaning.
+    /// Returns the nearest of the 256 colours. A dark colour keeps its hue even if a grey is nearer, because hues carry
+    /// meaning.
     pub fn to_index(self) -> u8 {
         let channels = [self.0, self.1, self.2];
         let lowest = self.0.min(self.1).min(self.2);
@@ -51,6 +52,7 @@ impl Rgb {
         }
         let nearest = |value: u8| (0..6).min_by_key(|level| CUBE_LEVELS[usize::from(*level)].abs_diff(value));
         let mut levels: [u8; 3] = channels.map(|value| nearest(value).unwrap_or_default());
+        // Rounding has turned the colour into a grey, so nudge one channel to bring the hue back.
         if levels == [levels[0]; 3] {
             let strongest = channels.iter().position(|value| *value == highest).unwrap_or_default();
             let weakest = channels.iter().position(|value| *value == lowest).unwrap_or_default();

@@ -1,9 +1,9 @@
-//! Large letters that can be read from the back of a room. They are five dots high, and a cell holds two dots, one above the other.
+//! Large letters that can be read from the back of a room. They are five dots high, with two dots stacked in each cell.
 
 const DOT_ROWS: usize = 5;
 
-/// Draws a text in rows of half blocks: three rows at scale 1, five at scale 2. The font has only the letters of numbers, roles and
-/// default node names, so it returns `None` for other texts.
+/// Draws text with half blocks, in three rows at scale 1 or five rows at scale 2. The font only covers numbers, roles
+/// and default node names, and any other character makes this return `None`.
 pub fn large(text: &str, scale: usize) -> Option<Vec<String>> {
     let glyphs: Vec<[&str; DOT_ROWS]> = text.chars().map(glyph).collect::<Option<_>>()?;
     // With an odd number of dots, the empty half row is at the top.

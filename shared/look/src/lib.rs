@@ -1,4 +1,4 @@
-//! What the console and a node's tab have in common on a screen: the palette, the large letters, and what a terminal can show.
+//! The visual elements shared by the console and a node's tab: the palette, large letters and terminal capabilities.
 
 pub mod banner;
 pub mod colour;

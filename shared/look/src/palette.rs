@@ -1,4 +1,4 @@
-//! The colours of each theme, by what they mean.
+//! The colours of each theme, named by purpose.
 
 #![expect(clippy::unreadable_literal, reason = "colours are written as in CSS")]
 
@@ -7,38 +7,39 @@ use crate::colour::Rgb;
 /// The number of terms after which their colours repeat.
 pub const TERM_COLOURS: usize = 6;
 
-/// The colours of the terms among the 16 that every terminal has.
+/// The colours for Raft terms on a 16-colour terminal.
 pub const BASIC_TERMS: [u8; TERM_COLOURS] = [12, 13, 14, 5, 6, 4];
 
 #[derive(Debug)]
 pub struct Palette {
     pub background: Rgb,
-    /// Behind the header, the bar of sections, and the row under the cursor.
+    /// The background of the header, the section bar and the row under the cursor.
     pub bar: Rgb,
     pub card: Rgb,
-    /// Behind the title of a follower's card, and the open section.
+    /// The background of a follower's card title, and of the open section.
     pub title: Rgb,
     pub text: Rgb,
-    /// For text on the fill of a term, and for large digits.
+    /// For text on a term's fill colour, and for large digits.
     pub bright: Rgb,
     pub label: Rgb,
     pub frame: Rgb,
     pub link: Rgb,
-    /// For what has the keyboard's focus, and for running jobs.
+    /// For the element with keyboard focus, and for running jobs.
     pub accent: Rgb,
     pub good: Rgb,
     pub warn: Rgb,
     pub bad: Rgb,
     /// No term is green, yellow or red, because those colours report health.
     terms: [TermColours; TERM_COLOURS],
-    /// The fills of the terms among 256 colours. The nearest ones would be too much alike.
+    /// The term fills on a 256-colour terminal. They are listed explicitly, because the nearest matches look too
+    /// similar.
     indexed_fills: [u8; TERM_COLOURS],
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct TermColours {
     pub text: Rgb,
-    /// Behind a committed entry.
+    /// The background of a committed entry.
     pub fill: Rgb,
 }
 
@@ -46,7 +47,7 @@ const fn term(text: u32, fill: u32) -> TermColours {
     TermColours { text: Rgb::hex(text), fill: Rgb::hex(fill) }
 }
 
-/// Returns which of the [`TERM_COLOURS`] a term has.
+/// Returns the index of a term's colour, below [`TERM_COLOURS`].
 pub fn term_place(term: u64) -> usize {
     ((term % TERM_COLOURS as u64) as usize + TERM_COLOURS - 1) % TERM_COLOURS
 }
@@ -111,8 +112,8 @@ pub const LIGHT: Palette = Palette {
     indexed_fills: [153, 183, 116, 219, 252, 147],
 };
 
-/// Sky blue, yellow and vermilion replace green, amber and red, after Okabe and Ito. Neighbouring terms differ in lightness too,
-/// because blue and violet look alike without red.
+/// Sky blue, yellow and vermilion replace green, amber and red, following Okabe and Ito. Consecutive terms also differ
+/// in lightness, because blue and violet look alike to someone who cannot see red.
 pub const COLOUR_BLIND: Palette = Palette {
     good: Rgb::hex(0x56b4e9),
     warn: Rgb::hex(0xf0e442),

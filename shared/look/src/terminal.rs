@@ -1,8 +1,8 @@
-//! What the terminal of this process can show, according to its environment.
+//! Detects the terminal's capabilities from the environment.
 
 use std::env;
 
-/// These terminals have true colour, and their `TERM` survives `ssh`, which drops `COLORTERM`.
+/// These terminals support true colour. We recognise them by `TERM`, because `ssh` drops `COLORTERM`.
 const TRUE_COLOUR_TERMINALS: [&str; 6] = ["direct", "kitty", "alacritty", "ghostty", "foot", "wezterm"];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +33,7 @@ impl Colours {
         if term == "dumb" || is_dec || term.ends_with("-mono") || term.ends_with("-m") {
             return Colours::None;
         }
-        // GNU screen passes on the variable of the terminal around it, but not its true colours.
+        // GNU screen inherits `COLORTERM` from the outer terminal, but does not support true colour itself.
         let claims_true_colour = matches!(colorterm, "truecolor" | "24bit") && env::var_os("STY").is_none();
         if claims_true_colour || TRUE_COLOUR_TERMINALS.iter().any(|name| term.contains(name)) {
             Colours::True
@@ -45,12 +45,12 @@ impl Colours {
     }
 }
 
-/// Whether `COLORFGBG` says that the background is light.
+/// Returns true if `COLORFGBG` indicates a light background.
 pub fn is_light() -> bool {
     env::var("COLORFGBG").is_ok_and(|colours| colours.ends_with(";7") || colours.ends_with(";15"))
 }
 
-/// Whether lines and blocks are missing in this locale, or take two cells.
+/// Returns true if line and block characters are unavailable or double-width in this locale.
 pub fn needs_ascii() -> bool {
     let variables = ["LC_ALL", "LC_CTYPE", "LANG"];
     let locale = variables.iter().find_map(|name| env::var(name).ok().filter(|value| !value.is_empty()));
