@@ -1,4 +1,4 @@
-//! Identifies the certificate authority (CA) of a client certificate, so that a list can tell whether it is still trusted.
+//! Identifies the certificate authority (CA) of a client certificate, so that lists can show if it is still trusted.
 
 use std::path::Path;
 

@@ -31,7 +31,7 @@ pub struct Banner {
     pub role: &'static str,
     pub term: Option<u64>,
     pub mood: Mood,
-    /// The last row, in ordinary letters. It repeats the name and the role, because a small terminal shows only this row.
+    /// The last row, in ordinary letters. It repeats the name and role, because a small terminal shows only this row.
     pub summary: String,
 }
 

@@ -548,7 +548,7 @@ impl Claims {
     }
 }
 
-/// Turns the shutdown of a started job into a failure if the job has only one attempt. A release would let it start again.
+/// Turns a shutdown into a failure for a started job with only one attempt. A release would let the job start again.
 fn fail_if_single_attempt(job: &Job, error: JobError) -> JobError {
     if error != JobError::Stopped(Stop::Shutdown) || job.max_attempts != 1 {
         return error;
