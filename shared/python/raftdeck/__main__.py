@@ -1,7 +1,8 @@
 """`python -m raftdeck worker MODULE:NAME --processes N`: runs a worker in several processes.
 
-It replaces those that end. A thread cannot be stopped, but a process can: a worker with a handler that does not stop
-finishes its other jobs and ends.
+The supervisor restarts processes that exit. This also deals with stuck handlers, since a process can be stopped and a
+thread cannot: a worker with a stuck handler finishes its other jobs and exits. A setup error, such as refused
+credentials or a module that cannot be imported, stops all processes, and the command exits with 2.
 """
 
 import argparse
@@ -25,13 +26,13 @@ from .worker import Worker, logger
 LOOK_EVERY = 0.2
 RESTART_AFTER = 1.0
 
-# The exit code for a mistake that another start does not mend.
+# The exit code for a setup error, which a restart would not fix.
 MISTAKE = 2
 
-# A process tells that to the supervisor with a rarer code: native code in a handler may also exit with 2.
+# A worker process reports a setup error with a rarer code, because native code in a handler may also exit with 2.
 MISTAKE_OF_PROCESS = 78  # EX_CONFIG
 
-# A process that these signals end is replaced even while it loads, because they come from outside.
+# These signals come from outside, so a process that they kill is restarted even if it had not finished loading.
 KILLED = (-signal.SIGTERM, -signal.SIGKILL)
 
 
@@ -40,14 +41,14 @@ class WrongPath(Exception):
 
 
 class Process(subprocess.Popen[bytes]):
-    """One process of the worker. Its standard input is a socket, on which it reports that it has loaded."""
+    """One worker process. Its standard input is a socket, on which it reports that it has loaded the worker."""
 
     def __init__(self, path: str, number: int) -> None:
         self.channel, other_end = socket.socketpair()
         self.channel.setblocking(False)
         command = [sys.executable, "-m", "raftdeck", "worker", path, "--number", str(number)]
         with other_end:
-            # In a session of its own, it gets each signal once.
+            # Use a new session, so that the process gets each signal only once, from us.
             super().__init__(command, stdin=other_end.fileno(), start_new_session=True)
 
     def has_loaded(self) -> bool:
@@ -70,14 +71,14 @@ def load(path: str) -> Worker:
 
 
 def exit_now(code: int) -> NoReturn:
-    """An ordinary exit would wait for the application's threads."""
+    """Exits without waiting for the application's threads."""
     sys.stdout.flush()
     sys.stderr.flush()
     os._exit(code)
 
 
 def work(path: str, number: int) -> None:
-    """Runs one of the processes. Its standard input ends when the supervisor does."""
+    """Runs one worker process. Its standard input closes when the supervisor exits."""
     supervisor = os.dup(0)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     try:
@@ -110,7 +111,7 @@ def work(path: str, number: int) -> None:
 
 
 def reap(process: Process) -> None:
-    """Waits for a process, and ends what its handlers have left running."""
+    """Waits for a process, and kills anything that its handlers left running."""
     process.channel.close()
     process.wait()
     with suppress(ProcessLookupError, PermissionError):
@@ -144,7 +145,7 @@ def supervise(path: str, count: int) -> int:
                     time.sleep(RESTART_AFTER)
                     processes[place] = Process(path, place + 1)
         for process in processes:
-            process.channel.close()  # also for one that has started after the signal
+            process.channel.close()  # This also stops a process that started after the signal.
         for process in processes:
             reap(process)
     return stops[0]

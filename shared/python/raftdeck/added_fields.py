@@ -1,6 +1,6 @@
-"""Refuses an operation with a field that its node would drop, as `client/added_fields.rs` does in Rust.
+"""Refuses to send a field that the node is too old to understand, like `client/added_fields.rs` in Rust.
 
-This package needs nodes of release 0.2.0 or later, so the fields of that release are not listed.
+This package needs nodes of release 0.2.0 or later, so the fields added in that release are not listed.
 """
 
 import re
@@ -25,12 +25,12 @@ class AddedField(NamedTuple):
     since: tuple[int, int]  # the major and the minor version
 
     def check(self, pool: Pool, attempt: Attempt, deadline: float, timeout: float) -> Steps[None]:
-        """Raises `Failed` unless the field may be sent to the node of an attempt."""
+        """Raises `Failed` if the attempt's node is too old for this field."""
         try:
             status = yield from attempt.send(pool, STATUS, 0, [], deadline, timeout)
         except Failed as failed:
             if failed.code == Code.UNIMPLEMENTED or failed.is_refusal_of_proxy():
-                return  # A proxy may pass on only the service for jobs.
+                return  # A proxy may expose only the jobs service.
             if failed.is_undecided():
                 raise failed.before_sending() from None
             raise

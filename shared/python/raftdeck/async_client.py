@@ -31,7 +31,10 @@ def _awaitable(
 
 
 class AsyncClient:
-    """Has the methods of `Client` as coroutines. It belongs to no event loop. A call that is cancelled may be done."""
+    """Provides the methods of `Client` as coroutines.
+
+    The client is not tied to an event loop. A cancelled call may still take effect.
+    """
 
     def __init__(
         self,
@@ -59,7 +62,7 @@ class AsyncClient:
         await asyncio.sleep(0)
 
     async def call(self, request: Message, timeout: float | None = None) -> Any:
-        """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
+        """Executes any request of the `Jobs` service at most once, and returns its reply. Fills in the session."""
         return await self.client._call_async(request, timeout)
 
     wait = _awaitable(Client.wait)

@@ -1,9 +1,10 @@
-"""Sends requests to a cluster: it finds the leader and follows it. `Caller._attempts` is the only retry loop.
+"""Sends requests to a cluster, finding and following the leader. `Caller._attempts` is the only retry loop.
 
 Invariants:
-- each call ends by its deadline;
-- an operation is never done twice: all attempts at it are the same call of one session, and no two processes share one;
-- an operation that may have been done raises `Unknown`, never `NotDone` or `Refused`.
+- Every call returns by its deadline.
+- An operation is never executed twice. All attempts use the same session and sequence number, and processes never share
+  a session.
+- An operation that may have been executed raises `Unknown`, never `NotDone` or `Refused`.
 """
 
 import asyncio
@@ -36,22 +37,22 @@ from .transport import BULK_REQUESTS, OPERATIONS_MAX, Transport, wait_of
 
 # All times are in seconds.
 TIMEOUT = 10.0
-ATTEMPT_MAX = 2.0  # before another node is asked; it doubles for a node that has missed it, up to the next one
+ATTEMPT_MAX = 2.0  # The timeout for a node. It doubles each time it expires, up to SLOW_ATTEMPT_MAX.
 SLOW_ATTEMPT_MAX = 32.0
 PAUSE = 0.04  # between attempts
-PAUSE_FULL = 0.2  # between attempts at a cluster that is full, or has been away for long
+PAUSE_FULL = 0.2  # between attempts if the cluster is full, or has been unreachable for a while
 
-# The node refused without a look at the session, so an earlier attempt may still have been done.
+# These refusals come before the session check, so an earlier attempt may still have been executed.
 NOT_ADMITTED = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED}
 
 UNKNOWN_CALL = "expected the api port of a current node, not its etcd or peer port"
 
-# In etcd's protocol, only the text tells this from a full store.
+# In etcd's protocol, only the error text distinguishes overload from a full store.
 TOO_MANY_REQUESTS = "etcdserver: too many requests"
 
 
 class GiveUp(NamedTuple):
-    """The seconds after which a call ends before its deadline."""
+    """After how many seconds a call gives up early, in each of these situations."""
 
     if_full: float = math.inf
     if_unreachable: float = math.inf  # No node accepts a connection.
@@ -92,15 +93,15 @@ class Caller:
         self._certificates = certificates = credentials.Certificates(files) if ca else None
         self._token = secret = credentials.Token(token, token_file)
         self._transport = PerProcess(lambda: Transport(certificates.context() if certificates else None, secret))
-        self._timeout = timeout  # of a call that has none of its own
-        self._group = 1  # of the calls on a stream; 0 if they name none
+        self._timeout = timeout  # the default for calls
+        self._group = 1  # the group of calls on the stream, or 0 to name none
         self._headers = [("raftdeck-routes", "1")]
         self._nodes = Nodes(addresses)
         self._sessions: PerProcess[dict[str | None, list[wire.SessionCall]]] = PerProcess(dict)
-        self._count = 0  # of the groups among which this client routes; 0 until a node has shown it
+        self._count = 0  # the number of groups, or 0 until a node has reported it
         self._in_group: dict[int, Any] = {}
-        self._is_of_group = False  # It was made by `in_group`.
-        self._is_pinned = False  # The start or the end of a test does not change its cluster.
+        self._is_of_group = False  # True if this client was created by `in_group`.
+        self._is_pinned = False  # If true, starting or ending a test does not redirect this client.
 
     def __enter__(self) -> Self:
         return self
@@ -117,13 +118,13 @@ class Caller:
             target.stand_ins[self._nodes].close()
 
     def group_count(self, timeout: float | None = None) -> int:
-        """Returns the number of Raft groups among which this client routes."""
+        """Returns the number of Raft groups that this client routes to."""
         return run(count_groups(self, self._timeout if timeout is None else timeout))
 
     def in_group(self, group: int) -> Self:
-        """Returns a client that sends all its calls to one Raft group, over the connections of this one.
+        """Returns a client that sends all calls to one Raft group. The two clients share their connections.
 
-        With group 0 it names none, and a node passes each call to the groups that it concerns.
+        With group 0, the client names no group, and a node forwards each call to the groups concerned.
         """
         if group not in self._in_group:
             client = copy.copy(self)
@@ -134,11 +135,11 @@ class Caller:
         return cast(Self, self._in_group[group])
 
     def call(self, request: Message, timeout: float | None = None) -> Any:
-        """Carries out any request of the service `Jobs` once, and returns its reply. Fills in the session."""
+        """Executes any request of the `Jobs` service at most once, and returns its reply. Fills in the session."""
         return run(perform(self, request, self._timeout if timeout is None else timeout))
 
     def _redirected(self) -> Self:
-        """Returns the client that carries out the calls of this one: itself, or in a test a client of the test node."""
+        """Returns the client that should make our calls: normally `self`, but in a test a client of the test node."""
         target = None if self._is_pinned else redirects.target_of(self._nodes.given)
         if target is None or target.is_named_by(self._nodes.given):
             return self
@@ -153,9 +154,9 @@ class Caller:
         return stand_in.in_group(self._group) if self._is_of_group else stand_in
 
     def _for_leases(self) -> Self:
-        """Returns a client that stays with its present cluster, because a lease means nothing in another one.
+        """Returns a client that is pinned to the current cluster, because a lease is meaningless in any other.
 
-        It has the default timeout. A short one that suits web requests would cut off claims and outcomes.
+        It uses the default timeout, since a short timeout meant for web requests would cut off claims and outcomes.
         """
         client = copy.copy(self._redirected())
         client._is_pinned = True
@@ -164,7 +165,7 @@ class Caller:
         return client
 
     def _idle_sessions(self) -> list[wire.SessionCall]:
-        """A session belongs to a user, and a new token may be that of another one."""
+        """Returns the idle sessions for the current token. A new token may be another user's, so it starts afresh."""
         sessions = self._sessions.get()
         token = self._token.current()
         if token not in sessions:
@@ -191,10 +192,10 @@ class Caller:
         return Step(self.call, self._call_async, (request, timeout))
 
     def _attempts(self, request: Any, session: wire.SessionCall | None, deadline: float, give_up: GiveUp) -> Steps[Any]:
-        """Asks one node after the other, until one decides the request or the time is up."""
+        """Tries one node after another, until a node executes or refuses the request or time runs out."""
         is_bulk = isinstance(request, BULK_REQUESTS)
         is_of_keys = _is_of_keys(request)
-        # The renewal of a lock has little time, and must still reach a second node.
+        # A lock renewal has a short deadline, and must still leave time to try a second node.
         first_timeout = min(ATTEMPT_MAX, time_left(deadline) / 3) if is_of_keys else ATTEMPT_MAX
         started = time.monotonic()
         maybe_done = False
@@ -249,7 +250,7 @@ class Caller:
                     break
                 if session is not None and not maybe_done:
                     session.seq += 1  # The session may have recorded the refusal.
-            elif not is_redirect and code != Code.ABORTED:  # ABORTED: another leader replaced the entry, so try again.
+            elif not is_redirect and code != Code.ABORTED:  # ABORTED: a new leader replaced the entry, so retry.
                 raise Refused(code, text)
             if is_bulk and maybe_done:
                 raise Unknown(f"the outcome is unknown; the node at {address}: {text}")
@@ -258,14 +259,14 @@ class Caller:
             if elapsed >= give_up.if_unreachable and unreachable >= set(self._nodes.addresses()):
                 break
             if time_left(deadline) < max(2 * pause, PAUSE):
-                break  # An attempt without time for its reply would only make the outcome unknown.
+                break  # An attempt with no time left for its reply would only make the outcome unknown.
             yield sleep(pause)
         raise Unknown(f"the outcome is unknown: {failure}") if maybe_done else failure
 
     def _guess_for(self, request: Message) -> Guess:
         if isinstance(request, BULK_REQUESTS) or _is_of_keys(request):
             return self._nodes.guess(self._group, is_any_node=True)
-        # A new client learns the number of groups in the middle of a call.
+        # Look this up each time, because a new client learns the number of groups in the middle of a call.
         own = groups.of_request(request, self._count) if self._count > 1 else set()
         return self._nodes.guess(own.pop() if len(own) == 1 else self._group)
 
@@ -273,7 +274,7 @@ class Caller:
         transport = self._transport.get()
         thread = threading.get_ident()
         if thread in transport.busy_threads:
-            # The handler of a signal calls, and the call that it has interrupted may be the reader of the connection.
+            # We are in a signal handler. The interrupted call may be the connection's reader, so use a new pool.
             with closing(transport.new_pool()) as own:
                 return run(self._attempt(own, address, request, deadline, timeout))
         try:
@@ -290,7 +291,7 @@ class Caller:
         attempt = AttemptAtGuess(self._guess_for(request), address, wait_of(request))
         try:
             if isinstance(request, BULK_REQUESTS) and len(self._nodes.addresses()) > 1:
-                # It cannot be repeated at another node, so this one must first show that it answers.
+                # A bulk action cannot be retried at another node, so first check that this node responds.
                 yield from attempt.guess.ask(pool, attempt, deadline, timeout)
                 attempt.record_reply()
             if field := added_fields.of_request(request):
@@ -307,7 +308,7 @@ class Caller:
 
 
 def _turn_to_next(guess: Guess, address: str, attempted_at: float, failed: Failed, asked: set[str]) -> bool:
-    """Moves the guess after a failed attempt. Returns whether to go on without a pause."""
+    """Moves the leader guess after a failed attempt. Returns whether to retry without a pause."""
     is_first = address not in asked
     asked.add(address)
     if failed.has_other_leader or (failed.is_of_connection and is_first):
@@ -321,12 +322,12 @@ def _turn_to_next(guess: Guess, address: str, attempted_at: float, failed: Faile
 
 
 def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[Any]:
-    """Finds the group and the session of a request, and carries it out."""
+    """Finds the group and a session for a request, and executes it."""
     caller = caller._redirected()
     deadline = time.monotonic() + timeout
     if isinstance(request, BULK_REQUESTS):
         request = copy.deepcopy(request)
-        request.progress = True  # Without these messages, a node that has stalled would look like one that works.
+        request.progress = True  # Without progress messages, we could not tell a stalled node from a busy one.
     if isinstance(request, BULK_REQUESTS) or _is_of_keys(request):
         return (yield from caller._attempts(request, None, deadline, give_up))
     has_session = hasattr(request, "session")
@@ -340,7 +341,7 @@ def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_D
         except Refused as refusal:
             if refusal.code != Code.INVALID_ARGUMENT or count or caller._count <= 1:
                 raise
-        # The refusal has named the number of groups.
+        # The refusal told us the number of groups, so route the request again.
         return (yield from perform(caller, request, time_left(deadline), give_up))
     idle = caller._idle_sessions()
     try:
@@ -362,7 +363,7 @@ def count_groups(caller: Caller, timeout: float, give_up: GiveUp = AT_DEADLINE) 
         try:
             reply = yield from caller._attempts(wire.OpenSessionRequest(), None, time.monotonic() + timeout, give_up)
             caller._idle_sessions().append(wire.SessionCall(id=reply.session))
-            caller._count = 1  # With more, a session needs a group.
+            caller._count = 1  # With several groups, the node would have refused this session.
         except Refused:
             if not caller._count:
                 raise

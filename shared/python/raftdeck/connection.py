@@ -1,4 +1,4 @@
-"""Moves the bytes of a connection that many callers share: for threads and greenlets, and for asyncio."""
+"""The I/O of a connection that many callers share, in one version for threads and greenlets and one for asyncio."""
 
 import asyncio
 import socket
@@ -18,20 +18,20 @@ READ_BYTES = 1 << 16
 WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 # In seconds.
-WRITE_AGAIN = 0.005  # for a thread that does not watch the socket, if that has not taken all bytes
-WAIT_MAX = 60.0  # at a time, because a deadline may be infinite
+WRITE_AGAIN = 0.005  # how often a thread that is not watching the socket retries a partial write
+WAIT_MAX = 60.0  # the longest single wait, because a deadline may be infinite
 
 
 class Connection(ABC):
-    """A connection that is retired takes no more requests, and closes with its last one."""
+    """A shared connection. Once retired, it accepts no more requests, and closes when the last request ends."""
 
     def __init__(self, channel: Channel) -> None:
         self.channel = channel
         self.stream = Stream(channel)
-        self.turn = 0  # among the addresses of its name
+        self.turn = 0  # selects among the addresses that the host name resolves to
         self._users = 0
         self._is_retired = False
-        # The lock guards all state. It is reentrant, because the handler of a signal may close the connection.
+        # The lock guards all state. It is reentrant, because a signal handler may close the connection.
         self._lock = threading.RLock()
 
     def is_usable(self) -> bool:
@@ -69,19 +69,19 @@ class Connection(ABC):
 
     @abstractmethod
     def close(self, reason: str = "the client is closed") -> None:
-        """Fails the pending requests."""
+        """Closes the connection and fails the pending requests."""
 
     @abstractmethod
     def _flush(self) -> None:
-        """Sends what can be sent without waiting."""
+        """Sends as much as possible without blocking."""
 
     @abstractmethod
     def _notice_end(self) -> None:
-        """Looks whether the node has closed the connection while it was idle."""
+        """Checks whether the node closed the connection while it was idle."""
 
 
 class BlockingConnection(Connection):
-    """Has no thread of its own. One of the threads that wait reads for all, and then hands that task on."""
+    """A connection without its own thread. One waiting thread reads for all, and hands over when it is done."""
 
     def __init__(self, channel: Channel, opened: socket.socket) -> None:
         super().__init__(channel)
@@ -94,7 +94,7 @@ class BlockingConnection(Connection):
         self._flush()
 
     def wait(self, exchange: Exchange, deadline: float) -> None:
-        """Returns when there are news, or at the deadline."""
+        """Waits until the exchange has a message or has ended, or until the deadline."""
         try:
             while left := min(time_left(deadline), WAIT_MAX):
                 with self._lock:
@@ -117,7 +117,7 @@ class BlockingConnection(Connection):
         with self._lock:
             self.channel.end(reason)
             with suppress(OSError, ValueError):
-                # This wakes the reader, and ends the connection also if a child of this process has the socket.
+                # This wakes the reader, and ends the connection even if a child process shares the socket.
                 self._socket.shutdown(socket.SHUT_RDWR)
             if not self._reader:
                 self._socket.close()
@@ -151,7 +151,7 @@ class BlockingConnection(Connection):
             pass
         except OSError as error:
             self.close(str(error) or type(error).__name__)
-        except BaseException:  # The handler of a signal has raised, so bytes may be lost.
+        except BaseException:  # A signal handler raised, so bytes may have been lost.
             self.close("a thread was interrupted")
             raise
 
@@ -170,7 +170,7 @@ class BlockingConnection(Connection):
 
 
 class AsyncConnection(Connection, asyncio.Protocol):
-    """Belongs to the event loop in which it is made."""
+    """A connection that belongs to the event loop in which it was created."""
 
     def __init__(self, channel: Channel) -> None:
         super().__init__(channel)
@@ -189,7 +189,7 @@ class AsyncConnection(Connection, asyncio.Protocol):
         self.channel.end(str(exc or "") or "the node has closed the connection")
 
     async def wait(self, exchange: Exchange, deadline: float) -> None:
-        """Returns when there are news, or at the deadline."""
+        """Waits until the exchange has a message or has ended, or until the deadline."""
         while not exchange.has_news() and (left := time_left(deadline)):
             alarm = asyncio.Event()
             exchange.wake = alarm.set
@@ -201,15 +201,15 @@ class AsyncConnection(Connection, asyncio.Protocol):
 
     def close(self, reason: str = "the client is closed") -> None:
         self._is_retired = True
-        with suppress(RuntimeError):  # The loop is closed, and the socket goes with its last reference.
+        with suppress(RuntimeError):  # The loop is closed, so the garbage collector will close the socket.
             self._loop.call_soon_threadsafe(self.channel.end, reason)
             self._loop.call_soon_threadsafe(self._transport.abort)
 
     def _notice_end(self) -> None:
-        """The loop reads all the time."""
+        """Does nothing, because the event loop reads continuously."""
 
     def _flush(self) -> None:
-        # The requests of one turn of the loop share a write.
+        # Batch the requests of one loop iteration into a single write.
         if not self._will_write and not self._loop.is_closed():
             self._will_write = True
             self._loop.call_soon(self._write)

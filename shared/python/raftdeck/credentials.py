@@ -1,6 +1,6 @@
-"""Reads certificates, keys and tokens. An error names its file.
+"""Reads certificates, keys and tokens. Errors name the file.
 
-`files` has the paths of `ca`, `cert` and `key`, as far as there are any, and `pems` has their contents.
+Throughout, `files` maps `ca`, `cert` and `key` to their paths, where given, and `pems` maps them to their contents.
 """
 
 import codecs
@@ -17,16 +17,16 @@ OWN_DESCRIPTORS = "/proc/self/fd"
 
 
 class Certificates:
-    """The files of a client, read once. The program may delete them afterwards, and they may be pipes."""
+    """A client's TLS files. They are read when the client is created, so they may be pipes or be deleted afterwards."""
 
     def __init__(self, files: dict[str, str]) -> None:
         self._files = files
         self._pid = os.getpid()
         self._pems = _read_pems(files)
-        _context(files, self._pems)  # Later, a wrong file would look like a node that does not answer.
+        _context(files, self._pems)  # Fail now. Later, a bad file would look like an unresponsive node.
 
     def pems(self) -> dict[str, str]:
-        """A child of `fork()` may start months after its parent, so it takes renewed files if they can be used."""
+        """Returns the contents. A child of `fork()` may start months later, so it rereads the files if it can."""
         if self._pid != os.getpid() and all(map(os.path.isfile, self._files.values())):
             with suppress(OSError, ValueError):
                 return Certificates(self._files)._pems
@@ -37,7 +37,10 @@ class Certificates:
 
 
 class Token:
-    """An access token, if there is one. Its file is read again when it has changed."""
+    """An optional access token. A token file is reread whenever it changes.
+
+    A running worker whose token has expired waits for a new token to appear in the file.
+    """
 
     def __init__(self, given: str | None, file: str | Path | None) -> None:
         self.file = os.path.abspath(file) if file else None
@@ -49,14 +52,14 @@ class Token:
 
     def current(self) -> str | None:
         if (version := self._version_of_file()) and version != self._version:
-            # While the file is gone or half written, the last token stays.
+            # Keep the previous token while the file is missing or half written.
             with suppress(OSError, ValueError):
                 self.text = _token(None, self.file)
                 self._version = version
         return self.text
 
     def _version_of_file(self) -> tuple[int, ...] | None:
-        """A pipe has none, because it can be read only once."""
+        """Returns a value that changes with the file, or `None` for a pipe, which can only be read once."""
         if self.file:
             with suppress(OSError):
                 status = os.stat(self.file)
@@ -74,9 +77,9 @@ def _token(given: str | None, file: str | Path | None) -> str:
 
 @contextmanager
 def as_files(pems: dict[str, str]) -> Iterator[dict[str, str]]:
-    """Gives each text a path that only this user can read, because `ssl` loads a key only by its path.
+    """Writes each text to a file that only this user can read, because `ssl` can only load keys from a path.
 
-    On Linux, the files are in memory.
+    On Linux, the files exist only in memory.
     """
     with ExitStack() as stack:
         files = {}
@@ -111,7 +114,7 @@ def _context(files: dict[str, str], pems: dict[str, str]) -> ssl.SSLContext:
     if "cert" in pems:
         try:
             with as_files(pems) as copies:
-                context.load_cert_chain(copies["cert"], copies["key"], password="")  # without a prompt
+                context.load_cert_chain(copies["cert"], copies["key"], password="")  # never prompt
         except ssl.SSLError as error:
             raise ValueError(f"cannot use the cert file {files['cert']} with {files['key']}: {error}") from None
     return context

@@ -1,6 +1,6 @@
-"""Treats a job as Django treats a request: it gets working database connections, and closes them at its end.
+"""Treats a job as Django treats a request: it gets working database connections, which are closed when it ends.
 
-This module never imports Django, and does nothing in an application that has not configured it.
+This module never imports Django, and does nothing unless the application has configured Django.
 """
 
 import sys
@@ -47,7 +47,7 @@ async def own_thread() -> AsyncIterator[None]:
 
 
 class ClosingExecutor(ThreadPoolExecutor):
-    """Serves `asyncio.to_thread`. Its threads belong to no job, so they close their connections after each call."""
+    """The executor for `asyncio.to_thread`. Its threads belong to no job, so they close connections after each call."""
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         def call() -> T:

@@ -1,12 +1,13 @@
-"""The lease engine: it registers a worker, and claims, renews and settles its jobs, for `Worker` and for Celery.
+"""The lease engine registers a worker, and claims, renews and settles its jobs. `Worker` and Celery both use it.
 
-Each Raft group has a thread for each of these, so that a slow call or a group without a quorum delays nothing else.
+Each of these activities has its own thread per Raft group, so that a slow call or a group without a quorum delays
+nothing else.
 
 Invariants:
-- a job is completed only with the outcome that its holder has given;
-- a job with `max_attempts=1` that has started is not released, unless its handler snoozes it;
-- a lease is renewed until the cluster has recorded its outcome, or has refused it;
-- `start`, `free_slot` and `settle` never wait for the cluster.
+- A job is completed only with the outcome that its holder reported.
+- A started job with `max_attempts=1` is not released, unless its handler snoozes it.
+- A lease is renewed until the cluster has recorded or refused its outcome.
+- `start`, `free_slot` and `settle` never block on the cluster.
 """
 
 import math
@@ -32,16 +33,16 @@ from .steps import time_left
 
 # All times are in seconds.
 REGISTER_EVERY = 30.0
-LABELS_EVERY = 1.0  # It registers sooner if they have changed.
-AWAIT_MAX = 10.0  # for a job, without a claim
-CLAIM_WAIT = 1.0  # A worker that stops waits for its last claim.
-STOP_TIMEOUT = 4.0  # of a call that may delay the stop of the worker
+LABELS_EVERY = 1.0  # how often to check for changed labels, which trigger an early registration
+AWAIT_MAX = 10.0  # how long to wait for a job without claiming
+CLAIM_WAIT = 1.0  # Kept short, because a stopping worker waits for its last claim.
+STOP_TIMEOUT = 4.0  # the timeout for calls that can delay the worker's shutdown
 RETRY_AFTER = 0.5
 KEEPER_RESTART_AFTER = 5.0
 
 
 class Order(Enum):
-    """From which of its queues a worker takes the next job."""
+    """How a worker chooses the queue for its next job."""
 
     OLDEST = auto()
     IN_TURN = auto()
@@ -50,20 +51,20 @@ class Order(Enum):
 
 @dataclass(frozen=True)
 class Profile:
-    """What kind of worker an engine serves. Its threads call the functions."""
+    """Describes the worker that an engine serves. The engine's threads call the functions."""
 
     name: str
     handlers: Callable[[], list[str]]
     lease: float
     deliver: Callable[[list[Lease]], None]
-    on_error: Callable[[Exception], None]  # The worker cannot go on.
+    on_error: Callable[[Exception], None]  # called on a fatal error
     labels: Callable[[], list[wire.Label]] = list
     takes_any_handler: bool = False
     order: Order = Order.OLDEST
-    batch_delay: float = 0.0  # for which an outcome or a free slot waits for others, to share their request
-    spare_attempts: int = 0  # The last attempts of its jobs do not run them.
+    batch_delay: float = 0.0  # how long an outcome or a free slot waits to be batched with others
+    spare_attempts: int = 0  # the number of final attempts that do not run the job
     isolate: bool = False  # An expired lease counts as a crash.
-    interrupted: Outcome = RELEASED  # of a job that still runs when the engine closes
+    interrupted: Outcome = RELEASED  # the outcome of a job that is still running when the engine closes
     if_stuck: IfStuck = IfStuck()
 
 
@@ -72,23 +73,23 @@ class Engine:
         self._client = client._for_leases()
         self._profile = profile
         self._count = self._client.group_count()
-        self._stopping = threading.Event()  # It claims no more jobs.
+        self._stopping = threading.Event()  # Once set, no more jobs are claimed.
         self._closed = threading.Event()
-        self._is_accepted = False  # by the cluster, at least once
+        self._is_accepted = False  # whether the cluster has ever accepted our registration
         self._registrations: dict[int, threading.Thread] = {}
         self._lock = threading.RLock()  # guards all that follows
         self._slots_changed = threading.Condition(self._lock)
         self._has_outcomes: dict[int, threading.Condition] = {}  # for each group that has threads
         self._queues: list[str] | None = None
-        self._generation = 0  # The threads that claim for earlier queues end.
+        self._generation = 0  # Incremented when the queues change, which ends the old claim threads.
         self._slots = 0
-        self._claiming = 0  # slots of pending claims
-        self._turns: deque[object] = deque()  # of the threads that wait for slots
+        self._claiming = 0  # the slots held by claims in flight
+        self._turns: deque[object] = deque()  # the threads waiting for slots, in order
         self._held: set[Lease] = set()
-        self._occupying: set[Lease] = set()  # those of them that take a slot
+        self._occupying: set[Lease] = set()  # the held leases that occupy a slot
         self._isolation = Isolation(profile.isolate, profile.spare_attempts)
-        self._outcomes: dict[int, dict[Lease, Outcome]] = defaultdict(dict)  # that each group is yet to record
-        self._starts: dict[int, dict[Lease, float]] = defaultdict(dict)  # the same, with the time of each
+        self._outcomes: dict[int, dict[Lease, Outcome]] = defaultdict(dict)  # not yet recorded, by group
+        self._starts: dict[int, dict[Lease, float]] = defaultdict(dict)  # likewise, with each start time
         self._keeper: Keeper | None = None
         self._keeper_started_at = 0.0
         self._start_keeper()
@@ -97,7 +98,7 @@ class Engine:
         self._spawn(self._watch_deadlines)
 
     def consume(self, queues: Sequence[str] | None, slots: int) -> None:
-        """Claims jobs of these queues from now on: of all if the list is empty, and none for `None`."""
+        """Starts claiming jobs from these queues. An empty list means all queues, and `None` means none."""
         with self._lock:
             self._slots = slots
             self._slots_changed.notify_all()
@@ -111,7 +112,7 @@ class Engine:
             own = groups.of_queues(wanted, self._count)
             for group in own:
                 self._spawn(partial(self._claim_forever, group, wanted, self._generation, len(own) > 1))
-            # Each group accepts jobs only for the handlers that it knows.
+            # Register with every relevant group, since a group only accepts jobs for handlers that it knows.
             for group in own if self._profile.takes_any_handler else groups.of_queues([], self._count):
                 if group not in self._registrations:
                     self._registrations[group] = self._spawn(partial(self._stay_registered, group))
@@ -124,7 +125,7 @@ class Engine:
         return None
 
     def start(self, lease: Lease, only_once: bool = False) -> None:
-        """Notes that a job begins to run. With `only_once`, the cluster records that in `STARTED_STEP`."""
+        """Marks a job as started. With `only_once`, the start is also recorded in the cluster as `STARTED_STEP`."""
         with self._lock:
             phase = Phase.STARTED_ONCE if only_once else Phase.STARTED
             if lease.phase < phase:
@@ -136,12 +137,12 @@ class Engine:
     def free_slot(self, lease: Lease) -> None:
         with self._lock:
             self._occupying.discard(lease)
-            # Waking a thread is much of the cost of a job, so only when it has something new to do.
+            # Waking a thread is a large part of a job's cost, so only do it when the thread can make progress.
             if self._free() in (1, self._half()):
                 self._slots_changed.notify_all()
 
     def settle(self, lease: Lease, outcome: Outcome) -> None:
-        """Only the first outcome of a lease counts."""
+        """Queues a job's outcome for the cluster. Only a lease's first outcome counts."""
         with self._lock:
             if lease.phase < Phase.ENDED:
                 if lease.would_start_twice_after(outcome):
@@ -165,7 +166,7 @@ class Engine:
                     changed.wait(time_left(deadline))
 
     def stop_claims(self) -> None:
-        """Waits for the pending claims."""
+        """Stops claiming, and waits for the claims in flight."""
         with self._lock:
             if self._stopping.is_set():
                 return
@@ -177,7 +178,7 @@ class Engine:
             self._slots_changed.wait_for(lambda: not self._claiming, STOP_TIMEOUT)
 
     def close(self) -> None:
-        """Gives the remaining jobs back. Those that the cluster does not hear of in time expire."""
+        """Returns the remaining jobs to their queues. If the cluster does not answer in time, their leases expire."""
         self.stop_claims()
         cut_short = []
         for lease in self._leases():
@@ -209,7 +210,7 @@ class Engine:
         lists = [queues]
         if self._profile.order == Order.AS_LISTED:
             lists = [[queue] for queue in queues if group in groups.of_queues([queue], self._count)]
-        # A claim that waits holds slots, which jobs of other groups or lists may need.
+        # A long poll would hold slots that other groups or lists may need, so wait for a job without claiming.
         waits_apart = shares_slots or len(lists) > 1
         empty_at: int | None = 0  # the index of the last claim, if it got nothing
         while is_current():
@@ -226,7 +227,7 @@ class Engine:
                         empty_at = self._claim_first(group, lists, slots, 0 if waits_apart else CLAIM_WAIT)
 
     def _claim_first(self, group: int, lists: list[list[str]], slots: int, wait: float) -> int | None:
-        """Delivers jobs of the first list of queues that has any. If none has, returns the index of the first claim."""
+        """Delivers jobs from the first list of queues that has any. If none does, returns the first claim's index."""
         indexes = []
         for queues in lists:
             claimed, index = self._claim(group, self._claim_request(queues, slots, wait))
@@ -253,7 +254,7 @@ class Engine:
         reply = self._of(group).call(request)
         claimed = [Lease(job, self._count, sent_at + length) for job in reply.jobs]
         with self._lock:
-            if not claimed or self._closed.is_set():  # If the reply came too late, the leases expire.
+            if not claimed or self._closed.is_set():  # If we are closed, let the leases expire.
                 return [], reply.index
             self._advance(claimed, Phase.RESERVED)
         if time.monotonic() - sent_at > length / 2:
@@ -275,11 +276,11 @@ class Engine:
 
     @contextmanager
     def _reserve(self, group: int, shares_slots: bool, is_current: Callable[[], bool]) -> Iterator[int]:
-        """Waits for free slots, and holds them for a claim. The groups take turns."""
+        """Waits for free slots, and holds them for a claim. Groups are served in turn."""
         changed = self._slots_changed
         turn = object()
         with self._lock:
-            while len(self._outcomes[group]) >= LEASES_MAX and is_current():  # Outcomes must not pile up.
+            while len(self._outcomes[group]) >= LEASES_MAX and is_current():  # Do not let outcomes pile up.
                 self._has_outcomes[group].wait(RETRY_AFTER)
             self._turns.append(turn)
             changed.wait_for(lambda: (self._turns[0] is turn and self._free() > 0) or not is_current())
@@ -319,7 +320,7 @@ class Engine:
                 time.sleep(delay)
             with self._lock:
                 pending = dict(outcomes)
-                # The outcome of a short job makes the record of its start needless.
+                # Skip recent starts: if the job is short, its outcome makes the start record unnecessary.
                 started = [lease for lease, at in starts.items() if time.monotonic() - at >= delay]
             with self._retried("settle jobs"):
                 for batch in leases.settle(self._client, pending):
@@ -344,14 +345,14 @@ class Engine:
             leases.renew(self._client, own, length, length / 2)
 
     def _watch_deadlines(self) -> None:
-        """Stops the jobs that another worker may get, while this one cannot reach the leader."""
+        """Stops jobs whose leases could not be renewed in time, because another worker may now get them."""
         length = self._profile.lease
         looked_at = time.monotonic()
         trusted_until = 0.0
         while not self._closed.wait(min(length / 20, 1)):
             now = time.monotonic()
             if self._keeper and now - looked_at > length / 4:
-                # A job has held the GIL. The next renewal shows whether the keeper has kept the leases.
+                # A job held the GIL. Wait for the next renewal to show whether the keeper kept the leases alive.
                 trusted_until = now + length / 2
             looked_at = now
             self._tend_keeper()
@@ -410,7 +411,7 @@ class Engine:
 
     @contextmanager
     def _retried(self, action: str) -> Iterator[None]:
-        """Logs an error that may pass, and pauses before the caller's next turn."""
+        """Logs a transient error, and pauses before the caller retries."""
         try:
             yield
         except Error as error:

@@ -1,4 +1,4 @@
-"""What a child of `fork()` must not share with its parent: sessions, connections, locks and signal handlers."""
+"""Keeps a child of `fork()` from sharing sessions, connections, locks and signal handlers with its parent."""
 
 import os
 import signal
@@ -11,13 +11,13 @@ T = TypeVar("T")
 
 STOPS = (signal.SIGTERM, signal.SIGINT)
 
-_depth = 0  # of forks; a process id alone may come again
-_handlers_before: dict[int, Any] = {}  # while a worker has its own
+_depth = 0  # the number of forks, since process ids can be reused
+_handlers_before: dict[int, Any] = {}  # the original signal handlers, while a worker has replaced them
 _forking = threading.local()
 
 
 class PerProcess(Generic[T]):
-    """A value that each process makes for itself. A child keeps that of its parent, so that nothing closes it."""
+    """A value that each process creates for itself. A child keeps the parent's value too, so it is never closed."""
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
@@ -33,7 +33,7 @@ class PerProcess(Generic[T]):
 
 @contextmanager
 def on_signals(action: Callable[[], None]) -> Iterator[None]:
-    """In the main thread, calls `action` at SIGTERM and SIGINT. A child can be ended with SIGTERM."""
+    """Calls `action` on SIGTERM and SIGINT, if used in the main thread. Child processes still die on SIGTERM."""
     numbers = STOPS if threading.current_thread() is threading.main_thread() else ()
     _handlers_before.update({number: signal.signal(number, lambda *_: action()) for number in numbers})
     try:
@@ -50,7 +50,7 @@ def _restore_handlers() -> None:
 
 
 def _before() -> None:
-    # A signal that comes before the child has its handlers would be lost.
+    # Block the signals, or one that arrives before the child has set its handlers would be lost.
     _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOPS) if _handlers_before else None
 
 
@@ -64,7 +64,7 @@ def _in_child() -> None:
     _depth += 1
     is_of_worker = bool(_handlers_before)
     _restore_handlers()
-    if is_of_worker:  # Ctrl-C reaches the children, too, and their job has the grace of the worker.
+    if is_of_worker:  # Ctrl-C reaches children too, but their job should get the worker's grace period.
         signal.signal(signal.SIGINT, lambda *_: None)
     _after()
 

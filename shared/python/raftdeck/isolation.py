@@ -1,6 +1,6 @@
-"""Starts the jobs that may have killed a worker one by one, so that the guilty one uses up only its own attempts.
+"""Starts jobs that may have crashed a worker one at a time, so that the culprit uses up only its own attempts.
 
-`shared/src/worker/suspects.rs` has the same rule.
+`shared/src/worker/suspects.rs` implements the same rule.
 """
 
 import time
@@ -9,14 +9,14 @@ from typing import NamedTuple
 from .leases import End, Lease, Note, Outcome
 
 # In seconds.
-ALONE_FOR = 10.0  # After this time, a job keeps no other one waiting.
+ALONE_FOR = 10.0  # A job stops excluding other jobs once it has run this long.
 SNOOZE_MIN = 1.0
 
 WAITS = Note("raftdeck-isolated", "isolation: it waits, because this job or a running one may have crashed a worker")
 
 
 class Record(NamedTuple):
-    crashes: int  # in a row, up to the last attempt
+    crashes: int  # consecutive crashes, ending with the previous attempt
     is_last_attempt: bool
     admitted_at: float
 
@@ -28,22 +28,25 @@ class Record(NamedTuple):
 
 
 class Isolation:
-    """With `counts_expiries`, an expired lease counts as a crash. The last `spare_attempts` of a job do not run it."""
+    """Decides which jobs may run together.
+
+    With `counts_expiries`, an expired lease counts as a crash. A job's last `spare_attempts` attempts do not run it.
+    """
 
     def __init__(self, counts_expiries: bool, spare_attempts: int) -> None:
         self._counts_expiries = counts_expiries
         self._spare_attempts = spare_attempts
         self._held: dict[Lease, Record] = {}
-        self._suspects: dict[Lease, Record] = {}  # those of them with a crash
+        self._suspects: dict[Lease, Record] = {}  # the held jobs that have had a crash
 
     def admit(self, lease: Lease) -> Outcome | None:
-        """Returns the outcome that postpones a job, if it must wait."""
+        """Admits a job, or returns an outcome that postpones it if it must wait."""
         now = time.monotonic()
         job = lease.job
         own = Record(self._crashes(lease), job.attempt + self._spare_attempts >= job.max_attempts, now)
         for other in (self._held if own.crashes else self._suspects).values():
             if (age := now - other.admitted_at) < ALONE_FOR and own.excludes(other):
-                # Each snooze is an event in the short history of the job, so they grow longer.
+                # Each snooze adds an event to the job's short history, so make them progressively longer.
                 delay = max(min(age, ALONE_FOR - age), SNOOZE_MIN)
                 return Outcome(End.RELEASE, delay_ms=1000 * round(delay), note=WAITS)
         self._held[lease] = own
@@ -52,7 +55,7 @@ class Isolation:
         return None
 
     def forget(self, lease: Lease) -> None:
-        """A job suffers from a crash until the cluster has recorded its outcome."""
+        """Forgets a job. Call this only once its outcome is recorded, since a crash can affect it until then."""
         self._held.pop(lease, None)
         self._suspects.pop(lease, None)
 

@@ -1,4 +1,4 @@
-"""A job as its handler gets it, and the exceptions by which a handler decides how it ends."""
+"""The job that a handler receives, and the exceptions that a handler raises to decide how the job ends."""
 
 import asyncio
 import json
@@ -41,11 +41,11 @@ class Discard(Exception):
 
 
 class Interrupted(BaseException):
-    """The job is cancelled, its lease is lost, or its worker stops. `except Exception` does not catch this."""
+    """The job was cancelled, its lease was lost, or its worker is stopping. Not caught by `except Exception`."""
 
 
 class Parent:
-    """A job after which another one runs. `state` is how it has ended, such as `wire.JOB_STATE_COMPLETED`."""
+    """A job that another job depends on. `state` is how it ended, such as `wire.JOB_STATE_COMPLETED`."""
 
     def __init__(self, client: Client, parent: wire.ParentJob) -> None:
         self.id = parent.id
@@ -55,34 +55,38 @@ class Parent:
 
     @property
     def result(self) -> bytes | None:
-        """`None` unless it has completed. A result that did not fit into the claim is read from the cluster."""
+        """The result, or `None` unless the parent completed. Fetched from the cluster if it did not fit the claim."""
         if self._result is None and self.state == wire.JOB_STATE_COMPLETED:
             self._result = self._client.get(self.id).result
         return self._result
 
     def json(self) -> Any:
-        """Returns the result, read as JSON; `None` if it is absent or empty."""
+        """Returns the result parsed as JSON, or `None` if it is absent or empty."""
         return _json(self.result, f"the result of job {self.id}") if self.result else None
 
 
 class Job:
-    """An attempt at a job, as its handler gets it."""
+    """An attempt at a job, as passed to its handler.
+
+    `schedule` and `scheduled_at` are the schedule that submitted the job and the time of this run. Both are `None` for
+    other jobs. Progress and log lines are sent once a second.
+    """
 
     def __init__(self, client: Client, claimed: wire.ClaimedJob) -> None:
         self.id = claimed.id
         self.queue = claimed.queue
         self.payload = claimed.payload
         self.attempt = claimed.attempt  # from 1
-        self.token = claimed.token  # fencing token: greater with each claim
-        self.schedule = claimed.schedule or None  # the name of the schedule that has submitted it
-        self.scheduled_at: datetime | None = None  # the time of that schedule for which it runs
+        self.token = claimed.token  # the fencing token, which increases with each claim
+        self.schedule = claimed.schedule or None  # a name
+        self.scheduled_at: datetime | None = None  # without jitter and delay
         if claimed.HasField("scheduled_at_ms"):
             self.scheduled_at = datetime.fromtimestamp(claimed.scheduled_at_ms / 1000, timezone.utc)
         self.parents = [Parent(client, parent) for parent in claimed.parents]  # in the order of its `after`
         self._client = client
         self._lease = wire.LeaseRef(job=claimed.id, token=claimed.token)
         self._steps = {step.name: step.value for step in claimed.steps}
-        self._unstorable: list[tuple[str, Exception]] = []  # steps, each with the error that the handler got
+        self._unstorable: list[tuple[str, Exception]] = []  # failed steps, with the error that the handler saw
         self._steps_running = 0
         self._steps_changed = threading.Condition()
         self._interrupted = threading.Event()
@@ -96,20 +100,26 @@ class Job:
         self._reporting = threading.Lock()  # keeps the reports in order
 
     def json(self) -> Any:
-        """Returns the payload, read as JSON. If it is none, the job fails without further attempts."""
+        """Returns the payload parsed as JSON. If it is not JSON, the job fails without further attempts."""
         return _json(self.payload, "the payload")
 
     def check(self) -> None:
-        """Raises `Interrupted` if the handler is to stop."""
+        """Raises `Interrupted` if the handler must stop."""
         self.sleep(0)
 
     def sleep(self, seconds: float) -> None:
-        """Sleeps, and raises `Interrupted` as soon as the handler is to stop."""
+        """Sleeps, but raises `Interrupted` as soon as the handler must stop."""
         if self._interrupted.wait(seconds):
             raise Interrupted(self._reason)
 
     def step(self, name: str, function: Callable[[], Value]) -> bytes:
-        """Returns the recorded result of a step, or else runs `function` and records its result."""
+        """Runs `function` as a named step and records its result, or returns the result from an earlier attempt.
+
+        The name has 1 to 128 of the characters `a-z A-Z 0-9 . _ - :`. A job can have 100 steps, of 64 KiB in total. A
+        step beyond these limits raises `Refused` after its function has run, and a value that cannot be encoded as JSON
+        raises `TypeError` or `ValueError`. If the handler does not catch the error, the job is discarded. Raises
+        `Interrupted` if the job must stop.
+        """
         self.check()
         if name not in self._steps:
             self._count_steps(1)
@@ -120,12 +130,12 @@ class Job:
         return self._steps[name]
 
     def progress(self, done: int, total: int) -> None:
-        """Says how many units of work are done. Does not wait for the cluster."""
+        """Reports how many units of work are done. Does not wait for the cluster."""
         checked = wire.Progress(done=min(done, total), total=total)  # A wrong value raises here, in the handler.
         self._progress = (checked.done, checked.total)
 
     def log(self, line: str) -> None:
-        """Adds a line to the log of the job, which keeps the last 20. Does not wait for the cluster."""
+        """Appends a line to the job's log, which keeps the last 20 lines. Does not wait for the cluster."""
         self._lines.append(cut(line, LOG_LINE_BYTES_MAX))
 
     def _record(self, name: str, value: Value) -> bytes:
@@ -139,7 +149,7 @@ class Job:
         return step.value
 
     def _report_step(self, step: wire.Step) -> None:
-        """Waits out an outage, as the outcome of a job does. Otherwise the next attempt would repeat the step."""
+        """Reports a step, retrying through an outage. If we gave up, the next attempt would repeat the step."""
         self._awaits_cluster = True
         try:
             while True:
@@ -149,7 +159,7 @@ class Job:
                     if self._worker_stopped.wait(REPORT_AGAIN_AFTER):
                         raise
         finally:
-            if self._reason:  # The handler could not stop meanwhile.
+            if self._reason:  # Restart the clock, since the handler could not stop while we blocked it.
                 self._interrupted_at = time.monotonic()
             self._awaits_cluster = False
 
@@ -171,7 +181,7 @@ class Job:
     def _await(
         self, result: Awaitable[Value], loop: asyncio.AbstractEventLoop, scope: AbstractAsyncContextManager[None]
     ) -> Value:
-        """Runs an async handler to its end, inside `scope`. A stop cancels the handler, but not the scope's exit."""
+        """Runs an async handler to completion inside `scope`. A stop cancels the handler, but not the scope's exit."""
         ended: Future[Value] = Future()
         stop = self._task = Future()
 
@@ -191,14 +201,14 @@ class Job:
                     finally:
                         has_returned = True
                 ended.set_result(value)
-            except BaseException as error:  # In the loop, `SystemExit` would end all handlers.
+            except BaseException as error:  # If `SystemExit` reached the loop, it would end all handlers.
                 ended.set_exception(error)
 
         if self._interrupted.is_set():
             stop.cancel()
         asyncio.run_coroutine_threadsafe(run(), loop)
         error = ended.exception()
-        with self._steps_changed:  # A thread is not cancelled with the task that awaits it.
+        with self._steps_changed:  # Cancelling a task does not stop the thread that runs its step.
             self._steps_changed.wait_for(lambda: not self._steps_running)
         if isinstance(error, asyncio.CancelledError):
             self.check()
@@ -236,7 +246,7 @@ class Job:
         except BaseException as error:
             logger.exception("attempt %d at job %d failed", self.attempt, self.id)
             for name, cause in self._unstorable:
-                if cause is error:  # Each further attempt would repeat the work of the step, and fail alike.
+                if cause is error:  # Every further attempt would redo the step and fail in the same way.
                     return Outcome(End.DISCARD, error=f"the step {name!r:.140} cannot be stored: {error}")
             return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()))
         finally:
@@ -251,7 +261,7 @@ def _json(text: bytes, what: str) -> Any:
 
 
 def _result(value: Value) -> bytes:
-    """The handler has done its work, and another attempt would return the same kind of value."""
+    """Encodes a handler's result. Discards the job on failure, since a retry would return the same kind of value."""
     try:
         return to_bytes(value)
     except (TypeError, ValueError) as error:

@@ -1,7 +1,7 @@
-"""A second process that stands in for the lease engine when a job holds the GIL, or kills the worker.
+"""A helper process that stands in for the lease engine when a job holds the GIL or kills the worker.
 
-The engine tells it the phase of each lease, and a sign of life several times in each lease. The keeper renews the
-leases only while the worker is silent, alive and not suspended. When the worker dies, it gives the jobs back.
+The engine sends the keeper each lease's phase, and a heartbeat several times per lease. The keeper renews the leases
+only while the worker is silent, but alive and not suspended. If the worker dies, the keeper returns its jobs.
 """
 
 import json
@@ -23,12 +23,12 @@ from .client import TIMEOUT, Client
 from .errors import Error
 from .leases import Lease, Phase
 
-# The worker is silent after this part of a lease.
+# The worker counts as silent after this fraction of a lease.
 SILENT_AFTER = 0.25
 
 # In seconds.
 READ_EVERY = 0.05  # Waking for each record would cost more than the job.
-LOOK_EVERY = 0.25  # whether the worker has ended
+LOOK_EVERY = 0.25  # how often to check whether the worker has exited
 ABANDON_TIMEOUT = 4.0
 START_TIMEOUT = 30.0
 
@@ -37,8 +37,8 @@ RECORD = struct.Struct("<BQQI")
 SIGN_OF_LIFE = RECORD.pack(Phase.GONE, 0, 0, 0)
 UNSENT_BYTES_MAX = 16 << 20
 
-# It finds this package where the worker has found it. A service manager sends SIGTERM to all processes, and the worker
-# has its grace.
+# The keeper imports this package from the worker's `sys.path`. It ignores SIGTERM, because a service manager signals
+# all processes and the keeper must outlast the worker's grace period.
 PROGRAM = """import signal, sys
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
 sys.path[:] = sys.argv[1:]
@@ -47,14 +47,14 @@ raftdeck.keeper.main()"""
 
 
 class IfStuck(NamedTuple):
-    """If a job is to stop and the worker stays silent for `after` seconds, the keeper gives all leases up."""
+    """If a job must stop and the worker stays silent for `after` seconds, the keeper gives up all leases."""
 
     after: float = math.inf
-    kills: bool = False  # It also kills the worker.
+    kills: bool = False  # whether the keeper also kills the worker
 
 
 class Keeper:
-    """The engine's end. Raises `OSError` if the process cannot be started."""
+    """The engine's handle to the keeper process. Raises `OSError` if the process cannot be started."""
 
     def __init__(self, client: Client, lease: float, if_stuck: IfStuck) -> None:
         settings = {
@@ -70,7 +70,7 @@ class Keeper:
         command = [_interpreter(), "-c", PROGRAM, *map(str, sys.path)]
         reader, self._pipe = os.pipe()
         try:
-            # In a session of its own, it does not get the Ctrl-C of the worker.
+            # Use a new session, so that the keeper does not receive the worker's Ctrl-C.
             self._process = subprocess.Popen(command, stdin=reader, stdout=subprocess.PIPE, start_new_session=True)
         except BaseException:
             os.close(self._pipe)
@@ -81,14 +81,14 @@ class Keeper:
         self._unsent = bytearray(json.dumps(settings).encode() + b"\n")
 
     def tell(self, changed: Iterable[Lease]) -> None:
-        """Does not wait. What the pipe does not take goes with the next call."""
+        """Sends the leases' phases without blocking. Whatever does not fit in the pipe is sent by the next call."""
         records = [RECORD.pack(lease.phase, lease.job.id, lease.job.token, lease.job.attempt) for lease in changed]
         self._unsent += b"".join(records) or SIGN_OF_LIFE
         with suppress(OSError):
             del self._unsent[: os.write(self._pipe, self._unsent)]
 
     def wait_until_started(self) -> None:
-        """On a busy machine, an interpreter can take longer to start than a short lease lasts."""
+        """Waits for the keeper. On a busy machine, starting an interpreter can take longer than a short lease."""
         if self._process.stdout:
             sockets.wait(self._process.stdout.fileno(), START_TIMEOUT)
 
@@ -104,7 +104,7 @@ class Keeper:
 
 
 class Journal:
-    """The leases of the worker, as its records on the standard input say."""
+    """The worker's leases, as reconstructed from the records on standard input."""
 
     def __init__(self, group_count: int) -> None:
         self.held: dict[tuple[int, int], Lease] = {}
@@ -114,7 +114,7 @@ class Journal:
         os.set_blocking(0, False)
 
     def read(self) -> bool:
-        """Returns false at the end of the input."""
+        """Reads the available records. Returns false at the end of the input."""
         try:
             while data := os.read(0, 1 << 16):
                 self._apply(self._rest + data)
@@ -151,10 +151,10 @@ def main() -> None:
 
 
 def _stand_by(client: Client, journal: Journal, worker: int, length: float, if_stuck: IfStuck) -> None:
-    """Returns when the worker has ended."""
+    """Renews the leases whenever the worker is silent. Returns when the worker has exited."""
     renewed_at = 0.0
     gives_up_at = math.inf
-    # A child of the worker may have the pipe open, too.
+    # Also check our parent, because a child of the worker may keep the pipe open.
     while journal.read() and os.getppid() == worker:
         now = time.monotonic()
         if journal.heard_at > renewed_at:
@@ -182,7 +182,7 @@ def _stand_in(client: Client, held: list[Lease], length: float) -> None:
 
 
 def _interpreter() -> str:
-    """In a program that embeds Python, such as uWSGI, `sys.executable` is that program."""
+    """Finds a Python interpreter. In a program that embeds Python, such as uWSGI, `sys.executable` is not one."""
     if os.name == "posix" and not getattr(sys, "frozen", False):
         name = f"python{sys.version_info.major}.{sys.version_info.minor}"
         for path in (Path(sys.executable or ""), Path(sys.prefix, "bin", name), Path(sys.base_prefix, "bin", name)):

@@ -1,4 +1,4 @@
-"""Calls for coordination keys. They have no session, so each request must be safe to do twice."""
+"""Calls to the key-value store. They have no session, so every request must be idempotent."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -23,14 +23,14 @@ class Keys:
         return run(self.perform(request, timeout))
 
     def perform(self, request: Message, timeout: float | None = None) -> Steps[Any]:
-        """Any node passes the request on to the leader."""
+        """Sends a request to any node, which forwards it to the leader."""
         try:
             return (yield from perform(self._caller, request, self._timeout if timeout is None else timeout))
         except NotDone as error:
             raise Unknown(str(error)) from None
 
     def find_leader(self, timeout: float = TIMEOUT) -> Steps[None]:
-        """Learns the other nodes, and saves later calls the step through a follower."""
+        """Discovers the other nodes and the leader, so that later calls avoid the hop through a follower."""
         with suppress(Refused):
             caller = self._caller._redirected()
             yield from perform(caller, WHO_LEADS, timeout)
@@ -46,7 +46,7 @@ class Keys:
                 raise
 
     def scan(self, folder: bytes, page: int) -> Iterator[pb.KeyValue]:
-        """Yields the keys below a folder, and reads `page` of them at a time."""
+        """Yields the keys under `FOLDER/`, reading `page` keys at a time."""
         request = pb.RangeRequest(**below(folder), limit=page)
         while True:
             reply = self.call(request)
@@ -56,7 +56,7 @@ class Keys:
             request.key = reply.kvs[-1].key + b"\0"
 
     def changes(self, key: bytes, after: int) -> tuple[list[pb.KeyValue], int]:
-        """Waits a few seconds for values of a key after a revision. Also returns the revision for the next call."""
+        """Waits a few seconds for a key's values after revision `after`. Also returns the revision to pass next."""
         create = pb.WatchCreateRequest(key=key, start_revision=after + 1, filters=[pb.WatchCreateRequest.NODELETE])
         reply = self.call(pb.WatchRequest(create_request=create))
         if reply.events:

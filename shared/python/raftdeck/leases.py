@@ -1,4 +1,4 @@
-"""A job lease, and the calls that renew and settle leases. The engine and its keeper both use them."""
+"""Job leases, and the calls that renew and settle them. Used by both the engine and its keeper."""
 
 import logging
 import math
@@ -26,7 +26,7 @@ LEASE_MIN = 1.0  # seconds
 BATCH_BYTES_MAX = 4 << 20
 ERROR_BYTES_MAX = 4096
 
-# The step by which a job that may run only once has started.
+# The step that records the start of a job that may run only once.
 STARTED_STEP = "started"
 NOTES_AT_A_TIME = 32
 
@@ -34,15 +34,15 @@ logger = logging.getLogger("raftdeck")
 
 
 class Phase(IntEnum):
-    """How far a job has got in its worker. It decides what becomes of the job if the worker dies."""
+    """How far a job has got in its worker. This determines what happens to the job if the worker dies."""
 
     RESERVED = auto()
     STARTED = auto()
     STARTED_ONCE = auto()  # It must not start again.
     ENDED = auto()
     ENDED_ONCE = auto()
-    RETURNED = auto()  # It is given back without a start.
-    COMPLETED = auto()  # It has ended, and has no result.
+    RETURNED = auto()  # It is being returned without having started.
+    COMPLETED = auto()  # It has succeeded with an empty result.
     GONE = auto()
 
 
@@ -53,15 +53,15 @@ class End(Enum):
     ACK = auto()
     FAIL = auto()
     DISCARD = auto()
-    CANCEL = auto()  # or discard, for a user who may not cancel
+    CANCEL = auto()  # falls back to DISCARD if the user may not cancel
     RELEASE = auto()
 
 
 class Note(NamedTuple):
-    """What a worker tells the next ones about a job. It is a step, whose value is the present attempt."""
+    """A note about a job for later workers. It is stored as a step whose value is the current attempt."""
 
     step: str
-    line: str = ""  # for the log of the job
+    line: str = ""  # a line for the job's log
 
 
 @dataclass(frozen=True)
@@ -78,7 +78,7 @@ RELEASED = Outcome(End.RELEASE)
 
 
 class Lease:
-    """A claimed job. Its holder sets `on_stop`, `on_settled` and `on_refused`, which threads of the engine call."""
+    """A claimed job. The holder sets `on_stop`, `on_settled` and `on_refused`, and the engine's threads call them."""
 
     def __init__(self, job: wire.ClaimedJob, group_count: int, valid_until: float = math.inf) -> None:
         self.job = job
@@ -86,20 +86,20 @@ class Lease:
         self.group = groups.of_job(job.id, group_count)
         self.phase = Phase.RESERVED
         self.valid_until = (
-            valid_until  # It counts from when the request was sent, so it ends before that of the cluster.
+            valid_until  # Measured from when we sent the request, so it ends before the cluster's lease does.
         )
         self.stop_reason = ""
         self.is_cancelled = False
         self.is_lost = False
         self.on_stop: Callable[[], object] | None = None
         self.on_settled: Callable[[], object] | None = None
-        self.on_refused: Callable[[], object] | None = None  # The outcome came after the end of the lease.
+        self.on_refused: Callable[[], object] | None = None  # The outcome arrived after the lease had ended.
 
     def may_start(self) -> bool:
         return self.phase < Phase.ENDED and not self.stop_reason and time.monotonic() < self.valid_until
 
     def would_start_twice_after(self, outcome: Outcome) -> bool:
-        """Whether this outcome would put a started job with a single attempt back into its queue, unasked."""
+        """Returns whether this outcome would requeue a started single-attempt job without the handler asking."""
         is_interrupted = outcome.end == End.RELEASE and outcome.delay_ms is None  # A snooze has a delay.
         returns_to_queue = is_interrupted and not (self.is_cancelled or self.is_lost)
         return returns_to_queue and self.phase != Phase.RESERVED and self.job.max_attempts == 1
@@ -117,7 +117,7 @@ class Lease:
             on_stop()
 
     def noted_in(self, step: str) -> int | None:
-        """Returns the last attempt in which a `Note` was made."""
+        """Returns the last attempt in which the `Note` with this step was recorded."""
         return next((int(own.value) for own in self.job.steps if own.name == step and own.value.isdigit()), None)
 
     def is_noted_since_last_outcome(self, step: str) -> bool:
@@ -125,12 +125,12 @@ class Lease:
         return attempt is not None and attempt >= self.job.attempt - self.job.lost_attempts
 
     def has_crashed_in(self, attempt: int) -> bool:
-        """Whether a keeper saw its worker die while the job ran. Only the last two attempts are known."""
+        """Returns whether a keeper saw the worker die during this attempt. Only the last two attempts are known."""
         return self.noted_in(_crash_note(attempt).step) == attempt
 
 
 def renew(client: Caller, leases: Iterable[Lease], length: float, timeout: float) -> None:
-    """Stops the jobs that are cancelled or have lost their leases."""
+    """Renews leases, and stops the jobs that were cancelled or have lost their lease."""
     for batch in _batches(leases):
         request = wire.HeartbeatLeasesRequest(leases=[lease.ref for lease in batch], lease_ms=round(length * 1000))
         sent_at = time.monotonic()
@@ -145,7 +145,7 @@ def renew(client: Caller, leases: Iterable[Lease], length: float, timeout: float
 
 
 def settle(client: Caller, outcomes: dict[Lease, Outcome], timeout: float = TIMEOUT) -> Iterator[list[Lease]]:
-    """Yields the leases of each request that the cluster has decided. After an error, the rest can be sent again."""
+    """Sends outcomes in batches, yielding each batch once it is answered. After an error, the rest can be resent."""
     _record(client, {lease: outcome.note for lease, outcome in outcomes.items() if outcome.note}, timeout)
     alike = defaultdict(list)
     for lease, outcome in outcomes.items():
@@ -158,12 +158,12 @@ def settle(client: Caller, outcomes: dict[Lease, Outcome], timeout: float = TIME
 
 
 def record_starts(client: Caller, leases: Iterable[Lease], timeout: float = TIMEOUT) -> None:
-    """For the jobs that may run only once."""
+    """Records the start of the jobs that may run only once."""
     _record(client, {lease: Note(STARTED_STEP) for lease in leases if lease.phase in ONLY_ONCE}, timeout)
 
 
 def abandon(client: Caller, leases: list[Lease], timeout: float, has_crashed: bool) -> None:
-    """Settles the jobs of a worker that has ended. Only those that it was running lose an attempt."""
+    """Settles the jobs of a worker that has exited. Only the jobs that it was running lose an attempt."""
     known = {Phase.RESERVED: RELEASED, Phase.RETURNED: RELEASED, Phase.COMPLETED: DONE}
     interrupted = [lease for lease in leases if lease.phase not in known]
     with logged("give jobs back"):
@@ -171,12 +171,12 @@ def abandon(client: Caller, leases: list[Lease], timeout: float, has_crashed: bo
         record_starts(client, interrupted, timeout)
         if has_crashed:
             _record(client, {lease: _crash_note(lease.job.attempt) for lease in interrupted}, timeout)
-    # They expire instead of failing, because no handler has given an outcome.
+    # Let the leases expire quickly instead of failing the jobs, because no handler reported an outcome.
     renew(client, interrupted, LEASE_MIN, timeout)
 
 
 def error_text(error: BaseException, traceback: str) -> str:
-    """Keeps the end of a long traceback, which has the line that failed."""
+    """Formats an error. Keeps the end of a long traceback, which shows the line that failed."""
     head = cut(f"{type(error).__name__}: {error}", ERROR_BYTES_MAX // 2) + "\n"
     tail = traceback.encode(errors="replace")[len(head.encode()) - ERROR_BYTES_MAX :]
     return head + tail.decode(errors="ignore")
@@ -184,7 +184,7 @@ def error_text(error: BaseException, traceback: str) -> str:
 
 @contextmanager
 def logged(action: str) -> Iterator[None]:
-    """Logs the error of a call and continues."""
+    """Logs a failed call and continues."""
     try:
         yield
     except Error as error:
@@ -192,12 +192,12 @@ def logged(action: str) -> Iterator[None]:
 
 
 def _crash_note(attempt: int) -> Note:
-    """A job has room for few steps, so two names take turns."""
+    """Returns the note for a crash. A job has room for few steps, so we alternate between two names."""
     return Note(f"raftdeck-crash-{attempt % 2}", f"its worker crashed in attempt {attempt}")
 
 
 def _record(client: Caller, notes: dict[Lease, Note], timeout: float) -> None:
-    """Each job needs a request, so they go side by side and share commits."""
+    """Records notes. Each job needs its own request, so we send them concurrently to share commits."""
 
     def record(lease: Lease) -> None:
         step, line = notes[lease]
@@ -225,10 +225,10 @@ def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float
         if refusal.code in (Code.RESOURCE_EXHAUSTED, Code.UNAUTHENTICATED):
             raise
         for lease, outcome in outcomes.items():
-            if len(outcomes) > 1:  # One outcome must not spoil the others.
+            if len(outcomes) > 1:  # Retry one by one, so that a bad outcome does not spoil the others.
                 _settle_alike(client, {lease: outcome}, timeout)
             elif outcome.end in (End.ACK, End.RELEASE) and refusal.code == Code.INVALID_ARGUMENT:
-                # A result that is too large would be so again.
+                # An oversized result would be just as large next time, so discard the job.
                 end = End.DISCARD if outcome.end == End.ACK else End.FAIL
                 _settle_alike(client, {lease: Outcome(end, error=str(refusal))}, timeout)
             else:
@@ -245,7 +245,7 @@ def _request(outcomes: dict[Lease, Outcome]) -> Message:
     first = next(iter(outcomes.values()))
     if first.end == End.ACK:
         return wire.AckRequest(acks=[wire.Ack(lease=lease.ref, result=own.result) for lease, own in outcomes.items()])
-    if first.end == End.RELEASE:  # This cancels a job if a client has asked for that.
+    if first.end == End.RELEASE:  # A release also completes a cancellation that a client has requested.
         return wire.ReleaseRequest(leases=[lease.ref for lease in outcomes], delay_ms=first.delay_ms)
     request = wire.FailRequest()
     for lease, own in outcomes.items():

@@ -1,7 +1,7 @@
-"""Locks, as in `shared/src/client/lock.rs`: the oldest keys below `NAME/` hold the lock.
+"""Locks, as in `shared/src/client/lock.rs`: the oldest keys under `NAME/` hold the lock.
 
-Law: a lease counts from when the request that renewed it was sent. So the holder learns of its loss before another one
-can hold.
+Invariant: the holder measures its lease from the moment it sent the renewal. It therefore learns that it has lost the
+lock before another client can acquire it.
 """
 
 import math
@@ -24,7 +24,7 @@ from .values import process_name
 
 # In seconds.
 WAITER_LOOKS_EVERY = 0.25
-HOLDER_LOOKS_EVERY = 1.0  # for its key, which someone may delete
+HOLDER_LOOKS_EVERY = 1.0  # how often the holder checks that nobody has deleted its key
 
 
 class LockLost(Error):
@@ -32,7 +32,10 @@ class LockLost(Error):
 
 
 class Lock:
-    """One turn at a lock, for `with` or `async with`. If it was lost, the end of the block raises `LockLost`."""
+    """A single acquisition of a lock, for `with` or `async with`.
+
+    Leaving the block raises `LockLost` if it was lost.
+    """
 
     def __init__(self, caller: Caller, name: str, ttl: int, limit: int, timeout: float | None) -> None:
         if not name:
@@ -41,7 +44,7 @@ class Lock:
             if not isinstance(value, int) or value < 1:
                 raise ValueError(f"expected a whole number from 1 as the {what} of a lock, got {value!r}")
         self.name = name
-        self.token = 0  # fencing token: greater for each later holder
+        self.token = 0  # the fencing token, which increases with each holder
         self._caller = caller
         self._ttl, self._limit, self._timeout = ttl, limit, timeout
         self._lease = self._pid = 0
@@ -51,7 +54,7 @@ class Lock:
 
     @property
     def fence(self) -> wire.Fence:
-        """For `submit(..., fence=lock.fence)`, which is refused unless this turn still holds the lock."""
+        """The value for `submit(..., fence=lock.fence)`. The submit is refused unless we still hold the lock."""
         return wire.Fence(lock=self.name, token=self.token)
 
     def check(self) -> None:
@@ -98,7 +101,7 @@ class Lock:
             yield from self._release()
 
     def _wait_for_turn(self) -> Steps[None]:
-        """Takes a place in the queue, and waits until it holds the lock."""
+        """Joins the lock's queue, and waits until we hold the lock."""
         deadline, pause = time.monotonic() + (math.inf if self._timeout is None else self._timeout), PAUSE / 4
         yield from self._keys.find_leader()
         self._valid_until = time.monotonic() + self._ttl
@@ -141,10 +144,10 @@ class Lock:
             except LockLost:
                 return
             except Error:
-                continue  # `check` sees when that has lasted too long.
+                continue  # `check` notices if the errors go on for too long.
 
     def _release(self) -> Steps[None]:
-        """If that fails, the lease expires. A child of `fork()` leaves the lock to its parent."""
+        """Releases the lock, or lets the lease expire if that fails. A child of `fork()` leaves it to its parent."""
         if self._pid == os.getpid():
             self._released.set()
             self._lost = self._lost or "it was released"

@@ -1,4 +1,4 @@
-"""gRPC on one connection of HTTP/2, with the library h2. It takes and returns bytes, and does no I/O."""
+"""gRPC over a single HTTP/2 connection, built on the h2 library. It consumes and produces bytes, and does no I/O."""
 
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -17,7 +17,7 @@ from h2.settings import SettingCodes
 
 CODES = {str(code.value[0]): code for code in Code}
 
-# A proxy that answers with one of these has not passed the request on, and would refuse it again.
+# A proxy that answers with one of these statuses has not forwarded the request, and would refuse it again.
 PROXY_REFUSALS = {
     "401": Code.UNAUTHENTICATED,
     "403": Code.PERMISSION_DENIED,
@@ -27,9 +27,9 @@ PROXY_REFUSALS = {
 
 UNDECIDED = {Code.UNAVAILABLE, Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.INTERNAL}
 
-PREFIX_BYTES = 5  # of a message: a flag for compression, and its length
+PREFIX_BYTES = 5  # before each message: a compression flag and the length
 WINDOW_BYTES = 16 << 20
-STREAM_ID_MAX = 2**30  # The ids of a connection end at twice this.
+STREAM_ID_MAX = 2**30  # half of the stream ids available on a connection
 
 Headers = list[tuple[str, str]]
 
@@ -41,16 +41,16 @@ class Failed(Exception):
         super().__init__(text)
         self.code = code
         self.headers = headers or {}
-        self.is_of_connection = False  # A working connection has ended, which says nothing about its node.
-        self.has_other_leader = False  # The attempt was given up, because the search has found one.
+        self.is_of_connection = False  # A working connection broke, which says nothing about the node.
+        self.has_other_leader = False  # We abandoned the attempt, because the search found another leader.
         self.is_timeout = code == Code.DEADLINE_EXCEEDED
 
     def is_undecided(self) -> bool:
-        """Whether the request may have been done, if it was sent."""
+        """Returns whether the request may have been executed, assuming that it was sent."""
         return self.code in UNDECIDED
 
     def before_sending(self) -> "NotSent":
-        """Returns the failure of a request that has waited for what has failed here."""
+        """Converts the failure of a preliminary step into that of the actual request, which was never sent."""
         failure = NotSent(str(self), self.is_timeout)
         failure.is_of_connection = self.is_of_connection
         failure.has_other_leader = self.has_other_leader
@@ -61,7 +61,7 @@ class Failed(Exception):
 
 
 class NotSent(Failed):
-    """The node has certainly not got the request."""
+    """The node definitely did not receive the request."""
 
     def __init__(self, text: str, is_timeout: bool = False) -> None:
         super().__init__(Code.UNAVAILABLE, text)
@@ -69,7 +69,7 @@ class NotSent(Failed):
 
 
 class Exchange:
-    """What a node has sent for one request. Whoever waits for it sets `wake`."""
+    """Collects a node's replies to one request. The waiting caller sets `wake`."""
 
     def __init__(self) -> None:
         self.messages: deque[object] = deque()
@@ -86,17 +86,17 @@ class Exchange:
         self.wake()
 
     def cancel(self) -> None:
-        """Says that no one waits for it any more."""
+        """Signals that nobody is waiting for the replies any more."""
 
 
 class Rpc(Exchange):
-    """One stream of HTTP/2."""
+    """One HTTP/2 stream."""
 
     def __init__(self, channel: "Channel", path: str, headers: Headers, decode: Callable[[bytes], object]) -> None:
         super().__init__()
-        self.headers: dict[str, str] = {}  # of the reply, with its trailers
+        self.headers: dict[str, str] = {}  # the reply's headers and trailers
         self.is_accepted = False  # The node has begun a reply.
-        self.unsent = bytearray()  # waits for the window of HTTP/2
+        self.unsent = bytearray()  # waiting for HTTP/2 flow control
         self.has_last_request = False
         self._channel = channel
         self._decode = decode
@@ -129,7 +129,7 @@ class Rpc(Exchange):
 
 
 class DrainingH2(H2Connection):
-    """h2 accepts no frame after a GOAWAY, although the server still answers the streams that it has accepted."""
+    """Works around h2 rejecting all frames after a GOAWAY, although the server still answers accepted streams."""
 
     def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[events.Event]]:
         event = events.ConnectionTerminated()
@@ -138,7 +138,7 @@ class DrainingH2(H2Connection):
 
 
 class Channel:
-    """The state of a connection. `identity` has the headers that all its requests carry."""
+    """The state of a connection. `identity` holds the headers sent with every request."""
 
     def __init__(self, authority: str, has_tls: bool, identity: Headers) -> None:
         self.identity = identity
@@ -148,7 +148,7 @@ class Channel:
         self.sending: dict[int, Rpc] = {}
         self._rpcs: dict[int, Rpc] = {}
         self._target = [(":method", "POST"), (":scheme", "https" if has_tls else "http"), (":authority", authority)]
-        # Checking the headers would be a large part of the cost of a call.
+        # Validating the headers would be a large part of a call's cost.
         config = H2Configuration(
             header_encoding="latin-1",
             validate_outbound_headers=False,
@@ -183,7 +183,7 @@ class Channel:
                 self._h2.reset_stream(rpc.id, ErrorCodes.CANCEL)
 
     def outgoing(self) -> bytes:
-        """Returns what the windows of HTTP/2 permit to send now."""
+        """Returns the bytes that HTTP/2 flow control allows us to send now."""
         h2 = self._h2
         for stream, rpc in list(self.sending.items()):
             unsent = rpc.unsent

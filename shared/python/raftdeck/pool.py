@@ -1,4 +1,4 @@
-"""The connections that all threads share, or those of one event loop, and the work that runs beside their calls."""
+"""Connection pools, one for all threads and one per event loop, and the background work that runs alongside calls."""
 
 import asyncio
 import ssl
@@ -18,7 +18,7 @@ from .steps import Step, Steps, run, run_async, time_left
 
 
 class Background:
-    """Steps that run in a thread or a task of their own, so that they outlast a caller that gives up."""
+    """Runs steps in their own thread or task, so that they continue even if the caller gives up."""
 
     def __init__(self) -> None:
         self.result: Any = None
@@ -41,7 +41,7 @@ class Background:
 
 
 class Pool(ABC):
-    """Has at most one connection to each address that takes requests."""
+    """Keeps at most one usable connection per address."""
 
     def __init__(self, tls: ssl.SSLContext | None, token: Token) -> None:
         self.is_closed = False
@@ -49,7 +49,7 @@ class Pool(ABC):
         self._token = token
         self._connections: dict[str, Connection] = {}
         self._running: dict[Hashable, Background] = {}
-        self._turns: Counter[str] = Counter()  # Each selects the first of the addresses of a name.
+        self._turns: Counter[str] = Counter()  # which of a host name's addresses to try first
 
     def close(self) -> None:
         self.is_closed = True
@@ -65,23 +65,23 @@ class Pool(ABC):
         return connection
 
     def reconnect(self, address: str) -> None:
-        """Lets the next attempt connect again, and begin with the next address of a name."""
+        """Makes the next attempt reconnect, starting with the host name's next address."""
         if connection := self._connections.get(address):
             self._turns[address] = connection.turn + 1
             connection.retire()
 
     def open(self, address: str, timeout: float) -> Background:
-        """The result is a connection."""
+        """Connects in the background. The result is a `Connection`."""
         return self.start(("connection", address, timeout), self._open(address, timeout), is_required=True)
 
     def start(self, name: Hashable, steps: Steps[Any], is_required: bool = False) -> Background:
-        """Runs steps in the background, unless some with this name are running."""
+        """Runs steps in the background, unless steps with this name are already running."""
         own = Background()
         try:
             running = self._running.setdefault(name, own)
             if running is own:
                 self._launch(name, own, steps, is_required)
-        except BaseException:  # The handler of a signal has raised.
+        except BaseException:  # A signal handler raised.
             self._end(name, own)
             raise
         return running
@@ -158,7 +158,7 @@ class PoolOfThreads(Pool):
 
         try:
             threading.Thread(target=work, name="raftdeck", daemon=True).start()
-        except RuntimeError:  # Python is exiting, or the process has its maximum of threads.
+        except RuntimeError:  # Python is exiting, or the process has reached its thread limit.
             if is_required:
                 work()
             self._end(name, background)
@@ -178,7 +178,7 @@ class PoolOfLoop(Pool):
 
 
 def _await_greeting(connection: Connection, deadline: float) -> Steps[None]:
-    """The system accepts connections also for a node that has stalled. Such a node gets no request."""
+    """Waits for the node's HTTP/2 settings, because the kernel accepts connections even for a stalled node."""
     channel = connection.channel
     try:
         yield news(connection, channel.greeting, deadline)

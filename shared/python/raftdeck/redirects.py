@@ -1,6 +1,7 @@
-"""Keeps tests away from real clusters: while a test node that redirects is active, every client talks to it.
+"""Keeps tests away from real clusters: while a redirecting test node is active, every client talks to it.
 
-A client that names a test node keeps talking to it. Child processes learn of the nodes from their environment.
+A client that explicitly names a test node keeps talking to that node. Child processes learn about the test nodes from
+the environment.
 """
 
 import os

@@ -1,10 +1,11 @@
-"""Chooses the node for each attempt. The Rust library has the same rules, in `client/guess.rs` and `client/search.rs`.
+"""Chooses the node for each attempt, using the same rules as `client/guess.rs` and `client/search.rs` in Rust.
 
-A client has a guess of the leader of each group. An attempt goes to the guess. If it fails, the guess moves to the
-leader that the node has named, or else to the next address in turn. If the guess is slow or takes no connection, a
-search runs beside the call: it asks all addresses in parallel who leads, and the leader becomes the guess.
+A client keeps a guess at each group's leader, and every attempt goes to the guessed node. If the attempt fails, the
+guess moves to the leader that the node named, or else to the next address. If the guessed node is slow or unreachable,
+a search runs alongside the call. The search probes all addresses in parallel, and the leader it finds becomes the
+guess.
 
-All this belongs to the client, so a call that is cancelled loses none of it.
+This state belongs to the client, so it survives a cancelled call.
 """
 
 import math
@@ -18,21 +19,21 @@ from .pool import Pool
 from .steps import Steps, sleep
 from .transport import Attempt
 
-# `Admin/Members`: every user may ask it, and it succeeds only at a leader that has its majority.
+# The probe is `Admin/Members`, because every user may call it and it succeeds only at a leader with a quorum.
 WHO_LEADS = Empty()
 
 # All times are in seconds.
-SLOW_AFTER_MIN = 0.2  # It grows for a distant or busy leader.
+SLOW_AFTER_MIN = 0.2  # when the guessed node counts as slow; grows for a distant or busy leader
 SLOW_AFTER_MAX = 1.0
 CHECK_EVERY = 0.02  # for the result of a search
 SEARCH_OUTLASTS_CALL = 1.0
 QUESTION_TIMEOUT = 2.0
-QUESTION_PAUSE_MIN = 0.01  # It grows with each question to the same address.
+QUESTION_PAUSE_MIN = 0.01  # the backoff between probes to the same address
 QUESTION_PAUSE_MAX = 0.25
 
 
 class Nodes:
-    """What a client knows of the nodes. It has no lock, because the handler of a signal may make a call."""
+    """What a client knows about the nodes. There is no lock, because a signal handler may make a call."""
 
     def __init__(self, given: list[str]) -> None:
         self.given = given
@@ -45,7 +46,7 @@ class Nodes:
         return list(dict.fromkeys([*self.given, *self.members]))
 
     def guess(self, group: int, is_any_node: bool = False) -> "Guess":
-        """Requests that any node serves have a guess of their own, because their replies do not show who leads."""
+        """Returns a group's guess. Requests that any node serves use a separate guess, as they reveal no leader."""
         key = (group, is_any_node)
         return self._guesses.get(key) or self._guesses.setdefault(key, Guess(self, group))
 
@@ -53,30 +54,30 @@ class Nodes:
         self.members = split(failed.headers.get("raftdeck-members", "")) or self.members
 
     def reconnect(self, pool: Pool, address: str) -> None:
-        """A new connection may lead to another node, unless the address is a member's own."""
+        """Reconnects, which may reach a different node behind a load balancer. Skips a member's own address."""
         if address not in self.members:
             pool.reconnect(address)
 
 
 class Guess:
-    """The node to ask for one group."""
+    """The presumed leader of one group."""
 
     def __init__(self, nodes: Nodes, group: int) -> None:
         self.nodes = nodes
         self.address = nodes.last_confirmed
         self.confirmed_at: float | None = None
-        # Attempts leave a node once between two replies. Otherwise a large request on a slow link could alternate
-        # between two addresses of the leader.
+        # Whether an attempt may be abandoned for another leader. Allowed only once between replies, or a large request
+        # on a slow link could bounce between two addresses of the same leader.
         self.may_leave = True
-        self._group = group or 1  # Any node takes a call that names no group, and a leader is a healthy one.
+        self._group = group or 1  # Any node can serve a call without a group, and group 1's leader must be healthy.
         self._turn = 0
-        self._reply_due_at = math.inf  # the earliest since the last reply, also of a call that was cancelled
+        self._reply_due_at = math.inf  # the earliest due time since the last reply, including cancelled calls
         self._slow_after = SLOW_AFTER_MIN
         self._asks_all_at = 0.0
         self._search_ends_at = 0.0
 
     def record_reply(self, address: str, latency: float | None = None) -> None:
-        """A follower gives some replies too, so later ones do not outweigh a redirect."""
+        """Records a reply. Followers answer some requests too, so later replies must not override a redirect."""
         self.may_leave = True
         if address != self.address:
             return
@@ -90,7 +91,7 @@ class Guess:
 
     def record_failure(self, address: str) -> None:
         if address != self.address:
-            return  # Another call has left this node already.
+            return  # Another call has already moved the guess.
         addresses = self.nodes.addresses()
         self._turn += 1
         if addresses[self._turn % len(addresses)] == address:
@@ -98,12 +99,12 @@ class Guess:
         self.address, self.confirmed_at = addresses[self._turn % len(addresses)], None
 
     def await_reply(self, due_at: float) -> float:
-        """Returns the time from which the guess counts as slow."""
+        """Records that a reply is due, and returns the time from which the guessed node counts as slow."""
         self._reply_due_at = earliest = min(self._reply_due_at, due_at)
         return earliest + self._slow_after
 
     def search(self, pool: Pool, has_head_start: bool) -> None:
-        """Begins or prolongs the search. With a head start, a leader that is only busy ends it before it spreads."""
+        """Starts or extends the search. A head start lets a merely busy leader end it before others are asked."""
         now = time.monotonic()
         if not has_head_start:
             self._asks_all_at = now
@@ -114,7 +115,7 @@ class Guess:
             pool.start((self, address), self._keep_asking(pool, address))
 
     def ask(self, pool: Pool, attempt: Attempt, deadline: float, timeout: float) -> Steps[bool]:
-        """Returns whether a node leads. Raises `NotSent` if it gives no answer."""
+        """Probes a node and returns whether it is the leader. Raises `NotSent` if it does not answer."""
         try:
             yield from attempt.send(pool, WHO_LEADS, 0, [("raftdeck-group", str(self._group))], deadline, timeout)
         except Failed as failed:
@@ -137,7 +138,7 @@ class Guess:
             if leads:
                 self.confirm(address)
                 return
-            if self.confirmed_at is None:  # A leader that is only slow needs no handshakes on top of its load.
+            if self.confirmed_at is None:  # A leader that is merely slow does not need extra handshakes.
                 self.nodes.reconnect(pool, address)
             yield sleep(pause)
             pause = min(1.5 * pause, QUESTION_PAUSE_MAX)
@@ -153,7 +154,7 @@ class Guess:
 
 
 class AttemptAtGuess(Attempt):
-    """Searches while its node is slow. It fails once that node is silent and another one leads."""
+    """An attempt that starts a search if its node is slow, and fails if the node is silent while another leads."""
 
     def __init__(self, guess: Guess, address: str, wait: float) -> None:
         super().__init__(address)
@@ -173,7 +174,7 @@ class AttemptAtGuess(Attempt):
                 guess.may_leave = False
                 raise failure
             return math.inf
-        # A request may ask the node to wait, but that does not excuse a node that has not replied yet.
+        # Allow for a long poll's wait, but only if the node has already been confirmed as the leader.
         slow_at = guess.await_reply(max(now, self.started + self._wait) if is_confirmed else now)
         if now >= slow_at:
             guess.search(pool, has_head_start=True)

@@ -1,4 +1,4 @@
-"""Frequent requests share the stream `Jobs/Calls` of their connection, which saves the headers of each."""
+"""Multiplexes frequent requests over a connection's `Jobs/Calls` stream, which saves sending headers for each."""
 
 from typing import cast
 
@@ -8,7 +8,7 @@ from grpc import StatusCode as Code
 from . import jobs_pb2 as wire
 from .plain_grpc import CODES, Channel, Exchange, Failed, NotSent, Rpc
 
-# The field of each request that travels on the stream, in a call and in its answer.
+# The requests that can use the stream, and their field names in `Call` and `Answer`.
 FIELDS = {
     "SubmitRequest": "submit",
     "SubmitBulkRequest": "submit_bulk",
@@ -22,11 +22,11 @@ FIELDS = {
 
 # A larger request would hold up the calls behind it.
 REQUEST_BYTES_MAX = 32 << 10
-CALLS_MAX = 1024  # that a node reads before it has answered some
+CALLS_MAX = 1024  # A node stops reading at this many calls in flight.
 
 
 class Stream:
-    """Opens the stream with its first call, and again after the node has ended it."""
+    """The stream opens on the first call, and reopens after the node has ended it."""
 
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
@@ -60,7 +60,7 @@ class Stream:
         if rpc.has_ended:
             self._rpc = None
             failure = rpc.failure or Failed(Code.UNAVAILABLE, "the node has ended the stream")
-            # The status of a stream that was open says nothing about its calls.
+            # If the stream had been accepted, its final status says nothing about the individual calls.
             code = Code.UNAVAILABLE if rpc.is_accepted else failure.code
             while self._pending:
                 own = (

@@ -48,10 +48,10 @@ peer = "127.0.0.1:{peer}"
 
 
 class TemporaryNode:
-    """For `with`: a cluster of one node, whose data is deleted at the end. `settings` is TOML for its cluster file.
+    """A context manager for a one-node cluster whose data is deleted on exit. `settings` is TOML for its cluster file.
 
-    With `redirect=True`, all clients of this process and its children talk to this node inside the block, unless they
-    name another temporary node.
+    With `redirect=True`, all clients in this process and its children talk to this node inside the block, unless they
+    name another temporary node. If several nodes redirect, the newest gets the calls.
     """
 
     address: str
@@ -64,7 +64,7 @@ class TemporaryNode:
 
     @property
     def url(self) -> str:
-        """For Celery's `broker_url`."""
+        """The URL to use as Celery's `broker_url`."""
         return f"raftdeck://{self.address}"
 
     def __enter__(self) -> Self:
@@ -82,9 +82,9 @@ class TemporaryNode:
         self._cleanup.close()
 
     def run(self, worker: Worker) -> None:
-        """Runs the handlers of a worker on this node until the node ends.
+        """Runs a worker's handlers against this node until the node stops.
 
-        Their calls to the worker's own cluster go to this node, even without `redirect`.
+        The handlers' calls to the worker's own cluster go to this node, even without `redirect`.
         """
         copy = worker._copy_for(self.client, GRACE)
         only_from = None if self._redirect else frozenset(worker._client._nodes.given)
@@ -96,7 +96,7 @@ class TemporaryNode:
             api, peer = first.getsockname()[1], second.getsockname()[1]
         (folder / "cluster.toml").write_text(CLUSTER_FILE.format(settings=self._settings, api=api, peer=peer))
         command = [program, "--cluster", "cluster.toml", "--node", "n1", "--data", "data"]
-        # Such variables are meant for a real cluster.
+        # These variables are meant for a real cluster.
         variables = {name: value for name, value in os.environ.items() if not name.startswith("RAFTDECK_")}
         with (folder / "log").open("w") as log:
             node = subprocess.Popen(
@@ -126,10 +126,12 @@ def call_handler(
     parents: Iterable[Value] = (),
     scheduled_at: datetime | None = None,
 ) -> T:
-    """Calls a handler without a node, and returns or raises what it does. Await the call of an async handler.
+    """Calls a handler without a node, and passes on its result or exception. For an async handler, await the result.
 
-    `steps` are the results that earlier attempts have recorded, and `parents` are the results of the job's parents.
-    If the handler uses a client that neither names a temporary node nor is redirected, that call raises `RuntimeError`.
+    `id`, `queue`, `attempt` and `scheduled_at` set the job's fields. `steps` holds the results recorded by earlier
+    attempts, and `parents` holds the results of the job's parents. Steps run as usual, while progress and log lines are
+    dropped. If the handler uses a client that neither names a temporary node nor is redirected, that call raises
+    `RuntimeError`.
     """
     claimed = wire.ClaimedJob(id=id, token=attempt, attempt=attempt, queue=queue, payload=to_bytes(payload))
     for name, value in (steps or {}).items():
@@ -158,7 +160,7 @@ class _NoCluster(Client):
 
 @contextmanager
 def _running(worker: Worker, client: Client) -> Iterator[None]:
-    """Begins when the cluster accepts jobs for the worker's handlers."""
+    """Runs a worker in a thread. Enters the block once the cluster accepts jobs for the worker's handlers."""
     ended: Future[None] = Future()
 
     def run() -> None:
@@ -168,7 +170,7 @@ def _running(worker: Worker, client: Client) -> Iterator[None]:
         except BaseException as error:
             ended.set_exception(error)
 
-    # Workers of one process have the same name by default.
+    # By default, all workers in a process have the same name.
     worker.name += f"-{len(client.workers()) + 1}"
     threading.Thread(target=run, name="raftdeck", daemon=True).start()
     try:

@@ -1,4 +1,4 @@
-"""One attempt at one node. Every request of the package passes `Attempt.send`."""
+"""A single attempt at one node. Every request that this package makes goes through `Attempt.send`."""
 
 import asyncio
 import math
@@ -25,10 +25,10 @@ from .steps import Steps, time_left
 BULK_SILENCE_MAX = 10.0  # A node reports the progress of a bulk action several times a second.
 WATCH_WAIT = 5.0  # for a change of a key
 
-# Any node works these off. They have no session, so an attempt takes as long as it needs, and is not repeated.
+# Any node executes these. They have no session, so an attempt takes as long as it needs and is never retried.
 BULK_REQUESTS = (wire.BulkRequest, wire.RetryDependentsRequest)
 
-# The operations of one event loop at a time. Each takes a session of the cluster, so further ones wait for their turn.
+# The maximum number of concurrent operations per event loop. Each needs a session, so further operations wait.
 OPERATIONS_MAX = 128
 
 
@@ -48,9 +48,9 @@ METHODS = {
     for service in module.DESCRIPTOR.services_by_name.values()
     for method in service.methods
 }
-# The request has no fields, and those of the reply are not needed.
+# The `Members` request has no fields, and we do not need those of its reply.
 METHODS[Empty.DESCRIPTOR.full_name] = Method("/raftdeck.v1.Admin/Members", Empty.FromString, is_stream=False)
-# The package has no messages of the service `Admin`, so another one without content stands for this request.
+# The package does not include the `Admin` messages, so another empty message stands in for the `Status` request.
 STATUS = BoolValue()
 METHODS[STATUS.DESCRIPTOR.full_name] = Method("/raftdeck.v1.Admin/Status", Empty.FromString, is_stream=False)
 
@@ -62,7 +62,7 @@ class LoopState:
 
 
 class Transport:
-    """The connections of a process: to each node one for all threads, and one for each event loop."""
+    """A process's connections. For each node, there is one connection for all threads and one per event loop."""
 
     def __init__(self, tls: ssl.SSLContext | None, token: Token) -> None:
         self._tls = tls
@@ -96,13 +96,13 @@ class Attempt:
         self.address = address
 
     def check(self, pool: Pool) -> float:
-        """Is called before each wait for the node. Returns when to call it again, or raises `Failed` to give up."""
+        """Called before each wait for the node. Returns when to call it again, or raises `Failed` to give up."""
         return math.inf
 
     def send(
         self, pool: Pool, request: Message, group: int, headers: Headers, deadline: float, timeout: float
     ) -> Steps[Any]:
-        """Returns the reply, or raises `Failed`. The node has `timeout` beyond the wait that the request names."""
+        """Returns the reply, or raises `Failed`. The node gets `timeout` in addition to the request's own wait."""
         connection = pool.usable(self.address) or (yield from self._connect(pool, deadline, timeout))
         timeout = min(timeout + wait_of(request), time_left(deadline))
         try:
@@ -152,7 +152,7 @@ class Attempt:
         return reply
 
     def record_reply(self) -> None:
-        """Is called when the node has replied."""
+        """Called when the node has replied."""
 
 
 def wait_of(request: Message) -> float:
@@ -173,13 +173,13 @@ def _start(connection: Connection, request: Message, group: int, headers: Header
 
 
 def _take(connection: Connection, exchange: Exchange) -> Any:
-    """Returns the next message, for which the caller has waited."""
-    has_ended = exchange.has_ended  # Another thread may add the message and the end at any moment.
+    """Returns the next message. The caller must already have waited for it."""
+    has_ended = exchange.has_ended  # Read this first, as another thread may add the message and the end at any time.
     if exchange.messages:
         return exchange.messages.popleft()
     if has_ended:
         raise exchange.failure or Failed(Code.INTERNAL, "the reply is incomplete")
-    # The connection may be dead, but its other calls may have more time.
+    # The connection may be dead, but do not close it, since its other calls may have longer deadlines.
     connection.retire()
     raise Failed(Code.DEADLINE_EXCEEDED, "timed out")
 

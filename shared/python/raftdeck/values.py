@@ -1,4 +1,4 @@
-"""Values of Python as the bytes, names and fields of requests."""
+"""Converts Python values to the bytes, names and fields used in requests."""
 
 import json
 import re
@@ -21,7 +21,7 @@ def to_bytes(value: Value) -> bytes:
 
 
 def process_name(pid: int) -> str:
-    """Names a process of this machine, as a worker or as the holder of a lock."""
+    """Returns a name for a process on this machine, for use as a worker name or lock holder."""
     return re.sub(r"[^A-Za-z0-9._-]", "-", f"{socket.gethostname()[:100]}-{pid}")
 
 

@@ -1,11 +1,11 @@
-"""A broker and a result backend for Celery. They need the extra `celery`, and are found by the scheme `raftdeck://`.
+"""A Celery broker and result backend for the URL scheme `raftdeck://`. They need the `celery` extra.
 
-| module | job |
+| modules | purpose |
 |---|---|
-| `transport`, `backend` | what kombu and Celery call |
-| `publisher`, `consumer`, `messages` | messages as jobs |
-| `broadcasts`, `revokes`, `chords`, `store` | what is kept in keys |
-| `requests`, `housekeeping` | what runs only in a worker |
-| `private_names` | what is used of Celery beyond its public interface |
-| `settings`, `context` | the options, and who is calling |
+| `transport`, `backend` | the entry points for kombu and Celery |
+| `publisher`, `consumer`, `messages` | sending and receiving messages as jobs |
+| `broadcasts`, `revokes`, `chords`, `store` | state in the key-value store |
+| `requests`, `housekeeping` | code that runs only in a worker |
+| `private_names` | the private Celery APIs that we depend on |
+| `settings`, `context` | the options, and the calling context |
 """

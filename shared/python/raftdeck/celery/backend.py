@@ -1,4 +1,8 @@
-"""The result backend. Results are keys with a quota of their own, and expire with key leases."""
+"""The result backend. Results are stored as keys with their own quota, and expire through key leases.
+
+The store counts as full at seven eighths of its quota. The last eighth is a reserve for small results, brief failures,
+chord parts and parked tasks. A task whose result does not fit is still acknowledged, and its chain continues.
+"""
 
 # mypy: disable-error-code="import-untyped", allow-subclassing-any
 
@@ -30,18 +34,18 @@ from .repeats import Sender, task_ids
 from .settings import Settings
 from .store import FINAL, NOTICE, OPEN, store_of, value_of, with_reserve
 
-# Limits of the cluster. A request has room for the key, too.
+# The cluster's limits. The value limit leaves room for the key in the same request.
 VALUE_BYTES_MAX = 1_500_000
 READS_MAX = 128
 
-NOTICE_BYTES_MAX = 300  # of its error
+NOTICE_BYTES_MAX = 300  # the maximum size of the error in a notice
 RESERVE_RESULT_BYTES_MAX = 64 << 10  # Larger results would soon use up the reserve.
 
 ADVICE = "see keys.celery_percent and result_expires"
 
 TIMEOUT = 60.0  # seconds
-FIRST_PAUSE = 0.005  # while it waits for a result
-LAST_READ_MAX = 5.0  # beyond the timeout of that wait
+FIRST_PAUSE = 0.005  # between polls for a result
+LAST_READ_MAX = 5.0  # how far the last poll may overrun the caller's timeout
 
 
 class NoRoom(EncodeError):
@@ -49,7 +53,7 @@ class NoRoom(EncodeError):
 
 
 class SuccessWithoutResult(dict[str, Any]):
-    """The stored state of a task whose result did not fit. Reading the result raises, as any value would be wrong."""
+    """The stored state of a task whose result did not fit. Reading the result raises, since we have no value."""
 
     def __missing__(self, key: str) -> Any:
         if key == "result":
@@ -59,7 +63,7 @@ class SuccessWithoutResult(dict[str, Any]):
 
 
 class Backend(KeyValueStoreBackend):
-    """Celery's methods pass keys relative to the folder of the application."""
+    """The backend. Celery's methods pass keys that are relative to the application's key prefix."""
 
     task_keyprefix = "tasks/"
     group_keyprefix = "groups/"
@@ -81,7 +85,7 @@ class Backend(KeyValueStoreBackend):
         return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
 
     def _add_global_keyprefix(self) -> None:
-        """It is a part of the folder."""
+        """Does nothing, because `global_keyprefix` is already part of the application's key prefix."""
 
     def as_uri(self, include_password: bool = False) -> str:
         return str(self.url or "raftdeck://")
@@ -116,7 +120,7 @@ class Backend(KeyValueStoreBackend):
         return self._store.key(key if isinstance(key, str) else key.decode())
 
     def _key_for_sender(self, key: bytes, request: Any) -> bytes:
-        """Returns the key that the sender of a task's workflow uses."""
+        """Returns the full key under which the sender of the task's workflow will look for the value."""
         receipt = messages.receipt(request) or messages.receipt(context.running_request())
         return self._old_folder + key if self._old_folder and messages.BEGUN_BY_0_3 in receipt else self._full(key)
 
@@ -163,7 +167,7 @@ class Backend(KeyValueStoreBackend):
             self._store.write(request, self.expires)
 
     def _notice(self, meta: dict[str, Any]) -> dict[str, Any]:
-        """Returns as much of a final state as the reserve should hold."""
+        """Reduces a final state to what is small enough for the reserve."""
         if meta["status"] != states.SUCCESS:
             return {"status": meta["status"], "result": self._brief(meta["result"])}
         if len(self.encode(meta)) <= RESERVE_RESULT_BYTES_MAX:
@@ -185,7 +189,10 @@ class Backend(KeyValueStoreBackend):
     def mark_as_done(
         self, task_id: str, result: Any, request: Any = None, store_result: bool = True, state: str = states.SUCCESS
     ) -> None:
-        """The chord comes first: if the process dies, Celery may not repeat a task whose success is stored."""
+        """Counts the chord part first, then stores the result.
+
+        If the process dies in between, the task runs again, which Celery may not allow once its success is stored.
+        """
         if running.mute_if_cancelled():
             return
         if request and request.chord:
@@ -223,7 +230,7 @@ class Backend(KeyValueStoreBackend):
         no_ack: bool = True,
         on_interval: Callable[[], object] | None = None,
     ) -> Any:
-        """Asks often at first, so that a short task does not take a whole interval."""
+        """Polls quickly at first, so that waiting for a short task does not take a whole interval."""
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
         on_message = context.of_thread().get("on_message")
         pause = FIRST_PAUSE
@@ -254,7 +261,7 @@ class Backend(KeyValueStoreBackend):
         group_id, parts = header_result_args[:2]
         chord = self._chord(group_id)
         chord.begin()
-        # A generator is not unrolled here, because its tasks are to start while it runs. Celery wraps it in a subclass.
+        # Do not unroll a generator: its tasks should start while it still runs. Celery wraps it in a subclass.
         if type(parts) in (list, tuple) and any(isinstance(part, GroupResult) for part in parts):
             chord.set(b"/shape", _checked(self.encode([_shape(part) for part in parts])))
 
@@ -328,7 +335,7 @@ class Backend(KeyValueStoreBackend):
 def _count_part(chord: Chord, request: Any, state: str, value: bytes) -> Counts | None:
     receipt = messages.receipt(request)
     has_begun = bool(receipt) and messages.BEGUN_BY_0_3 not in receipt
-    # A failed part that is retried in time saves its chord. The request then has the value twice.
+    # If a failed part is retried in time, its success replaces the failure. The request then holds the value twice.
     replaces = state == states.SUCCESS and _is_redelivered(request) and 2 * len(value) < VALUE_BYTES_MAX
 
     def count(mark: bytes) -> Counts | None:
@@ -356,7 +363,7 @@ def _checked(value: bytes | str) -> bytes:
 
 
 def _folder_of_0_3(prefix: str) -> bytes:
-    """Release 0.3.0 left the backend's `global_keyprefix` to Celery, which puts it before all keys."""
+    """Returns the key prefix of release 0.3.0, which let Celery prepend `global_keyprefix` to all keys."""
     separator = "_" if prefix and prefix[-1] not in ":_-." else ""
     return f"{prefix}{separator}celery/".encode()
 
@@ -377,4 +384,4 @@ def _filled(shape: Any, results: dict[str, Any]) -> Any:
     return [_filled(part, results) for part in shape] if isinstance(shape, list) else results[shape]
 
 
-signals.worker_ready.connect(private_names.report_missing)  # The broker may be another.
+signals.worker_ready.connect(private_names.report_missing)  # The application may use another broker.

@@ -1,8 +1,11 @@
-"""The state of a chord. It counts each of its parts once, however often the part runs.
+"""The state of a chord. Each part is counted once, however often it runs.
 
-Below the key of a chord, `parts/ID` has the outcome of each part, and the version of `parts` counts them. Likewise
-`added` counts the parts that tasks have added to its `size`. `shape` has the ids of nested groups. They share one key
-lease, which the parts renew. A note beside the chord's key tells a chord that has ended from one that has expired.
+Under the chord's key, `parts/ID` holds each part's outcome, and the version of the key `parts` counts them. In the same
+way, `added` counts the parts that tasks have added to the chord's `size`. `shape` holds the ids in nested groups. A
+marker next to the chord's key distinguishes a finished chord from an expired one.
+
+The keys share one key lease, which the parts renew. If it expires between two parts (`result_chord_expires`, 30 days by
+default), the next part fails the chord. The callback may start just before the last part's result can be read.
 """
 
 import math
@@ -21,20 +24,20 @@ from .store import DAY, KEPT_LONG, NOTICE, Store, lease_of, value_of
 
 PARTS_PAGE = 128
 
-# A process renews the lease of a chord at most this often in its time to live.
+# A process renews a chord's lease at most this many times per TTL.
 RENEWALS = 30
 
 
 class Expired(Exception):
-    """The state of the chord is lost."""
+    """The chord's state has expired."""
 
 
 class Counts(NamedTuple):
     parts: int
     added: int
     size: bytes | None
-    begun_at: int  # The revision of the first part tells two chords with the same id apart.
-    is_repeat: bool  # The task was counted before.
+    begun_at: int  # The revision of the first part, which distinguishes two chords with the same id.
+    is_repeat: bool  # The task had already been counted.
 
 
 class Chord:
@@ -55,9 +58,9 @@ class Chord:
         return self._store.read(self._key + name)
 
     def count(self, counter: bytes, task_id: str, value: bytes, *, replaces: bool, has_begun: bool) -> Counts | None:
-        """Counts a task unless it was counted. Returns `None` if the chord has ended.
+        """Counts a task, unless it was already counted. Returns `None` if the chord has ended.
 
-        `has_begun` says that `begin` was called for it, which release 0.3.0 did not do.
+        `has_begun` says whether `begin` was called for the chord, which release 0.3.0 did not do.
         """
         own = b"%s%s/%s" % (self._key, counter, str(task_id).encode())
         put = keys.put(own, value, self._lease)
@@ -90,7 +93,7 @@ class Chord:
         _renew(self._store, self._lease, time.monotonic() // (self._ttl / RENEWALS))
 
     def parts(self) -> list[bytes]:
-        """Returns their outcomes in the order in which they have ended."""
+        """Returns the parts' outcomes in the order in which the parts finished."""
         found = sorted(self._store.scan(self._key + b"/parts", PARTS_PAGE), key=lambda part: part.create_revision)
         return [part.value[1:] for part in found]
 
@@ -101,11 +104,11 @@ class Chord:
 
         with suppress(Refused):  # The quota is used up.
             self._store.write(request, DAY)
-        with suppress(Refused):  # Another run of the last part was first.
+        with suppress(Refused):  # Another run of the last part got here first.
             self._store.call(pb.LeaseRevokeRequest(ID=self._lease))
 
 
 @lru_cache(1024)
 def _renew(store: Store, lease: int, period: float) -> None:
-    """The cache makes this happen once in a period."""
+    """Renews a lease. The cache limits this to once per period."""
     store.call(pb.LeaseKeepAliveRequest(ID=lease))

@@ -1,4 +1,4 @@
-"""A message with the lease of its job. kombu's ack or reject settles the job, as soon as its task does not run."""
+"""A message and its job's lease. kombu's ack or reject settles the job, but not while the task is still running."""
 
 # mypy: disable-error-code="import-untyped"
 
@@ -16,9 +16,9 @@ from .messages import Message
 if TYPE_CHECKING:
     from .consumer import JobConsumer
 
-# The worker has told Celery already. `housekeeping` knows such jobs by their error.
+# The worker has already told Celery about the revocation. `housekeeping` recognises such jobs by this error.
 REVOKED = Outcome(End.CANCEL, error="revoked in Celery")
-SKIPPED = Outcome(End.CANCEL, error=f"{REVOKED.error} before its start")  # An earlier run of the task may go on.
+SKIPPED = Outcome(End.CANCEL, error=f"{REVOKED.error} before its start")  # An earlier run may still be going.
 
 
 class Delivery:
@@ -28,10 +28,10 @@ class Delivery:
         self.consumer = consumer
         self.on_settle: Callable[[], object] = lambda: None
         self.has_started_before = False
-        self.started_at = 0.0  # of that earlier run. An older result is that of another job with the same task id.
-        self.is_held = False  # Its task runs, or the worker handles the end of it.
-        self.outcome: Outcome | None = None  # of the task, if the worker has reported one
-        self.unsent: Outcome | None = None  # A task that was deferred at the end of this one cannot be sent.
+        self.started_at = 0.0  # When that earlier run started. Older results belong to another job with this task id.
+        self.is_held = False  # The task is running, or the worker is handling its end.
+        self.outcome: Outcome | None = None  # the task's outcome, once the worker has reported it
+        self.unsent: Outcome | None = None  # set if a follow-up task could not be sent
         self._is_answered = False
         self._rejection: Outcome | None = None
 
@@ -62,7 +62,7 @@ class Delivery:
         self.acknowledge()
 
     def is_open(self) -> bool:
-        """Whether no one has begun to work on it, or answered it."""
+        """Returns whether the message has been neither started nor acked or rejected."""
         return not (self.is_held or self._is_answered)
 
     def end_hold(self) -> None:

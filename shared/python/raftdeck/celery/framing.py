@@ -1,4 +1,7 @@
-"""Broadcasts as values of a key. Mostly a value is one message, which all releases can read."""
+"""Encodes broadcasts as key values. A value is usually a single message, which all releases can read.
+
+A backlog of task events is sent in lists, with the routing key `task.multi`.
+"""
 
 import secrets
 import struct
@@ -9,17 +12,17 @@ from itertools import groupby
 from . import messages
 from .messages import Message
 
-# A larger message goes in pieces. Each begins with `PIECE`, the id of its message, its offset and the whole size.
+# Larger messages are split into pieces. Each starts with `PIECE`, the message id, its offset and the total size.
 VALUE_BYTES_MAX = 1_500_000
 PIECE = b"\1"
 PIECE_HEAD = struct.Struct(">c8sQQ")
-INCOMPLETE_MAX = 256  # messages whose pieces arrive side by side
+INCOMPLETE_MAX = 256  # the number of messages that can be reassembled concurrently
 
-# Release 0.4.0 begins a value with several events with this, and each of them with its length.
+# Release 0.4.0 starts a value that holds several events with this byte, and prefixes each event with its length.
 SEVERAL = b"\0"
 LENGTH_BYTES = 4
 
-# A monitor that selects events by their routing keys does not get merged ones, so only a backlog is merged.
+# Only merge a backlog, because a monitor that filters by routing key does not receive merged events.
 MERGED_FROM = 20
 MERGED_BYTES_MAX = 256 << 10
 
@@ -34,7 +37,7 @@ def pieces(value: bytes) -> list[bytes]:
 
 
 def merged_events(values: list[bytes]) -> Iterator[bytes]:
-    """Joins the events of tasks into lists, in the form in which Celery sends its own buffer."""
+    """Merges task events into lists, in the format that Celery uses for its own event buffer."""
     if len(values) < MERGED_FROM:
         yield from values
         return
@@ -55,7 +58,7 @@ def _can_merge(event: Message) -> bool:
 
 
 class Reader:
-    """Takes the values of one key in their order."""
+    """Decodes the successive values of one key into messages."""
 
     def __init__(self) -> None:
         self._incomplete: dict[bytes, bytearray] = {}

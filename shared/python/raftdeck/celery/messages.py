@@ -1,4 +1,4 @@
-"""A message of kombu as a job. The payload is a line of JSON with its headers and properties, and then its body."""
+"""Converts between kombu messages and jobs. The payload is a JSON line of headers and properties, then the body."""
 
 # mypy: disable-error-code="import-untyped,no-untyped-call"
 
@@ -24,30 +24,30 @@ KEYS_PER_QUERY = 30  # A query has at most 4 KiB.
 PRIORITY_MAX = 9
 ATTEMPTS_MAX = 1000
 
-# If the last attempt loses its worker, another one gets the job only to tell Celery that the task has failed.
+# If the last real attempt loses its worker, the spare attempt lets another worker tell Celery that the task failed.
 SPARE_ATTEMPTS = 1
 
-# A client repeats a message only until its call returns. In seconds.
+# A client only resends a message until its call returns, so this is long enough. In seconds.
 CLIENT_REPEATS_WITHIN = 600
 
-# A worker whose clock is behind by at most so many seconds waits for the `eta` by its own clock.
+# A worker whose clock is behind by at most this many seconds waits for the `eta` by its own clock.
 CLOCKS_DIFFER = 2
 
-# Properties of a message. The second replaces the first on delivery, so that publishing it again makes a new job.
+# Message properties. On delivery RECEIVED replaces SENT, so that republishing the message creates a new job.
 SENT = "raftdeck_sent"
 RECEIVED = "raftdeck"
-BEGUN_BY_0_3 = "0.3"  # in both: a sender of that release has begun the workflow, and may wait for its results
-MAY_HAVE_RUN = "may_have_run"  # in the second
+BEGUN_BY_0_3 = "0.3"  # in both: a 0.3.0 sender started the workflow, and may be waiting for its results
+MAY_HAVE_RUN = "may_have_run"  # in RECEIVED
 
-# A field of a stored success, because several jobs may have one task id.
+# The field in a stored success that names its job, because several jobs may share a task id.
 STORED_BY = "raftdeck_job"
 
-# An attempt fails only if its worker ends, so the next one need not wait long.
+# An attempt only fails if its worker dies, so there is no need for a long backoff.
 RETRY_DELAY_MS = 100
 
 QUEUE = re.compile(r"(?:[\w.-]+|[\w.-]*\{[\w.-]+\}[\w.-]*)(?:@[1-9][0-9]?)?", re.ASCII)
 
-# The nodes would run jobs of these names themselves.
+# The nodes would run jobs with these handler names themselves.
 BUILT_IN = {"echo", "sleep", "fail"}
 
 
@@ -78,11 +78,11 @@ def of_job(job: wire.ClaimedJob | wire.Job) -> Message:
     properties = message["properties"]
     sent = properties.pop(SENT, None)
     properties[RECEIVED] = {"job": job.id}
-    if isinstance(sent, dict) and isinstance(sent.get("max_attempts"), int):  # Release 0.3.0 has not sent it.
+    if isinstance(sent, dict) and isinstance(sent.get("max_attempts"), int):  # Release 0.3.0 did not send this.
         properties[RECEIVED]["max_attempts"] = sent["max_attempts"]
     if not isinstance(sent, dict) or sent.get(BEGUN_BY_0_3):
         properties[RECEIVED][BEGUN_BY_0_3] = True
-    # A job that was given back has not used up an attempt, but has a step that says so.
+    # A released job has not used up an attempt, but it has a step that records the release.
     if job.attempt > 1 or getattr(job, "steps", None):
         properties[RECEIVED][MAY_HAVE_RUN] = True
     properties["delivery_info"]["redelivered"] = job.attempt > 1
@@ -90,7 +90,10 @@ def of_job(job: wire.ClaimedJob | wire.Job) -> Message:
 
 
 def make_due(message: Message) -> None:
-    """The cluster decides when a job is due. After an early `retry`, Celery would hold it until its `eta`."""
+    """Moves a future `eta` to now, because the cluster has decided that the job is due.
+
+    Otherwise Celery would hold a job that was retried early until its original `eta`.
+    """
     eta = message["headers"].get("eta")
     run_at_ms = _run_at_ms(str(eta)) if eta else None
     if run_at_ms and run_at_ms / 1000 > time.time() + CLOCKS_DIFFER:
@@ -98,7 +101,7 @@ def make_due(message: Message) -> None:
 
 
 def receipt(request: Any) -> dict[str, int]:
-    """Returns the property `RECEIVED` of a task's message."""
+    """Returns the `RECEIVED` property of a task's message."""
     return dict((getattr(request, "properties", None) or {}).get(RECEIVED, {}))
 
 
@@ -106,14 +109,14 @@ def new_job(queue: str, message: Message, settings: Settings, nonce: Callable[[s
     headers, properties = message["headers"], message["properties"]
     task_id = str(headers.get("id") or properties.get("correlation_id") or "")
     max_attempts = min(settings.max_attempts, ATTEMPTS_MAX - SPARE_ATTEMPTS)
-    # When kombu repeats a message, it passes the same properties.
+    # kombu resends a message with the same properties, so the nonce stays the same.
     if SENT not in properties:
         properties[SENT] = {"nonce": nonce(task_id, message), "max_attempts": max_attempts}
         if BEGUN_BY_0_3 in receipt(context.running_request()):
             properties[SENT][BEGUN_BY_0_3] = True
     is_of_task = context.role() == context.Role.TASK
     period = settings.deduplicate if is_of_task else min(settings.deduplicate, CLIENT_REPEATS_WITHIN)
-    # A task that has expired still goes to a worker, which marks it as revoked.
+    # An expired task must still go to a worker, which marks it as revoked.
     expiration = None if "task" in headers or "correlation_id" in properties else properties.get("expiration")
     return wire.NewJob(
         handler=handler_name(headers.get("task") or "message"),
@@ -131,7 +134,7 @@ def new_job(queue: str, message: Message, settings: Settings, nonce: Callable[[s
 
 
 def _retried_job(task_id: str, headers: dict[str, Any]) -> int:
-    """Returns the job of the running task if a message is its retry, and otherwise 0."""
+    """Returns the running task's job id if the message is a retry of that task, and otherwise 0."""
     request = context.running_request()
     is_retry = request and request.id == task_id and (headers.get("retries") or 0) > (request.retries or 0)
     return receipt(request).get("job", 0) if is_retry else 0
@@ -147,7 +150,10 @@ def digest(data: bytes) -> str:
 
 @lru_cache(4096)
 def handler_name(task: str) -> str:
-    """It is only shown: workers read the name of the task from the message."""
+    """Converts a task name to a handler name. This is only for display, as workers read the name from the message.
+
+    Characters outside `a-z A-Z 0-9 . _ -` become `_`, and the names of built-in handlers get the prefix `celery.`.
+    """
     return f"celery.{task}" if task in BUILT_IN else NOT_IN_NAMES.sub("_", task)[:NAME_BYTES_MAX]
 
 
@@ -165,7 +171,7 @@ def _priority(priority: object, highest: int) -> int:
 
 
 def _run_at_ms(eta: str) -> int | None:
-    """As for Celery's worker, a time without a zone is in UTC."""
+    """Parses an `eta`, or returns `None` if it has passed. As in Celery, a time without a zone is in UTC."""
     try:
         at = datetime.fromisoformat(eta.replace("Z", "+00:00"))
     except ValueError:

@@ -1,9 +1,8 @@
-"""Sees a task through that the pool `prefork` is passing to a process when the worker shuts down.
+"""Finishes a task that the `prefork` pool is handing to a process just as the worker shuts down.
 
-A closed pool does not write the rest of a large task, so its process waits for ever, and the worker with it. The pool
-also discards each task whose start it has not heard of yet. Nobody would learn of its end, so it would run again.
-
-Celery has no public names for the pool's records and their writers.
+A closed pool does not write the rest of a large task, so the process would wait for ever, and the worker with it. The
+pool also discards every task whose start has not been reported yet. Nobody would learn that such a task finished, so it
+would run again. Celery has no public API for the pool's records and their writers.
 """
 
 import selectors
@@ -26,14 +25,14 @@ def _close(pool: Any) -> None:
     for record in passed:
         record.discard = lambda: None
         writer = record._writer()
-        # A cold shutdown runs in the handler of its signal, which may have interrupted the writer.
+        # A cold shutdown runs in a signal handler, which may have interrupted the writer.
         if writer in pool._active_writers and not writer.gi_running:
             _finish(writer, record._write_to)
     type(pool).close(pool)
 
 
 def _finish(writer: Iterator[None], process: Any) -> None:
-    """The pool's own `_flush_writer` never finds the pipe writable in Celery 5.3."""
+    """Writes the rest of a task. In Celery 5.3, the pool's own `_flush_writer` never sees the pipe as writable."""
     with selectors.DefaultSelector() as selector, suppress(StopIteration, OSError):
         selector.register(process.inqW_fd, selectors.EVENT_WRITE)
         while process._is_alive():

@@ -1,6 +1,7 @@
-"""The private names of Celery, kombu and billiard that this package uses. Add none.
+"""The private names in Celery, kombu and billiard that this package uses. Do not add more.
 
-Any version may drop one, and an override would then silently never run. So a worker looks for them when it starts.
+Any version may remove one of them, and our override would then silently never run. A worker therefore checks for them
+at startup.
 """
 
 # mypy: disable-error-code="import-untyped"
@@ -22,7 +23,7 @@ class Use(NamedTuple):
     owner: str  # the module or class that has the names, or whose methods assign them
     names: tuple[str, ...]
     purpose: str
-    since: tuple[int, int] = (0, 0)  # An earlier Celery lacks the feature.
+    since: tuple[int, int] = (0, 0)  # the first Celery version with the feature
 
 
 BACKEND = "celery.backends.base:KeyValueStoreBackend"
@@ -64,7 +65,7 @@ def report_missing(**_: Any) -> None:
 
 
 def has(owner: object, name: str) -> bool:
-    """Also finds the attributes of instances, some of which exist only while a task runs."""
+    """Like `hasattr`, but also finds instance attributes, some of which exist only while a task runs."""
     if hasattr(owner, name):
         return True
     members = (member for base in getattr(owner, "__mro__", ()) for member in vars(base).values())

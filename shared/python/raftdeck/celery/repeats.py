@@ -1,7 +1,7 @@
-"""Keeps a message that is sent twice from becoming two jobs.
+"""Prevents a message that is sent twice from becoming two jobs.
 
-Each job has a unique key, which the nodes forget when it finishes. So only a sender that may be repeating itself does
-more: it first searches the finished jobs, which are on disk.
+Every job has a unique key, but the nodes forget that key when the job finishes. A sender that may be repeating itself
+therefore first searches the finished jobs on disk. Other senders skip this search.
 """
 
 import secrets
@@ -16,12 +16,12 @@ from ..errors import NotDone, Refused, Unknown
 from . import context, messages
 from .context import Role
 
-# The first run of a sender may still go on, and does not know of the second. So the keys of the second stay for this
-# many seconds.
+# A sender's first run may still be going, unaware of the second run. The second run's unique keys therefore last for
+# this many seconds.
 FIRST_RUN_SENDS_WITHIN = 3600
 
-# The tasks of a large fan-out mostly get new ids in each run. Their keys would fill the memory, and each search in vain
-# reads all finished jobs.
+# Limits for a large fan-out, whose tasks usually get new ids in each run. Their keys would fill the memory, and every
+# unsuccessful search reads all finished jobs.
 KEPT_KEYS_MAX = 100
 MISSES_MAX = 20
 
@@ -29,8 +29,9 @@ MISSES_MAX = 20
 class Sender:
     """A run of a task, or the end of a chord. A second run derives the same nonce for the same message.
 
-    `workflow` has the ids of the tasks that follow. Each is sent once, whichever result it gets as its argument, and
-    with the nonce of release 0.4.0. `own_id` is that of the task, under which it sends its retry or its replacement.
+    `workflow` holds the ids of the tasks that follow this one. Each of them is sent only once, whatever result it gets
+    as its argument, and uses the same nonce as in release 0.4.0. `own_id` is the task's own id, under which it sends
+    its retry or replacement.
     """
 
     def __init__(self, name: str, is_repeat: bool, workflow: Iterable[str] = (), own_id: str | None = None) -> None:
@@ -40,10 +41,10 @@ class Sender:
         self._following = set(workflow)
         self._workflow = {own_id, *self._following}
         self._sent: Counter[str] = Counter()
-        self._misses: Counter[bool] = Counter()  # within the workflow, and outside
+        self._misses: Counter[bool] = Counter()  # keyed by whether the task is in the workflow
 
     def nonce(self, task_id: str, message: messages.Message) -> str:
-        """Tells apart the messages with one task id."""
+        """Returns a nonce that distinguishes different messages with the same task id."""
         if not task_id:
             return secrets.token_hex(8)
         self._sent[task_id] += 1
@@ -53,7 +54,7 @@ class Sender:
         return messages.digest(f"{sender} {task_id} {headers.get('task')} {headers.get('group')}".encode() + body)
 
     def period(self, task_id: str) -> int:
-        """Returns the seconds for which the key of a job stays, or 0 if it ends with the job."""
+        """Returns how many seconds a job's unique key lasts, or 0 if it ends with the job."""
         is_kept = self._is_repeat and (task_id in self._workflow or len(self._sent) <= KEPT_KEYS_MAX)
         return FIRST_RUN_SENDS_WITHIN if is_kept else 0
 
@@ -74,7 +75,7 @@ def current_sender() -> Sender:
 
 
 def on_task_prerun(task: Any, **_: Any) -> None:
-    """Later, Celery takes the next task out of the chain of the request."""
+    """Records the task's workflow now, before Celery pops the next task off the request's chain."""
     request = task.request
     if receipt := messages.receipt(request):
         workflow = task_ids([request.chain, request.callbacks, request.errbacks])
@@ -94,7 +95,7 @@ def task_ids(signatures: object) -> Iterator[str]:
 
 
 def missing(client: Client, jobs: list[wire.NewJob]) -> list[wire.NewJob]:
-    """Returns those whose unique key no job of their queue has, finished or not."""
+    """Returns the jobs whose unique key is not held by any job in their queue, finished or not."""
     existing = {
         queue: _existing_keys(client, queue, [job.unique.key for job in jobs if job.queue == queue])
         for queue in {job.queue for job in jobs}

@@ -1,6 +1,7 @@
-"""The tasks that the worker of this process has started.
+"""Tracks the tasks that this process's worker has started.
 
-The pools `threads` and `solo` cannot stop a task. A cancelled one runs on, but sends no task and stores no result.
+The `threads` and `solo` pools cannot stop a task. A cancelled task keeps running, but we drop the tasks that it sends
+and the result that it stores.
 """
 
 from dataclasses import dataclass
@@ -17,12 +18,12 @@ class Run:
     is_superseded: bool = False  # Its job was cancelled and then retried.
 
 
-# By the delivery tag, because a job that has lost its lease may run here a second time.
+# Keyed by delivery tag, because a job that has lost its lease may run here a second time.
 by_tag: PerProcess[dict[object, Run]] = PerProcess(dict)
 
 
 def mute_if_cancelled() -> bool:
-    """Returns whether to drop what the task of this thread is about to write."""
+    """Returns whether to drop the write that this thread's task is about to make."""
     properties = getattr(context.running_request(), "properties", None) or {}
     run = by_tag.get().get(properties.get("delivery_tag"))
     if run and run.lease.is_cancelled:

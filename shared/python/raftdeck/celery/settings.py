@@ -1,4 +1,4 @@
-"""What a URL `raftdeck://HOST:PORT,../NAME?OPTION=VALUE` and Celery's transport options say."""
+"""Parses a URL of the form `raftdeck://HOST:PORT,../NAME?OPTION=VALUE`, and Celery's transport options."""
 
 import re
 import secrets
@@ -17,31 +17,31 @@ from ..leases import logger
 
 FILES = ("ca", "cert", "key", "token_file")
 
-# The least and the greatest value.
+# The minimum and maximum of each numeric option.
 NUMBERS = {"lease": (1, 86_400), "max_attempts": (1, 1000), "highest_priority": (0, 255), "deduplicate": (1, 86_400)}
 
 FLAGS = {"true": True, "1": True, "false": False, "0": False}
 
 ORDERS = {"round_robin": Order.IN_TURN, "priority": Order.AS_LISTED, "sorted": Order.AS_LISTED, "oldest": Order.OLDEST}
 
-# Celery prints its URLs, so a token is not among them.
+# Celery prints its URLs, so they may not contain a token.
 IN_URLS = (*FILES, *NUMBERS, "isolate", "queue_order_strategy")
 OWN = (*IN_URLS, "token", "global_keyprefix")
 
-# kombu reads these by itself.
+# kombu handles these options itself.
 OF_KOMBU = {
     "callback", "connect_retries_timeout", "errback", "interval_max", "interval_start", "interval_step", "max_retries",
     "on_revive", "retry_errors",
 }  # fmt: skip
 
-# These ask for what Raftdeck always does.
+# These options ask for behaviour that Raftdeck always has.
 ALWAYS_ON = {"confirm_publish", "fanout_patterns", "fanout_prefix", "result_chord_ordered"}
 
 ADDRESS = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[\w.-]+):([0-9]{1,5})")
 NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9._-]")
 APPLICATION_BYTES_MAX = 40
 
-# The tokens of this process, by the text that stands for each in kombu's options.
+# This process's tokens, keyed by the placeholders that replace them in kombu's options.
 _tokens: dict[str, str] = {}
 
 
@@ -49,7 +49,7 @@ _tokens: dict[str, str] = {}
 class Settings:
     addresses: tuple[str, ...]
     name: str = ""  # of the application
-    was_unnamed: bool = False  # Its name is only from `global_keyprefix`, which release 0.3.0 ignored.
+    was_unnamed: bool = False  # The name comes only from `global_keyprefix`, which release 0.3.0 ignored.
     ca: str | None = None
     cert: str | None = None
     key: str | None = None
@@ -64,7 +64,11 @@ class Settings:
 
     @classmethod
     def parse(cls, urls: list[str], options: Mapping[str, Any]) -> Self:
-        """The URLs override the options. Those of other transports get a warning, so that they may stay."""
+        """Parses the settings. The URLs override the options.
+
+        An unknown option is an error in a URL. Elsewhere it only gives a warning, so that options for other transports
+        can stay in the configuration.
+        """
         for option in sorted(options.keys() - {*OWN, *OF_KOMBU, *ALWAYS_ON}):
             warn_of_ignored(f"the transport option {option}")
         given = {option: options[option] for option in OWN if options.get(option) is not None}
@@ -81,7 +85,7 @@ class Settings:
                 if option not in IN_URLS:
                     raise ValueError(f"expected one of {', '.join(IN_URLS)} in a raftdeck:// URL, got {option!r}")
                 given[option] = value
-        paths -= {"", "0"}  # As on Redis, the database 0 is the default one.
+        paths -= {"", "0"}  # As on Redis, `/0` is the default, and so means no application name.
         if len(paths) > 1:
             raise ValueError(f"expected the same name in all raftdeck:// URLs, got {' and '.join(sorted(paths))}")
         prefix = str(given.pop("global_keyprefix", ""))
@@ -92,7 +96,7 @@ class Settings:
 
 
 def reportable(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns options that mean the same in this process and have no secrets, because `inspect stats` shows them."""
+    """Returns equivalent options with the token replaced by a placeholder, because `inspect stats` shows them."""
     shown = {option: value for option, value in options.items() if option in (*OWN, *OF_KOMBU, *ALWAYS_ON)}
     if (token := shown.get("token")) and token not in _tokens:
         shown["token"] = _placeholder(str(token))
@@ -100,7 +104,7 @@ def reportable(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def plain_name(text: str, bytes_max: int) -> str:
-    """A name that the cluster does not take gets a checksum, which keeps it apart from similar ones."""
+    """Makes a name valid for the cluster. An altered name gets a checksum, so that it stays distinct."""
     if len(text) <= bytes_max and not NOT_IN_NAMES.search(text):
         return text
     checksum = f"-{zlib.crc32(text.encode()):08x}"
@@ -114,7 +118,7 @@ def warn_of_ignored(what: str) -> None:
 
 @cache
 def client_of(settings: Settings) -> Client:
-    """All connections of kombu share it, so each process looks for the leader once."""
+    """Returns the client that all kombu connections share, so that a process only looks for the leader once."""
     return Client(settings.addresses, token=settings.token, **{name: getattr(settings, name) for name in FILES})
 
 

@@ -1,7 +1,9 @@
-"""A task that may run only once, and whose worker has fallen silent.
+"""Handles a task that may run only once, and whose worker has gone silent.
 
-The task may still run, so its job waits. If the first worker returns, it has no lease any more, and leaves the outcome
-in a key. The worker that gets the job next settles it with that outcome.
+The task may still be running, so its job waits. If the original worker comes back, it no longer has a lease, so it
+writes the outcome to a key. The next worker to claim the job settles it with that outcome. If the original worker comes
+back only after all the waits (15 leases), the task still stores its result and continues its chain, but the job stays
+discarded.
 """
 
 # mypy: disable-error-code="import-untyped"
@@ -23,7 +25,7 @@ from .messages import STORED_BY
 from .settings import Settings
 from .store import DAY, NOTICE, store_of
 
-# The job is postponed once for each of these numbers, by so many leases.
+# The successive delays of the job, in lease lengths.
 WAITS = (1, 2, 4, 8)
 
 # A query for the jobs that may be running in a silent worker.
@@ -43,14 +45,14 @@ STILL_RUNS_FOR = 60.0  # seconds
 
 
 def earlier_start(client: Client, lease: Lease, late: "LateOutcomes") -> float | None:
-    """If the task has started in a worker that has given no outcome, returns the Unix time of that worker's claim.
+    """Returns the Unix time of an earlier claim, if the task started then and never reported an outcome.
 
     The time is infinite if the cluster cannot be read.
     """
     started_in = lease.noted_in(STARTED_STEP)
     if started_in == lease.job.attempt:
-        return None  # Its worker has stopped it and given it back.
-    # Many waits push the expiry out of the job's history, and the start then looks like that of an older attempt.
+        return None  # Its worker stopped the task and released the job.
+    # Also check for a wait: many waits push the expiry out of the history, which makes the start look older.
     if not any(map(lease.is_noted_since_last_outcome, (STARTED_STEP, _step(WAITS[0])))):
         return None
     try:
@@ -65,38 +67,41 @@ def earlier_start(client: Client, lease: Lease, late: "LateOutcomes") -> float |
 
 
 def is_retry_needless(client: Client, lease: Lease, late: "LateOutcomes", task_id: str) -> bool:
-    """Whether the job was retried for want of an outcome, although its task has succeeded. In doubt, it runs again."""
+    """Returns whether the job was retried for lack of an outcome, although its task succeeded. False if in doubt."""
     started_in = lease.noted_in(STARTED_STEP)
     if started_in is None or (lease.noted_in(_step(WAITS[0])) or 0) <= started_in:
         return False
-    with suppress(Exception):  # The cluster or the backend is away.
+    with suppress(Exception):  # The cluster or the backend is unreachable.
         events = {event.what for event in client.get(lease.job.id).history}
         if RETRIED not in events or CANCELLED in events:
             return False
         if outcome := late.reported(lease):
             return outcome == DONE
         backend = current_app.backend
-        if backend.as_uri().startswith("raftdeck:"):  # No other names the job.
+        if backend.as_uri().startswith("raftdeck:"):  # Only our backend records the job.
             return bool(backend.get_task_meta(task_id, cache=False).get(STORED_BY) == lease.job.id)
     return False
 
 
 def purge(client: Client, job_id: int) -> bool:
     """Cancels a job whose lease has expired, unless it only waits for the outcome of its task."""
-    with suppress(Refused):  # It does not wait any more.
+    with suppress(Refused):  # The job is no longer waiting.
         job = client.get(job_id)
         has_started = any(
             step.name == STARTED_STEP and step.value == b"%d" % job.attempt for step in job.progress.steps
         )
         if not has_started or RETRIED in _since_expiry(job):
-            client.suspend(job_id)  # No one can claim it now, and a worker that returns can tell this from a cancel.
+            client.suspend(job_id)  # Blocks claims, and lets a returning worker tell a purge from a cancel.
             client.cancel(job_id)
             return True
     return False
 
 
 def is_cancelled_since_claim(job: wire.Job, lease: Lease) -> bool:
-    """Also if the job has been retried since. A plain revoke and a purge do not count."""
+    """Returns whether the job was cancelled since our claim, even if it was then retried.
+
+    A plain revoke and a purge do not count.
+    """
     claimed_at_ms = lease.job.deadline_ms - lease.job.lease_ms
     return any(
         event.what == CANCELLED
@@ -129,7 +134,7 @@ class LateOutcomes:
         return self._read(lease, STILL_RUNS) is not None or self.reported(lease) is not None
 
     def postponement(self, lease: Lease) -> Outcome | None:
-        """Returns `None` if the job has waited long enough."""
+        """Returns the outcome that delays the job again, or `None` if it has waited long enough."""
         started_in = lease.noted_in(STARTED_STEP) or 0
         left = [leases for leases in WAITS if (lease.noted_in(_step(leases)) or 0) <= started_in]
         if self._read(lease, STILL_RUNS) is not None:
@@ -140,7 +145,7 @@ class LateOutcomes:
         return Outcome(End.RELEASE, delay_ms=left[0] * self._lease_ms, note=note)
 
     def _read(self, lease: Lease, suffix: bytes = b"") -> bytes | None:
-        with suppress(Refused):  # This user has no keys.
+        with suppress(Refused):  # This user may not access keys.
             return self._store.read(self._key(lease, lease.noted_in(STARTED_STEP)) + suffix)
         return None
 

@@ -1,4 +1,4 @@
-"""The transport for kombu. A message for a queue is a job; bindings and broadcasts are keys."""
+"""The kombu transport. Messages for queues become jobs, while bindings and broadcasts are stored as keys."""
 
 # kombu has few annotations.
 # mypy: disable-error-code="import-untyped,no-untyped-call,assignment", allow-subclassing-any
@@ -39,7 +39,7 @@ from .store import store_of
 
 WAITING = ("available", "scheduled", "retryable")
 
-# The event loop gets its turn after this many seconds of deliveries. The pool `solo` runs a task in each.
+# Yield to the event loop after this many seconds of deliveries. With the `solo` pool, each delivery runs a task.
 DELIVER_FOR = 0.005
 
 Tag = tuple[int, int] | None  # the job and its token; a broadcast has none
@@ -57,7 +57,7 @@ class Channel(virtual.Channel):
         self._tags: dict[str, str] = {}  # the queue of each consumer
 
     def queue_declare(self, queue: str = "", passive: bool = False, **options: Any) -> Any:
-        """A queue exists once it has a job. Counting costs a call, so only a passive declaration does it."""
+        """Declares a queue. Queues exist implicitly, and only a passive declaration pays for counting the jobs."""
         for argument in options.get("arguments") or {}:
             if argument != "x-max-priority" or not self._transport.settings.highest_priority:
                 warn_of_ignored(f"the queue argument {argument}")
@@ -65,7 +65,7 @@ class Channel(virtual.Channel):
         return queue_declare_ok_t(queue or f"amq.gen-{uuid()}", size, 0)
 
     def prepare_queue_arguments(self, arguments: Any, **limits: Any) -> Any:
-        # Celery sets the two times for its own queues, which end with their connection here.
+        # Ignore these two. Celery sets them for its own queues, which here end with their connection.
         given = {name: value for name, value in limits.items() if value and name not in ("expires", "message_ttl")}
         return {**arguments, **{"x-" + name.replace("_", "-"): value for name, value in given.items()}}
 
@@ -74,7 +74,7 @@ class Channel(virtual.Channel):
             return
         kind = self.typeof(exchange).type
         is_of_celery = self._transport.is_of_celery(exchange)
-        # A worker binds queues when it starts and for `add_consumer`, and cannot go on without them.
+        # Allow blocking: a worker binds queues at startup and for `add_consumer`, and cannot go on without them.
         with context.using("role", Role.TASK if context.role() == Role.TASK else Role.CLIENT):
             if kind == "fanout" or is_of_celery:
                 self._transport.subscribe(queue, exchange).patterns.add(routing_key)
@@ -88,7 +88,7 @@ class Channel(virtual.Channel):
         self._store.call(pb.DeleteRangeRequest(key=self._binding(exchange, routing_key, queue)))
 
     def queue_purge(self, queue: str, **_: Any) -> int:
-        """Cancels the tasks that wait."""
+        """Cancels the waiting tasks."""
         query = f'state:{",".join(WAITING)} queue:"{self._name(queue)}"'
         client = self._transport.cluster
         cancelled = client.cancel_all(f"{query} {NOT_SILENT}").done
@@ -134,7 +134,7 @@ class Channel(virtual.Channel):
             subscription.start(transport.inbox, _prepare, partial(deliver_broadcast, exchange, subscription.patterns))
         if queue not in transport.subscriptions:
             transport.jobs.callbacks[queue] = deliver_job
-            transport.inbox.add(transport.jobs.update)  # The first claim is to name the further queues, too.
+            transport.inbox.add(transport.jobs.update)  # Deferred, so that the first claim covers all queues.
 
     def basic_cancel(self, consumer_tag: str) -> None:
         if (queue := self._tags.pop(consumer_tag, None)) is not None:
@@ -179,7 +179,7 @@ class Channel(virtual.Channel):
         else:
             self.unsettled[tag] = delivery
             delivery.on_settle = partial(self.unsettled.pop, tag, None)
-            if context.role() != Role.LOOP:  # Only Celery's worker says when it starts a message.
+            if context.role() != Role.LOOP:  # Only Celery's worker reports when it starts a message.
                 delivery.consumer.engine.start(lease)
         return self.Message(delivery.message, channel=self)
 
@@ -197,7 +197,7 @@ class Channel(virtual.Channel):
                 revokes.apply(self._transport.settings, self._store, message)
 
     def _route(self, exchange: str, routing_key: str) -> set[str]:
-        """Returns the queues that get a message. The empty name stands for a broadcast."""
+        """Returns the queues that receive a message. An empty name stands for a broadcast."""
         if self._transport.is_of_celery(exchange):
             return {""}
         folder, queues = self._bindings(exchange), set()
@@ -205,7 +205,7 @@ class Channel(virtual.Channel):
             kind, pattern, queue = json.loads(binding.key[len(folder) + 1 :])
             if self._matches(kind, pattern, routing_key):
                 queues.add(queue)
-        # Celery binds a queue so by default. That is not stored, so that most programs need no keys to send a task.
+        # Celery's default binding is implied and not stored, so that most programs can send tasks without keys.
         return queues or ({routing_key} if exchange == routing_key else set())
 
     def _matches(self, kind: str, pattern: str, routing_key: str) -> bool:
@@ -233,7 +233,7 @@ class Transport(virtual.Transport):
         asynchronous=True, batch_publish=True, exchange_type=frozenset(["direct", "topic", "fanout"])
     )
 
-    # These see each broadcast that a connection of this process receives, outside the consuming thread.
+    # Hooks that see every broadcast that this process receives. They run outside the consuming thread.
     before_broadcast: ClassVar[list[Callable[[Message], None]]] = []
 
     def __init__(self, client: Any, **options: Any) -> None:
@@ -249,7 +249,7 @@ class Transport(virtual.Transport):
         self.subscriptions: dict[str, dict[str, Subscription]] = {}  # by queue and exchange
         self._connect_timeout = client.connect_timeout or TIMEOUT
         self._prefetch = 0
-        # Only a connection that consumes has these, and a child of `fork()` leaves them to its parent.
+        # Only a consuming connection has these, and a child of `fork()` leaves them to its parent.
         self._pid = 0
         self._inbox: Inbox | None = None
         self._jobs: JobConsumer | None = None
@@ -273,7 +273,7 @@ class Transport(virtual.Transport):
         return self._pid == os.getpid()
 
     def is_of_celery(self, exchange: str) -> bool:
-        """Whether it carries remote control, its replies, or events. They are only for those who listen now."""
+        """Returns whether an exchange carries remote control, its replies, or events. These are broadcast."""
         return exchange in ("celeryev", self.event_exchange) or exchange.endswith(".pidbox")
 
     def driver_version(self) -> str:
@@ -283,7 +283,7 @@ class Transport(virtual.Transport):
         return uri
 
     def establish_connection(self) -> Any:
-        if context.role() != Role.TASK:  # A task waits when it publishes.
+        if context.role() != Role.TASK:  # A task will wait for the cluster when it publishes.
             run(count_groups(self.cluster, self._connect_timeout, OF_CLIENT))
         return super().establish_connection()
 
@@ -334,7 +334,7 @@ def _prepare(message: Message) -> None:
 
 
 def _on_worker_init(sender: Any, **_: Any) -> None:
-    # That module needs much of Celery, which a program that only sends tasks need not load.
+    # Import lazily, because that module loads much of Celery that a program which only sends tasks does not need.
     import_module(".housekeeping", __package__).install(sender.app)
 
 
@@ -342,5 +342,5 @@ signals.worker_init.connect(_on_worker_init)
 signals.worker_ready.connect(private_names.report_missing)
 signals.task_prerun.connect(repeats.on_task_prerun)
 
-# Celery tells a transport neither where a group begins nor where it ends.
+# Celery does not tell a transport where a group begins or ends, so we wrap the method that sends it.
 canvas.group.apply_async = batched(canvas.group.apply_async)
