@@ -1,4 +1,4 @@
-//! The service that reads this node's journal.
+//! The service for reading this node's journal.
 
 use std::sync::Arc;
 

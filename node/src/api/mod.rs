@@ -1,10 +1,9 @@
-//! The api listener: for clients, workers and the console.
+//! The API listener, which serves clients, workers and the console.
 //!
-//! Each service is a folder or a file: `jobs`, `etcd` for keys, `admin`, `journal`, `groups` and `users`. `call` is the path that all their
-//! calls take.
+//! Each service has its own module: `jobs`, `etcd` (the key-value store), `admin`, `config`, `journal`, `groups` and
+//! `users`. The `call` module is the request pipeline that they share.
 //!
-//! Nothing is decided here: requests are checked against the limits and handed to the replica, and its replies are
-//! converted.
+//! The services leave decisions to the replica. They validate requests, hand them over, and convert the replies.
 
 mod admin;
 mod call;
@@ -40,7 +39,7 @@ use crate::{
 
 pub use self::state_db::StateDb;
 
-/// What the api needs of one group.
+/// The parts of a group that the API needs.
 #[derive(Debug)]
 pub(crate) struct GroupParts {
     pub(crate) context: Arc<GroupContext>,
@@ -48,7 +47,8 @@ pub(crate) struct GroupParts {
     pub(crate) keys: etcd::Store,
 }
 
-/// Serves the api listener, and that for HTTP. When `stop` is true, it accepts no more calls, and ends with the last one.
+/// Serves the API listener and the HTTP listener, if any. Once `stop` is true, stops accepting calls and returns after
+/// the last one completes.
 pub(crate) async fn serve(
     listener: TcpListener,
     http: Option<TcpListener>,
@@ -71,6 +71,7 @@ pub(crate) async fn serve(
         task::spawn(jobs::http::serve(http, forwarder.clone(), gate.closed_while(&first.is_removed), stop.clone()));
     }
     let bulk = BulkActionsServer::new(BulkService { forwarder: forwarder.clone(), stop: stop.clone() });
+    // Each group gets its own set of routes. Cluster-wide services always use group 1.
     let stores: Arc<[etcd::Store]> = groups.iter().map(|group| group.keys.clone()).collect();
     let routes = groups.iter().map(|GroupParts { context, state_db, keys }| {
         let jobs = JobsServer::new(JobsService::new(&forwarder))
@@ -105,7 +106,7 @@ pub(crate) async fn serve(
     listener::serve(listener, services, stop).await;
 }
 
-/// Reports the job service as healthy while this node knows a leader.
+/// Reports the job service as healthy whenever this node knows a leader.
 async fn report_health(reporter: tonic_health::server::HealthReporter, context: Arc<GroupContext>) {
     let mut leadership = context.handle.leadership();
     loop {

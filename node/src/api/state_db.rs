@@ -1,4 +1,4 @@
-//! The state database of a group, as the services read it.
+//! Read access to a group's state database, for the services.
 
 use std::sync::Arc;
 
@@ -6,13 +6,13 @@ use raftdeck_replica::storage::{Files, StateStore};
 
 use crate::runtime::state_thread::StateThread;
 
-/// The state database, for reads.
+/// A handle for reading a group's state database.
 #[derive(Clone, Debug)]
 pub struct StateDb {
-    /// The thread that has it open.
+    /// The thread that owns the connection.
     pub thread: StateThread,
-    /// Its queries.
+    /// The queries to run on that thread.
     pub store: StateStore,
-    /// The directory that it is in.
+    /// The directory that contains the database.
     pub files: Arc<dyn Files>,
 }

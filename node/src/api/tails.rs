@@ -1,4 +1,4 @@
-//! Brings the log of a replica that has lost its state to the node that salvages their group.
+//! Transfers the log of a replica that has lost its state to the node that is salvaging the group.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ pub(super) fn page(raft: &Raft, after: Index) -> ReadTailReply {
     }
 }
 
-/// Fetches what a node has beyond the state of this one. `None` if no node is named, or if it runs an older release.
+/// Fetches `node`'s log entries beyond our persisted state. Returns `None` without a node, or if it runs an older
+/// release.
 pub(super) async fn fetch(context: &NodeContext, group: GroupId, node: Option<u64>) -> Result<Option<Tail>, Status> {
     let Some(node) = node.map(NodeId) else { return Ok(None) };
     let failed = |why: &str| Status::aborted(format!("cannot read the log of {}: {why}", context.book.name_of(node)));

@@ -1,4 +1,4 @@
-//! The access service: lists and changes users and their tokens.
+//! The `Access` service, which lists and changes users and their tokens.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,14 +25,14 @@ use crate::{
     context::{GroupContext, NodeContext},
 };
 
-/// Longest lifetime of a token: ten years.
+/// Maximum token lifetime: ten years.
 const TOKEN_MS_MAX: u64 = 3650 * 24 * 60 * 60 * 1000;
 
-/// Maximum of the key prefixes of a user, and of their lengths. Each of its operations on keys has them in the log.
+/// Limits on a user's key prefixes. They are kept small because every key-value write by the user logs them.
 const KEY_PREFIXES_MAX: usize = 16;
 const KEY_PREFIX_BYTES_MAX: usize = 256;
 
-/// How long a change waits for the other members, and how often it asks them. A client waits two seconds for a node.
+/// How long a change waits to reach the other members. A client only waits two seconds for a node.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(1);
 const SPREAD_POLL: Duration = Duration::from_millis(40);
 
@@ -40,7 +40,7 @@ const NEEDS_TLS: &str = "users need a cluster with TLS; without it, every caller
 
 #[derive(Debug)]
 pub(super) struct AccessService {
-    /// The context of group 1, where the users are.
+    /// The context of group 1, which stores the users.
     pub(super) context: Arc<GroupContext>,
     pub(super) tls: Option<Arc<Tls>>,
 }
@@ -100,7 +100,7 @@ impl Access for AccessService {
     }
 }
 
-/// Checks that a caller may ask for a change, and returns its operation. A new token is put into `reply`.
+/// Checks that the caller may make a change, and returns its operation. Stores any new token in `reply`.
 fn operation(
     caller: &Caller,
     request: &wire::ChangeUserRequest,
@@ -114,7 +114,8 @@ fn operation(
     Ok(Op { user: request.name.as_str().into(), change })
 }
 
-/// Waits until the other members have applied an entry, because any of them may lead a group. Returns the names of those that have not.
+/// Waits for the other members to apply `index`, since any of them may lead a group and check users. Returns the names
+/// of those that did not confirm it.
 async fn until_known(context: &NodeContext, index: u64) -> Vec<String> {
     let has_applied = async |node: NodeId| loop {
         match context.status_of(node).await {
@@ -147,9 +148,9 @@ fn refused(refusal: &Refusal) -> Status {
     }
 }
 
-/// Checks and converts a request. A new token is put into `reply`.
+/// Validates and converts a request. Stores any new token in `reply`.
 fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) -> Result<Change, String> {
-    // Errors repeat neither a wrong name nor a wrong id: either may be a token in the wrong place.
+    // Errors must not echo an invalid name or ID, which might be a token pasted in the wrong place.
     check_name("user", &request.name).map_err(|_| "expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -")?;
     Ok(match request.change.as_ref().ok_or("the request has no change")? {
         Asked::Set(asked) => Change::set(grant(asked)?),
@@ -198,7 +199,7 @@ fn grant(asked: &wire::Grant) -> Result<Grant, String> {
         queues: queues.iter().map(Into::into).collect(),
         key_prefixes: key_prefixes.iter().cloned().collect(),
     };
-    // A program that reads a user and changes only `role` must not leave it with its old roles.
+    // Refuse a mismatch, or a client that reads a user and only changes `role` would silently keep the old roles.
     if !asked.role.is_empty() && asked.role.parse().ok() != Some(grant.main_role()) {
         return Err(format!(
             "role is {:?}, expected none or the highest of `roles`, {}",

@@ -1,4 +1,4 @@
-//! The arguments of operations on jobs that their released entries in the audit log have no field for.
+//! Formats the arguments of job operations that have no field of their own in the released audit entry format.
 
 use std::fmt::Display;
 
@@ -7,7 +7,7 @@ use raftdeck_shared::wire::{self, call::Request, change_schedule_request::Change
 #[derive(Default)]
 struct Arguments(Vec<String>);
 
-/// Leaves out payloads, because the audit log goes into bug reports.
+/// Returns a request's arguments. Payloads are omitted, because audit logs end up in bug reports.
 pub(super) fn arguments(request: Request) -> Vec<String> {
     let mut all = Arguments::default();
     match request {

@@ -1,4 +1,4 @@
-//! Waits until a claim would get a job. The answer is only a hint, so it needs neither the log nor a majority.
+//! Waits until a claim would get a job. The answer is only a hint, so it needs no log entry or quorum check.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,11 +18,11 @@ use crate::{
     api::call::{peer_error::to_status, refusal::stopping},
 };
 
-/// Shortest time between two looks at the replica, so that idle workers cost a busy group little.
+/// Minimum interval between checks of the replica, so that idle workers put little load on a busy group.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 impl Group {
-    /// Returns false if the wait of the claim has ended.
+    /// Waits until the claim would get a job. Returns false if its wait time runs out first.
     pub(super) async fn until_claimable(
         self: &Arc<Self>,
         request: wire::AwaitJobsRequest,
@@ -52,8 +52,8 @@ impl Group {
         }
     }
 
-    /// The calls of a client that has stopped reading are not polled, and would keep their turns from all others. So each look has
-    /// its own task, which ends if the call is dropped.
+    /// Returns whether the claim would get a job now. The check runs in its own task, cancelled on drop: a stalled
+    /// client's call is no longer polled, and would otherwise hold its semaphore permit forever.
     async fn is_claimable(self: &Arc<Self>, claim: Arc<Claim>) -> Result<bool, Status> {
         let group = Arc::clone(self);
         let mut task = JoinSet::new();

@@ -1,4 +1,4 @@
-//! The service `BulkActions`. It runs the actions of [`raftdeck_cross_group::bulk`] for as long as their callers wait.
+//! The `BulkActions` service. It runs [`raftdeck_cross_group::bulk`] actions for as long as the caller is waiting.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 use super::{across::forward::Forwarder, audit::bulk_arguments};
 use crate::{access::Caller, api::call::peer_error::to_status};
 
-/// The interval of the messages with progress. They also show the caller that this node is alive.
+/// The interval between progress messages. They also tell the caller that this node is alive.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 type Replies = ReceiverStream<Result<BulkReply, Status>>;
@@ -30,7 +30,7 @@ type Replies = ReceiverStream<Result<BulkReply, Status>>;
 #[derive(Clone, Debug)]
 pub(crate) struct BulkService {
     pub(crate) forwarder: Forwarder,
-    /// True when the listener takes no more connections.
+    /// Becomes true when the listener stops accepting connections.
     pub(crate) stop: watch::Receiver<bool>,
 }
 
@@ -85,7 +85,7 @@ pub(super) fn retry_dependents<'a>(
 }
 
 impl BulkService {
-    /// Runs an action for as long as its caller waits and has its rights.
+    /// Runs an action and streams its progress. Stops if the caller disconnects or its permissions change.
     fn stream(
         &self,
         caller: Caller,
@@ -119,7 +119,8 @@ async fn report_until_caller_leaves(
             () = replies.closed() => return,
             _ = ticks.tick() => if let Some(progress) = &progress {
                 let Counts { done, skipped } = *progress.borrow();
-                let _ = replies.try_send(Ok(BulkReply { done, skipped, ..BulkReply::default() })); // A slow reader misses some.
+                // A slow reader skips updates.
+                let _ = replies.try_send(Ok(BulkReply { done, skipped, ..BulkReply::default() }));
             },
         }
     }

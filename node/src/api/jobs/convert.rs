@@ -1,4 +1,4 @@
-//! Conversions between the values of the state machine and those of the wire.
+//! Converts between the state machine's types and the wire types.
 
 use std::str::FromStr;
 
@@ -13,13 +13,13 @@ use tonic::Status;
 
 use crate::api::call::refusal::invalid;
 
-/// Longest error of a group of jobs, or of the last job of a schedule.
+/// Maximum length of the error shown for a group of jobs, or for a schedule's last job.
 pub(super) const ERROR_CHARS: usize = 200;
 
-/// A new job; fields that the caller left out get their defaults.
+/// Converts a new job, using defaults for any fields that the caller left out.
 ///
 /// # Errors
-/// Its priority is out of range.
+/// Fails if the priority is out of range.
 pub(super) fn new_job(job: wire::NewJob) -> Result<NewJob, Status> {
     let default = NewJob::default();
     let priority = match job.priority {
@@ -42,10 +42,10 @@ pub(super) fn new_job(job: wire::NewJob) -> Result<NewJob, Status> {
     })
 }
 
-/// A value by its name; the default when that is empty.
+/// Parses an enum value by name. An empty name yields the default.
 ///
 /// # Errors
-/// There is no such value.
+/// Fails if the name is unknown.
 pub(super) fn choice<T: Default + FromStr<Err = Invalid>>(word: &str) -> Result<T, Status> {
     if word.is_empty() {
         return Ok(T::default());
@@ -66,22 +66,22 @@ pub(super) fn ack(ack: wire::Ack) -> Result<Ack, Status> {
 pub(super) fn failure(failure: wire::Failure) -> Result<Failure, Status> {
     let Lease { job, token } = lease(failure.lease)?;
     let wire::Failure { mut error, retry_after_ms, non_retryable, .. } = failure;
-    // A refusal would lose the whole report, and the job would wait for the end of its lease.
+    // Truncate instead of refusing. A refusal would lose the report, leaving the job to wait for its lease to expire.
     error.truncate(error.floor_char_boundary(raftdeck_types::limits::ERROR_BYTES_MAX));
     Ok(Failure { job, token, error, retry_after_ms, non_retryable })
 }
 
-/// The job state with this number.
+/// Returns the job state with this number.
 ///
 /// # Errors
-/// This release does not know it.
+/// Fails if this release does not know the state.
 pub(super) fn known_state(number: i32) -> Result<JobState, Status> {
     let limit = JobState::ALL.len();
     let unknown = || Status::invalid_argument(format!("job state is {number}, the limits are 1 to {limit}"));
     states::from_number(number).ok_or_else(unknown)
 }
 
-/// A job as its worker gets it.
+/// Converts a claimed job into the message that its worker receives.
 pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJob {
     let parent = |FinishedParent { id, state, result }| wire::ParentJob {
         id: id.0,
@@ -127,7 +127,7 @@ pub(super) fn settled_to_wire(settled: Result<Settled, LeaseRefusal>) -> wire::S
     }
 }
 
-/// A job; `whole` with its payload, result and history, which a list leaves out.
+/// Converts a job. `whole` includes the payload, result and history, which lists omit.
 pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
     let (last_attempt, (schedule, scheduled_at_ms)) = (job.last_attempt(), job.options.scheduled().unzip());
     wire::Job {
@@ -180,12 +180,12 @@ pub(super) fn job_to_wire(job: &Job, whole: bool) -> wire::Job {
     }
 }
 
-/// The line of a job's error that says what went wrong.
+/// Returns the line of a job's error that says what went wrong.
 pub(super) fn brief_error(job: &Job) -> String {
     error_line(job.end.error.as_deref().unwrap_or_default()).chars().take(ERROR_CHARS).collect()
 }
 
-/// The progress of a job in a list.
+/// Returns the abbreviated progress shown in lists.
 fn brief(Progress { done, total, log, .. }: &Progress) -> wire::Progress {
     wire::Progress { steps: Vec::new(), done: *done, total: *total, log: Vec::from_iter(log.last().cloned()) }
 }

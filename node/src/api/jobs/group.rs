@@ -1,4 +1,4 @@
-//! This node's replica of one group: how the job service reads it and proposes to it. Nothing here asks another node.
+//! The job service's interface to the local replica of one group. Nothing here contacts another node.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +29,7 @@ use crate::{
     handle::{Handle, Proposal, ReplicaState, RequestError},
 };
 
-/// So many idle workers look for a job at a time. Thousands would fill the queue of the replica, which would then refuse submits.
+/// Maximum number of concurrent polls by idle workers. Thousands would fill the replica's queue and crowd out submits.
 const LOOKS_MAX: usize = 16;
 
 #[derive(Debug)]
@@ -53,12 +53,12 @@ impl Group {
         }
     }
 
-    /// The number of groups in the cluster.
+    /// Returns the number of groups in the cluster.
     pub(super) fn group_count(&self) -> usize {
         self.context.handles.len()
     }
 
-    /// Finds a job and the index up to which it was read.
+    /// Returns a job and the log index at which it was read, or a "not found" error.
     pub(super) async fn find_existing(&self, id: JobId) -> Result<(Job, u64), Status> {
         let lookup = self.look_up(id).await.map_err(to_status)?;
         Ok((lookup.job().cloned().ok_or_else(|| no_job(id))?, lookup.index()))
@@ -73,7 +73,7 @@ impl Group {
         &self.context.handle
     }
 
-    /// Converts the reason why a request has no reply.
+    /// Converts a request error to a gRPC status.
     pub(super) fn status(&self, error: &RequestError) -> Status {
         refused(&self.context, error)
     }

@@ -1,4 +1,4 @@
-//! Serves the port for jobs over HTTP: gives its routes the path that calls over gRPC take.
+//! Serves the HTTP job API, routing its requests through the same code as gRPC calls.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ impl Node for ForCaller {
     }
 }
 
-/// Ends as the api listener does.
+/// Serves the HTTP port. Shuts down the same way as the API listener.
 pub(crate) async fn serve(listener: TcpListener, forwarder: Forwarder, gate: Gate, stop: watch::Receiver<bool>) {
     let hosts = (!gate.has_tls()).then(|| forwarder.router.first().context.cluster.hosts());
     let router = raftdeck_http::router(move |request| {

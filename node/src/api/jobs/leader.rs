@@ -1,4 +1,4 @@
-//! Executes a request in one group, as its leader. On any other node, the request ends with a redirect.
+//! Executes a request as the leader of one group. If this node is not the leader, the request fails with a redirect.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,19 +31,19 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct Leader {
     pub(super) group: Arc<Group>,
-    /// Reaches the other groups, which may have the parents of a job, a lock, or the name of a schedule.
+    /// For contacting other groups, which may hold a job's parents, a lock, or a schedule with the same name.
     pub(super) forwarder: Forwarder,
 }
 
 impl Leader {
-    /// Checks and executes any operation.
+    /// Validates and executes any operation.
     pub(super) async fn call(&self, mut request: call::Request, caller: &Caller) -> Result<Outcome, Status> {
         self.forwarder.router.group_for(Some(self.group.id()), &mut request)?;
         let (prepared, convert) = stream::prepare(&self.group, request, caller)?;
         convert(prepared.details.clone(), self.execute(prepared, caller).await?)
     }
 
-    /// Says what would become of an operation, without executing it.
+    /// Predicts an operation's outcome without executing it.
     pub(super) async fn predict(&self, request: call::Request, caller: &Caller) -> Result<Prediction, Status> {
         self.group.must_lead().map_err(to_status)?;
         let mut proposal = stream::prepare(&self.group, request, caller)?.0.proposal;
@@ -59,7 +59,7 @@ impl Leader {
             .map_err(to_status)
     }
 
-    /// Executes an operation that has passed its checks.
+    /// Executes an operation that has already been validated.
     pub(super) fn execute<'a>(
         &'a self,
         prepared: Prepared,
@@ -70,7 +70,7 @@ impl Leader {
             if let Some(job) = details.job
                 && caller.principal.queues().is_some()
             {
-                // To this caller, the jobs of other queues do not exist.
+                // Fail with "not found" if the job is outside the caller's queues.
                 self.read_job(wire::GetRequest { id: job.0, ..Default::default() }, caller).await?;
             }
             if let (Op::Delete(delete), Some(_)) = (&proposal.op, caller.principal.queues()) {
@@ -87,7 +87,7 @@ impl Leader {
         })
     }
 
-    /// Refuses jobs of other queues than those of the caller. A job that is gone passes, because the call may be a repeated one.
+    /// Refuses jobs outside the caller's queues. Missing jobs are allowed, since the call may be a retry.
     async fn check_own(&self, jobs: &[JobId], caller: &Caller) -> Result<(), Status> {
         until_readable(&self.group.context, 0).await?;
         for id in jobs {
@@ -105,7 +105,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Adds what only the state database has: how a job ended, or the payloads of a claim.
+    /// Fills in what only the state database has: a finished job's final state, or the payloads of claimed jobs.
     pub(super) async fn complete(&self, details: &Details, mut applied: Applied) -> Result<Applied, Status> {
         if let Some(state) = operations::missing_state(&mut applied.reply)
             && let Some(id) = details.job
@@ -118,7 +118,7 @@ impl Leader {
         Ok(applied)
     }
 
-    /// Returns the id of the session on the wire.
+    /// Opens a session and returns its wire ID.
     pub(super) async fn open_session(&self, caller: &Caller) -> Result<u64, Status> {
         let mut proposal = Proposal::of(Op::OPEN_SESSION);
         scope::confine(&mut proposal, &caller.principal)?;
@@ -129,7 +129,7 @@ impl Leader {
         }
     }
 
-    /// Reads a job, at once or when it has finished. The read is linearizable.
+    /// Reads a job linearizably. If the request sets `wait_ms`, first waits up to that long for the job to finish.
     pub(super) fn read_job<'a>(
         &'a self,
         request: wire::GetRequest,
@@ -143,12 +143,13 @@ impl Leader {
                 return Err(no_job(id));
             }
             if !job.state.is_final() && request.wait_ms > 0 {
-                drop(job); // Its payload is not held during the wait.
+                drop(job); // Free the payload while we wait.
                 self.group.waiters.wait(id, Duration::from_millis(request.wait_ms)).await;
                 self.group.must_lead().map_err(to_status)?;
                 (job, applied) = self.group.find_existing(id).await?;
             }
             let mut shown = job_to_wire(&job, true);
+            // For an unfinished job, add its dependencies and dependents, and the reason why it is waiting.
             if !job.state.is_final() {
                 add_relatives(&self.forwarder, &self.group, &mut shown, caller).await.map_err(to_status)?;
                 let executors = crate::status::problems::executors(&self.group.context);

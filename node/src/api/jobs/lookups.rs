@@ -1,5 +1,6 @@
-//! Operations for which the leader reads first: retries, and submits that name parents or a lock. `node/crates/jobs/src/leader/lookup.rs` and
-//! `node/crates/jobs/src/ops/submit_checked.rs` decide what follows from the readings.
+//! Operations that need the leader to read something before proposing them: retries, submits that name parents or a
+//! lock, and new schedules. The `raftdeck_jobs` crate interprets the results, in `leader/lookup.rs` and
+//! `ops/submit_checked.rs`.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ use super::{across::outbox, leader::Leader, operations::Details};
 use crate::{access::Caller, handle::Proposal};
 
 impl Leader {
-    /// Whether the leader reads something before it proposes this operation.
+    /// Returns whether the leader must read something before proposing this operation.
     pub(super) fn reads_first(&self, op: &Op) -> bool {
         match op {
             Op::Retry(_) => true,
@@ -27,7 +28,7 @@ impl Leader {
         }
     }
 
-    /// Executes such an operation, and reads again if a reading is outdated. The caller sets the time limit.
+    /// Does the reads and proposes the operation, starting over if they were outdated. The caller must set a timeout.
     pub(super) fn read_and_propose<'a>(
         &'a self,
         proposal: Proposal,
@@ -58,7 +59,7 @@ impl Leader {
                 if !applied.reply.is_outdated() {
                     return Ok(applied);
                 }
-                // The job had finished. If it is blocked now, another retry was first.
+                // The job was finished when we read it. If it is blocked now, a concurrent retry got there first.
                 details.keep_waiting = true;
             }
         })
@@ -84,7 +85,7 @@ impl Leader {
         Ok(applied)
     }
 
-    /// The jobs that a user with limited queues may not read. One whose group does not answer counts among them.
+    /// Returns the jobs that a queue-restricted user may not read, including any whose group does not answer.
     async fn unreadable(&self, jobs: BTreeSet<JobId>, caller: &Caller) -> BTreeSet<JobId> {
         let hidden = async |job: JobId| {
             let group = if self.group.group_count() == 1 { self.group.id() } else { GroupId(job.group()) };
@@ -106,7 +107,8 @@ impl Leader {
         join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect::<BTreeSet<_>>()
     }
 
-    /// Sends watches ahead of the outbox. If this group fails after the reply, the parents may be deleted before it is back.
+    /// Sends watches to the parents' groups immediately, without waiting for the outbox. Otherwise, if our group failed
+    /// right after replying, the parents could be deleted before it recovers.
     async fn watch_now(&self, parents: Vec<JobId>) {
         let watches =
             self.group.read_jobs(move |jobs, _| Vec::from_iter(parents.iter().filter_map(|id| jobs.watch(*id)))).await;

@@ -1,15 +1,17 @@
-//! The job service. A request comes on its own (`rpc`), on a stream (`stream`) or over HTTP (`http`), and passes these parts:
+//! The job service. Requests arrive as unary RPCs (`rpc`), on a stream (`stream`) or over HTTP (`http`), and then pass
+//! through these components:
 //!
-//! | part | its job |
+//! | component | purpose |
 //! |---|---|
-//! | `Router` (`routing`) | finds the group of a request |
-//! | `Forwarder` (`across`) | brings a request to the leader of a group, or to those of several if it names no group |
-//! | `Leader` (`leader`, `lookups`) | executes it there, after `operations` has converted it |
-//! | `Group` (`group`) | reads this node's replica, and proposes to it |
+//! | `Router` (`routing`) | finds the group that a request belongs to |
+//! | `Forwarder` (`across`) | sends the request to that group's leader, or to several leaders if it names no group |
+//! | `Leader` (`leader`, `lookups`) | executes the request on the leader, once `operations` has converted it |
+//! | `Group` (`group`) | reads from and proposes to the local replica |
 //!
-//! The algorithms that span groups are in `raftdeck_cross_group`, and `across::host` runs them.
-//! `search` makes pages and counts, `bulk` serves bulk actions, `payloads` loads the payloads of claims, `waiters` waits for jobs, and
-//! `across::outbox` delivers what one group has for another. The other files have the conversions and reads of one topic each.
+//! Algorithms that span groups live in `raftdeck_cross_group`, and `across::host` runs them. `search` lists and counts
+//! jobs, `bulk` serves bulk actions, `payloads` loads payloads for claims, `waiters` waits for jobs to finish, and
+//! `across::outbox` delivers messages between groups. The remaining files each handle conversions and reads for one
+//! topic.
 
 mod across;
 mod audit;
@@ -53,7 +55,7 @@ use self::{
 };
 use super::GroupParts;
 
-/// Starts the tasks of the job service. `client` reaches the other nodes.
+/// Starts the job service's background tasks. `client` is used to contact other nodes.
 pub(super) fn start(parts: &[GroupParts], client: &Client, stop: &watch::Receiver<bool>) -> Forwarder {
     let groups: Arc<[Arc<Group>]> =
         parts.iter().map(|parts| Arc::new(Group::new(Arc::clone(&parts.context), parts.state_db.clone()))).collect();

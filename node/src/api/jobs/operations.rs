@@ -1,8 +1,7 @@
-//! The operations on jobs: how a request on the wire becomes an operation of the state machine, and how the machine's
-//! reply becomes a reply on the wire.
+//! Converts job requests from the wire into state machine operations, and converts the replies back.
 //!
-//! There is one `impl` of [`Serve`] for each operation. An operation may arrive as a request of its own (`rpc`) or as
-//! a call on a stream (`stream`); both use [`prepare`] and [`answer`].
+//! Each operation has one [`Serve`] implementation. Unary RPCs (`rpc`) and calls on a stream (`stream`) both go through
+//! [`prepare`] and [`answer`].
 
 use std::time::Duration;
 
@@ -38,34 +37,34 @@ use crate::{
     handle::Proposal,
 };
 
-/// An operation that this node executes.
+/// A job request that this node can execute.
 pub(super) trait Serve: Declared {
-    /// What the call and its reply depend on beside the operation itself.
+    /// Returns the request details that are needed later but are not part of the operation.
     fn details(&self) -> Details {
         Details::default()
     }
 
-    /// Converts the request. Limits are checked afterwards, by [`Op::validate`].
+    /// Converts the request to an operation. [`Op::validate`] checks the limits afterwards.
     fn into_op(self) -> Result<Op, Status>;
 
-    /// Converts the machine's reply.
+    /// Converts the state machine's reply.
     fn to_reply(details: Details, index: Index, reply: Reply) -> Result<Self::Reply, Status>;
 }
 
-/// The part of a request that is needed for its reply.
+/// The parts of a request that are needed to execute it and build its reply.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Details {
     /// How long a claim may wait for a job.
     pub(super) wait: Option<Duration>,
-    /// How long each job of a claim is leased.
+    /// The lease duration for each claimed job.
     pub(super) lease_ms: u64,
-    /// The one job that the operation is about.
+    /// The job that the operation targets, if it targets exactly one.
     pub(super) job: Option<JobId>,
     /// Whether a retry is forced.
     pub(super) force: bool,
-    /// Whether a retry leaves a blocked job as it is.
+    /// Whether a retry leaves a blocked job blocked.
     pub(super) keep_waiting: bool,
-    /// The places of the new jobs that expire before they are due.
+    /// The indexes of the submitted jobs that expire before they are due.
     pub(super) never_due: Vec<usize>,
 }
 
@@ -93,17 +92,17 @@ impl Details {
     }
 }
 
-/// A request that has passed its checks.
+/// A validated request, ready to be proposed.
 pub(super) struct Prepared {
     pub(super) details: Details,
     pub(super) proposal: Proposal,
     pub(super) call: Call,
 }
 
-/// Checks a request, converts it, and begins its call.
+/// Validates and converts a request, and starts its [`Call`].
 ///
 /// # Errors
-/// A limit is exceeded, or the request is beyond what the caller may use.
+/// Fails if the request exceeds a limit, or uses something that the caller may not.
 pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) -> Result<Prepared, Status> {
     let user = caller.principal.user().map(|user| &**user);
     let session = caller.logged(group.session(request.session().take(), user))?;
@@ -112,7 +111,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     let mut audit = request
         .audit()
         .map(|asked| Record::of(&group.context, caller, asked, super::audit::arguments(request.clone().into_call())));
-    // A request that is invalid is told so first.
+    // Defer any scope error, so that validation errors are reported first.
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
     let op = request.into_op()?;
     op.validate().map_err(invalid)?;
@@ -128,7 +127,7 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
 /// Converts the outcome of a request.
 ///
 /// # Errors
-/// The machine refused it.
+/// Fails if the state machine refused the request.
 pub(super) fn answer<O: Serve>(details: Details, applied: Applied) -> Result<O::Reply, Status> {
     match applied.reply {
         Reply::SessionRefused(refusal) => Err(session_refused(refusal)),
@@ -136,8 +135,8 @@ pub(super) fn answer<O: Serve>(details: Details, applied: Applied) -> Result<O::
     }
 }
 
-/// The field of a reply that states how a finished job ended, if the machine no longer knows it: some time after a job
-/// has finished, only the state database does.
+/// Returns the reply's field for a finished job's final state, if it is empty. Finished jobs are eventually evicted
+/// from memory, after which only the state database has their state.
 pub(super) fn missing_state(reply: &mut Reply) -> Option<&mut Option<JobState>> {
     match reply {
         Reply::Cancelled(Ok(CancelOutcome::AlreadyFinished { state }))
@@ -299,7 +298,7 @@ impl Serve for wire::RetryRequest {
             Ok(_) => (Some(JobState::Available), String::new()),
             Err(refusal @ RetryRefusal::Running { .. }) => (Some(JobState::Running), refusal.to_string()),
             Err(refusal @ RetryRefusal::Finished { state, .. }) => (*state, refusal.to_string()),
-            // The service reads the job again before it answers.
+            // Normally not returned: the leader reads the job again and retries.
             Err(refusal @ RetryRefusal::Outdated { .. }) => return Err(Status::aborted(refusal.to_string())),
             Err(refusal @ RetryRefusal::UnknownJob { .. }) => return Err(Status::not_found(refusal.to_string())),
             Err(held_back) => (None, held_back.to_string()),

@@ -1,4 +1,4 @@
-//! The options of a submit: unique keys, dependencies, batches, labels and the like.
+//! Converts submit options, such as unique keys, dependencies, batches and labels.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use tonic::Status;
 use super::convert::{choice, new_job};
 use crate::api::call::refusal::invalid;
 
-/// The operation that submits these jobs.
+/// Returns the operation that submits these jobs.
 ///
 /// # Errors
-/// A job is malformed.
+/// Fails if a job is malformed.
 pub(super) fn submit(jobs: Vec<wire::NewJob>) -> Result<Op, Status> {
     let job = |mut job: wire::NewJob| {
         let options = options(&mut job)?;
@@ -22,9 +22,9 @@ pub(super) fn submit(jobs: Vec<wire::NewJob>) -> Result<Op, Status> {
     Ok(Op::Submit(Submit::with_options(jobs.into_iter().map(job).collect::<Result<_, _>>()?)))
 }
 
-/// Takes the options out of a job.
+/// Extracts the options from a job.
 pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
-    // Without `..`, so that a field which is forgotten here does not compile. `new_job` takes those that are no options.
+    // No `..` here, so that forgetting a new field is a compile error. `new_job` handles the non-option fields.
     let wire::NewJob {
         unique,
         after,
@@ -78,7 +78,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     }
     options.extend(weight.map(|weight| JobOption::Weight { weight, turn: 0 }));
     options.extend(expires_ms.map(|after_ms| JobOption::Expires { after_ms }));
-    // As a set: jobs with the same labels share a lane, and each label counts once against a capacity.
+    // Sort and deduplicate, so that jobs with the same labels share a lane and each label counts only once.
     options.extend(needs.iter().collect::<BTreeSet<_>>().into_iter().map(|label| JobOption::Needs(label.into())));
     options.extend((!batch.is_empty()).then(|| JobOption::Batch(batch.as_str().into())));
     options.extend(suspended.then_some(JobOption::Suspended));
@@ -88,7 +88,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
     Ok(options)
 }
 
-/// The reverse of [`options`], for the job of a schedule.
+/// The inverse of [`options`], used for a schedule's job template.
 pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
     match option {
         JobOption::Unique(Unique { key, until, if_exists }) => {
@@ -113,7 +113,7 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
         JobOption::UnknownHandler => job.allow_unknown_handler = true,
         // A schedule cannot have these.
         JobOption::After { .. } | JobOption::Fence { .. } | JobOption::RetryOf(_) => {}
-        // No client sets these.
+        // These are internal, and never set by clients.
         JobOption::Progress(_)
         | JobOption::Parent { .. }
         | JobOption::BatchEnded { .. }
@@ -125,7 +125,7 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
     }
 }
 
-/// Refuses a job that waits for a job of none of the cluster's groups: no group would ever answer.
+/// Refuses a job whose parent ID does not belong to any of the cluster's groups, since it would wait forever.
 pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
     let Op::Submit(submit) = op else { return Ok(()) };
     submit.jobs.iter().flat_map(|(_, options)| options).try_for_each(|option| match option {
@@ -136,7 +136,7 @@ pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
     })
 }
 
-/// The status of a refused submit.
+/// Returns the status for a refused submit.
 pub(super) fn refused(refusal: &SubmitRefusal) -> Status {
     let text = refusal.to_string();
     match refusal {

@@ -1,4 +1,4 @@
-//! Adds the payloads of cold jobs to the reply of a claim, and reads those of the next jobs ahead.
+//! Loads the payloads of claimed jobs that are only on disk, and prefetches those of the next jobs.
 
 use std::{
     collections::HashMap,
@@ -16,10 +16,10 @@ use tracing::warn;
 use super::group::Group;
 use crate::handle::Proposal;
 
-/// Most jobs of one lane that are read ahead.
+/// Maximum number of jobs to prefetch from one lane.
 const AHEAD_JOBS: usize = 1024;
 
-/// Records that were read before their claims. One may be outdated, which the digest of its payload shows.
+/// A cache of prefetched job records. A stale record is detected by its payload digest.
 #[derive(Debug, Default)]
 pub(super) struct Payloads(Mutex<Ahead>);
 
@@ -27,7 +27,7 @@ pub(super) struct Payloads(Mutex<Ahead>);
 struct Ahead {
     jobs: HashMap<JobId, Job>,
     bytes: u64,
-    /// After so many more claimed jobs, the next ones are read.
+    /// The number of further claims after which to prefetch again.
     until_next: usize,
     is_reading: bool,
 }
@@ -42,15 +42,16 @@ fn size(payload_bytes: usize) -> u64 {
     JOB_BYTES + payload_bytes as u64
 }
 
-/// The jobs of a reply, if some lack their payloads.
+/// Returns the claimed jobs in a reply, if any of them is missing its payload.
 pub(super) fn lacking(reply: &mut Reply) -> Option<&mut Vec<ClaimedJob>> {
     let Reply::Claimed(jobs) = reply else { return None };
     jobs.iter().any(|job| job.absent.is_some()).then_some(jobs)
 }
 
-/// Leaves out a job whose payload is no longer stored: its lease has ended. One whose payload is corrupt, and is not
-/// repaired at once, goes back to its queue.
+/// Fills in the claimed jobs' payloads. A job whose payload is no longer stored is left out, as its lease has ended. A
+/// job whose payload is corrupt and cannot be repaired right away is returned to its queue.
 pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Result<(), Status> {
+    // Take what we can from the prefetch cache, and read the rest from disk.
     let (missed, reads_ahead) = {
         let mut ahead = group.payloads.lock();
         for job in jobs.iter_mut() {
@@ -75,21 +76,21 @@ pub(super) async fn add(group: &Arc<Group>, jobs: &mut Vec<ClaimedJob>) -> Resul
     }
     let unread = Vec::from_iter(jobs.extract_if(.., |job| job.absent.is_some()));
     if !unread.is_empty() {
-        // If that fails, the client repeats its claim, and another leader may be able to read the payloads.
+        // If this fails, the client retries its claim, and another leader may be able to read the payloads.
         let given_back = group.handle().request(Proposal::of(give_back(&unread))).await;
         given_back.map_err(|error| Status::unknown(format!("a payload cannot be read, and {error}")))?;
     }
     Ok(())
 }
 
-/// Reads the records of jobs, as far as that is possible.
+/// Reads the records of these jobs, skipping any that cannot be read.
 async fn read_payloads(group: &Group, ids: Vec<JobId>) -> Vec<Job> {
     let store = group.state_db.store.clone();
     let wanted = ids.clone();
     if let Ok(stored) = group.state_db.thread.read(move |conn| store.jobs(conn, &wanted)).await {
         return stored;
     }
-    // Each is read alone, so that all corrupt ones are repaired at the same time.
+    // The batch failed. Read each record separately, so that all corrupt ones are repaired concurrently.
     let reads = ids.into_iter().map(|id| async move {
         let read = group.read_state_db(move |conn, store| store.job(conn, id)).await;
         read.inspect_err(|error| warn!("job {id} cannot run: {}", error.message)).ok()?
@@ -97,7 +98,7 @@ async fn read_payloads(group: &Group, ids: Vec<JobId>) -> Vec<Job> {
     join_all(reads).await.into_iter().flatten().collect()
 }
 
-/// Reads the jobs that follow one in its lane. They may take half of the room, so that two lanes fit.
+/// Prefetches the next jobs in the same lane as `like`. They may use half of the budget, so that two lanes fit.
 async fn read_ahead(group: Arc<Group>, like: ClaimedJob) {
     let room = group.state_db.store.cache_bytes / 2;
     let next = group.read_jobs(move |jobs, _| {

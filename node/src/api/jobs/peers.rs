@@ -1,4 +1,4 @@
-//! How a node reaches the leaders of other groups.
+//! The connections that a node uses to reach the leaders of other groups.
 
 use std::iter;
 
@@ -9,10 +9,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::search::position::PageEnds;
 
-/// The number of further streams to a node for calls that wait. Each has its own connection, which is opened on first use.
+/// The number of extra streams per node for long polls. Each has its own connection, opened on first use.
 const EXTRA_LANES: usize = 16;
 
-/// A stream to each node, and how many calls may wait on these streams.
+/// One stream to each node, with a limit on the number of calls outstanding on those streams.
 #[derive(Debug)]
 struct Lane {
     client: Client,
@@ -25,21 +25,22 @@ impl Lane {
     }
 }
 
-/// The right of one call to wait on the streams of a client.
+/// A permit for one call on a lane's streams.
 pub(super) struct Place<'a> {
     pub(super) client: &'a Client,
     _permit: SemaphorePermit<'a>,
 }
 
-/// What the job services of all groups of a node share.
+/// State shared by the job services of all of a node's groups.
 #[derive(Debug)]
 pub(super) struct Peers {
     pub(super) client: Client,
-    /// For requests that wait for jobs, each with an RPC of its own. They have connections of their own, so that they cannot take all streams.
+    /// For long polls that use their own RPC. It has separate connections, so that they cannot use up all HTTP/2
+    /// streams.
     pub(super) waiting: Client,
-    /// The first has the streams of `client`, where calls that wait must leave room for the others.
+    /// Lanes for long polls. The first shares `client`'s streams, so it must leave room for other calls.
     lanes: Vec<Lane>,
-    /// For reads that do not wait, on the streams of `client`.
+    /// The lane for reads that do not wait. It also shares `client`'s streams.
     reads: Lane,
     pub(super) volatile_state: VolatileState,
     pub(super) page_ends: PageEnds,
@@ -50,7 +51,7 @@ impl Peers {
         let (client, waiting) = (client.for_node(groups), client.for_node(groups));
         let shared = Lane { client: client.in_group(GroupId::FIRST), places: Semaphore::new(CALLS_MAX / 4) };
         let reads = Lane { client: client.in_group(GroupId::FIRST), places: Semaphore::new(CALLS_MAX / 2) };
-        // A cancelled call returns its place at once, but stays on the stream until it is answered.
+        // Leave headroom: a cancelled call frees its permit immediately, but stays on the stream until it is answered.
         let extra = || Lane { client: client.for_node(groups), places: Semaphore::new(CALLS_MAX * 7 / 8) };
         let lanes = iter::once(shared).chain(iter::repeat_with(extra).take(EXTRA_LANES)).collect();
         Peers {
@@ -63,12 +64,13 @@ impl Peers {
         }
     }
 
-    /// Takes a place on the first lane that has one, so that calls share as few frames as possible.
+    /// Takes a permit from the first lane with room, so that calls are batched into as few frames as possible.
     pub(super) fn place_to_wait(&self) -> Option<Place<'_>> {
         self.lanes.iter().find_map(Lane::place)
     }
 
-    /// Takes a place for a read that does not wait. It needs no further connection, which a busy peer might refuse.
+    /// Takes a permit for a read that does not wait. This avoids opening a new connection, which a busy peer might
+    /// refuse.
     pub(super) fn place_to_read(&self) -> Option<Place<'_>> {
         self.reads.place()
     }

@@ -1,4 +1,4 @@
-//! The limits of queues: their operation and their read.
+//! Sets and reads queue limits.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ use crate::{
     api::call::{peer_error::unexpected, refusal::stopping},
 };
 
-/// Most keys, and most running jobs, that are looked at while the replica waits.
+/// Maximum number of keys, and of running jobs, to scan while blocking the replica.
 const LOOKED_AT_MAX: usize = 10_000;
 
-/// Most waits in a reply, and most jobs that each names.
+/// Maximum number of waits in a reply. Each names up to `BEHIND_MAX` jobs that it is waiting for.
 const WAITS_MAX: usize = 200;
 const BEHIND_MAX: usize = 5;
 
@@ -66,7 +66,7 @@ impl Group {
     }
 }
 
-/// The jobs that limits hold back, by queue and by key, with the jobs that they wait for.
+/// Returns the jobs held back by limits, per queue and per key, along with the jobs that they are waiting for.
 fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
     let held = Vec::from_iter(jobs.held_before(JobId(u64::MAX), &[JobState::Running]).take(LOOKED_AT_MAX));
     let mut running: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
@@ -80,7 +80,7 @@ fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
             running.get(queue).filter(|_| is_full).into_iter().flatten().rev().take(BEHIND_MAX).copied().collect();
         wire::Wait { queue: queue.into(), waiting: jobs.withheld(queue), behind, ..Default::default() }
     });
-    // A line is the jobs of one ordering key.
+    // A line holds the jobs that share an ordering key.
     let keys = jobs.lines().take(LOOKED_AT_MAX).filter_map(|(queue, key, line)| {
         let next = Some(line.waiting.first()?.0);
         let behind =

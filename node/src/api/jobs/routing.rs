@@ -1,6 +1,6 @@
-//! Finds the group of a call, and keeps jobs and sessions out of the wrong groups.
+//! Finds the group for a call, and keeps jobs and sessions out of the wrong groups.
 //!
-//! These refusals depend on the request alone, so every node gives the same one to every attempt.
+//! Routing errors depend only on the request, so every attempt gets the same error from every node.
 
 use std::sync::{
     Arc, Once,
@@ -21,10 +21,10 @@ use tracing::warn;
 use super::group::Group;
 use crate::net::listener::no_group;
 
-/// Spreads the jobs that any partition may take.
+/// A round-robin counter for jobs that can go to any partition.
 static TURN: AtomicUsize = AtomicUsize::new(0);
 
-/// The groups of this node. Clones share them.
+/// Routes requests to this node's groups. Clones share the groups.
 #[derive(Clone, Debug)]
 pub(crate) struct Router {
     groups: Arc<[Arc<Group>]>,
@@ -47,7 +47,7 @@ impl Router {
         self.groups.get(group.position()).ok_or_else(|| no_group(group.0, self.groups.len()))
     }
 
-    /// Returns the group that the header of a request names. The listener has checked that it exists.
+    /// Returns the group named in a request's header. The listener has already checked that it exists.
     pub(super) fn named<T>(&self, request: &Request<T>) -> Option<GroupId> {
         if self.groups.len() == 1 {
             return Some(GroupId::FIRST);
@@ -55,16 +55,16 @@ impl Router {
         request.metadata().get(GROUP_HEADER)?.to_str().ok()?.parse().ok().map(GroupId)
     }
 
-    /// Whether this node passes a request to its groups, because the caller does not find them itself.
+    /// Returns whether we must forward a request to its groups, because the caller does not route requests itself.
     pub(super) fn passes_on<T>(&self, request: &Request<T>) -> bool {
         self.named(request).is_none() && !request.metadata().contains_key(ROUTES_HEADER)
     }
 
-    /// Checks that a caller that names no group may have a session in all of them.
+    /// Checks that a caller that names no group may open a session across all groups.
     ///
-    /// The libraries of release 0.2.0 send this request to learn the number of groups from its refusal, and take a session
-    /// for the sign of a single group. Clients written for 0.3.0 send the same request and need the session. Only a setting
-    /// can tell them apart.
+    /// Client libraries from 0.2.0 send this request expecting a refusal that tells them the number of groups. If they
+    /// get a session, they assume that there is only one group. Clients written for 0.3.0 send the same request but
+    /// need the session. We cannot tell the two apart, so a setting decides.
     pub(super) fn check_shared_session<T>(&self, request: &Request<T>) -> Result<(), Status> {
         static WARNED: Once = Once::new();
         if request.metadata().contains_key(FORWARD_HEADER) {
@@ -84,12 +84,12 @@ impl Router {
         Ok(())
     }
 
-    /// Chooses among partitions. All attempts at a call of a session get the same.
+    /// Returns a number for choosing among partitions. All attempts of the same session call get the same number.
     pub(super) fn turn(&self, call: Option<wire::SessionCall>) -> usize {
         call.map_or_else(|| TURN.fetch_add(1, Ordering::Relaxed), |call| digest(&(call.id, call.seq)) as usize)
     }
 
-    /// Returns the group that executes an operation.
+    /// Returns the group that should execute an operation.
     pub(super) fn group_for(&self, named: Option<GroupId>, request: &mut call::Request) -> Result<GroupId, Status> {
         if named.is_none() && request.session().is_some() {
             return Err(self.session_without_group());
@@ -100,7 +100,8 @@ impl Router {
         self.choose(named, Scope::of(request, self.groups.len()).map_err(Status::invalid_argument)?)
     }
 
-    /// Returns the group that reads a queue, or all queues if the name is empty. A named group answers with what it has.
+    /// Returns the group for reading a queue, or all queues if `queue` is empty. If the request names a group, that
+    /// group answers with whatever it has.
     pub(super) fn for_read<T>(&self, request: &Request<T>, queue: &str) -> Result<&Arc<Group>, Status> {
         self.for_groups(
             request,
@@ -108,7 +109,7 @@ impl Router {
         )
     }
 
-    /// Returns the group for a request that concerns these groups.
+    /// Returns the single group to serve a request that covers `groups`.
     pub(super) fn for_groups<T>(&self, request: &Request<T>, groups: GroupSet) -> Result<&Arc<Group>, Status> {
         self.group(self.choose(self.named(request), Scope::Each(groups))?)
     }
@@ -124,7 +125,7 @@ impl Router {
                 .only()
                 .ok_or_else(|| format!("the call concerns {groups}; send it to each with the header {GROUP_HEADER}")),
             (None, Scope::Any(groups)) => {
-                // One that this node leads, or else redirects might never end.
+                // Prefer a group that we lead, or the client might be redirected forever.
                 let follows = |group: &GroupId| !self.groups[group.position()].leads();
                 Ok(groups.in_turn(TURN.fetch_add(1, Ordering::Relaxed)).min_by_key(follows).expect("no scope is empty"))
             }
@@ -145,7 +146,7 @@ impl Router {
 }
 
 impl Group {
-    /// Converts the session of a call by `user`.
+    /// Converts a call's session from the wire, for a call made by `user`.
     pub(crate) fn session(
         &self,
         call: Option<wire::SessionCall>,
@@ -162,8 +163,9 @@ impl Group {
         Ok(Some(SessionCall { session, seq }))
     }
 
-    /// The bits in which the id of a session on the wire differs from that in the log. Two groups may open sessions at the same
-    /// index. These bits are among those of the owner, so in any other group the session does not belong to its caller.
+    /// Returns the XOR mask between a session's wire ID and its ID in the log. Two groups can open sessions at the same
+    /// log index, so the mask tells them apart. It alters the owner bits, so that in any other group the session
+    /// appears to belong to someone else.
     pub(super) fn session_mask(&self) -> u64 {
         (self.context.group.0 - 1) << 40
     }

@@ -1,4 +1,4 @@
-//! The gRPC service `Jobs`: one method for each request. Each finds the group, or passes the request to all that it concerns.
+//! The `Jobs` gRPC service. Each method either finds the request's group, or forwards it to all the groups involved.
 
 use futures_util::future::BoxFuture;
 use raftdeck_cross_group::{LocalGroup as _, claims};
@@ -35,7 +35,7 @@ impl JobsService {
         JobsService { router: forwarder.router.clone(), forwarder: forwarder.clone() }
     }
 
-    /// Executes an operation that came as a request of its own.
+    /// Executes an operation that arrived as a unary RPC.
     fn perform<O: Serve + 'static>(&self, request: Request<O>) -> BoxFuture<'_, Answer<O::Reply>> {
         Box::pin(async move {
             let caller = Caller::of(&request);
@@ -57,7 +57,7 @@ impl JobsService {
     }
 }
 
-/// Returns `None` if a leader of release 0.2.0 takes no forwarded read, so that the caller must go there itself.
+/// Returns `None` if the leader runs 0.2.0 and cannot serve forwarded reads. The caller must then be redirected.
 fn unless_older<T>(read: Result<T, Status>) -> Option<Answer<T>> {
     match read {
         Err(status) if status.code() == Code::Unimplemented => None,
@@ -117,11 +117,11 @@ impl Jobs for JobsService {
     async fn list(&self, request: Request<wire::ListRequest>) -> Answer<wire::ListReply> {
         let caller = Caller::of(&request);
         let asked = request.get_ref();
-        // What is wrong with the query is said before any redirect.
+        // Report an invalid query before any redirect.
         search::query_of(asked, &caller.principal)?;
         if self.router.passes_on(&request) {
             let merged = self.forwarder.list(asked, &caller).await;
-            // An older leader would ignore the query, so the caller is not sent there.
+            // Never redirect a query to an older leader, which would ignore it.
             if !asked.query.is_empty() {
                 return merged.map(Response::new);
             }

@@ -1,6 +1,6 @@
-//! Schedules: their operations and reads.
+//! Operations and reads for schedules.
 //!
-//! The rules of a time zone are looked up here, in the database of this release, and become part of the log.
+//! Time zone rules are looked up here, in this release's time zone database, and are then stored in the Raft log.
 
 use bytes::Bytes;
 use raftdeck_cross_group::LocalGroup as _;
@@ -29,10 +29,10 @@ use crate::api::call::{
 
 const CATCH_UP_MS_DEFAULT: u64 = 60 * 60 * 1000;
 
-/// Next times that are shown.
+/// The number of upcoming run times to show.
 const UPCOMING: usize = 3;
 
-/// Most schedules that are read while the replica waits.
+/// Maximum number of schedules to read at once, since reading blocks the replica.
 const READ_AT_ONCE: usize = 500;
 
 impl Serve for wire::SetScheduleRequest {
@@ -106,7 +106,7 @@ impl Serve for wire::ChangeScheduleRequest {
 
 fn run_reply(index: Index, outcome: Result<RunOutcome, RunRefusal>) -> Result<wire::ScheduleReply, Status> {
     let RunOutcome { job, next_ms } = outcome.map_err(|refusal| match &refusal {
-        // No other refusal may have this code, which says that another group may have the schedule.
+        // Only this refusal may use NOT_FOUND, which means that another group may have the schedule.
         RunRefusal::Unknown { .. } => Status::not_found(refusal.to_string()),
         RunRefusal::Overlapped { .. } | RunRefusal::Duplicate => Status::already_exists(refusal.to_string()),
         RunRefusal::Full => Status::resource_exhausted(refusal.to_string()),
@@ -163,7 +163,7 @@ impl Group {
         }
     }
 
-    /// Adds how the last job of each schedule is doing.
+    /// Adds the state of each schedule's most recent job.
     async fn with_last_jobs(
         &self,
         mut schedules: Vec<wire::ScheduleStatus>,
@@ -189,7 +189,7 @@ impl Group {
     }
 }
 
-/// A schedule with its payload, its history and its next times.
+/// Returns a schedule with its payload, history and upcoming run times.
 fn one(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
     let (schedule, state) = jobs.schedule(name)?;
     let mut status = to_wire(jobs, name, schedule, state);

@@ -1,4 +1,4 @@
-//! The service `Shares`: lists what users hold, sets their shares, and frees them.
+//! The `Shares` service, which lists users' resource usage, sets their shares, and frees what they hold.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
     handle::Proposal,
 };
 
-/// How long one call begins further steps. A client waits two seconds for a node.
+/// How long one `FreeShare` call keeps starting new steps. A client only waits two seconds for a node.
 const FREE_FOR: Duration = Duration::from_millis(700);
 const BACKPRESSURE_PAUSE: Duration = Duration::from_millis(20);
 
@@ -38,7 +38,7 @@ pub(crate) struct SharesService(pub(crate) Forwarder);
 #[tonic::async_trait]
 impl Shares for SharesService {
     async fn list_shares(&self, request: Request<wire::ListSharesRequest>) -> Answer<wire::ListSharesReply> {
-        // A client learns from this refusal that there are several groups, also if only one of them has queues.
+        // Include group 1, so that the client learns of multiple groups even if only one of them holds queues.
         let group = self.group_of(&request, GroupSet::all_with_first)?;
         let id = group.id().0;
         call::until_readable(&group.context, 0).await?;
@@ -92,7 +92,7 @@ fn check_user(user: &str, caller: &Caller) -> Result<(), Status> {
     if caller.principal.user().is_none() {
         return Err(Status::out_of_range("shares need a cluster with TLS; without it, callers have no names"));
     }
-    // The error does not repeat the name, which may be a token in the wrong place.
+    // Do not echo the name, which might be a token pasted in the wrong place.
     check_name("user", user)
         .map_err(|_| Status::invalid_argument("expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -"))
 }
@@ -114,7 +114,7 @@ fn propose_audited<'a>(
     })
 }
 
-/// Takes steps at the pace of the state database. The first one carries `change` into the audit log.
+/// Frees in steps, with backpressure from the state database. The first step records `change` in the audit log.
 fn free<'a>(
     group: &'a Group,
     caller: &'a Caller,
@@ -138,7 +138,7 @@ fn free<'a>(
             let freed = match applied.map(|applied| applied.reply) {
                 Ok(Reply::Freed(freed)) => freed,
                 Ok(other) => return Err(unexpected(&other)),
-                // An error would say that nothing was done. The next call meets it again.
+                // Report the progress so far, since an error would imply none. The next call will hit the error again.
                 Err(_) if sum.keys + sum.jobs > 0 => break,
                 Err(status) => return Err(status),
             };

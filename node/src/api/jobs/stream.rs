@@ -1,11 +1,12 @@
-//! Calls on a stream: many operations share one connection, one queue and one task.
+//! Multiplexes calls on a stream, so that many operations share one connection, queue and task.
 //!
-//! The calls of a frame are checked and handed to the replica in one go, and its replies come back over one queue. Most
-//! calls need no task, timer or channel of their own. Answers that are ready at the same time leave as one frame.
+//! Each frame's calls are validated and handed to the replica as a batch, and the replies come back over one queue.
+//! Most calls thus need no task, timer or channel of their own. Answers that are ready together are sent in one frame.
 //!
 //! Invariants:
-//! - every call is answered once, unless the stream breaks: by its outcome, by "cancelled" or, at its deadline, by "unknown";
-//! - at most [`CALLS_MAX`] calls are pending; until there is room, no further frame is read.
+//! - Unless the stream breaks, every call is answered exactly once: with its outcome, with "cancelled", or with
+//!   "unknown" at its deadline.
+//! - We stop reading frames while [`CALLS_MAX`] calls are pending.
 
 use std::{
     collections::BTreeMap,
@@ -50,25 +51,25 @@ use crate::{
     },
 };
 
-/// Interval at which calls past their deadline are looked for.
+/// How often to check for calls that are past their deadline.
 const DEADLINES_EVERY: Duration = Duration::from_millis(500);
 
-/// Most outcomes that wait to be put into frames: those of all pending calls, and of some that are past their deadline.
+/// Capacity of the outcome queue: enough for all pending calls, plus some that have already timed out.
 const OUTCOMES_MAX: usize = 2 * CALLS_MAX;
 
-/// A frame with more calls takes milliseconds.
+/// A frame with more calls than this takes milliseconds to process.
 const LARGE_FRAME_CALLS: usize = 256;
 
-/// A frame with more bytes has one answer, because no client reads a message with two of the largest.
+/// Size limit for a frame with several answers. Two maximum-size answers would exceed a client's message limit.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
-/// The answers of a stream.
+/// The answer side of a stream.
 pub(crate) type Answers = ReceiverStream<Result<wire::AnswerFrame, Status>>;
 
-/// Converts the outcome of a call. There is one function for each operation.
+/// Converts a call's outcome for the wire. Each operation has its own function.
 pub(super) type Convert = fn(Details, Applied) -> Result<Outcome, Status>;
 
-/// A call without an answer.
+/// A call that has been proposed but not answered yet.
 struct Pending {
     leader: Arc<Leader>,
     details: Details,
@@ -77,7 +78,7 @@ struct Pending {
     call: Call,
 }
 
-/// A frame of a client, or of a node. Only a node names the origins of its calls, and cancels them.
+/// A frame of calls from a client or from another node. Only nodes can name a call's original caller, or cancel calls.
 pub(crate) trait Frame: Send + 'static {
     const IS_FORWARDED: bool;
 
@@ -100,7 +101,8 @@ impl Frame for wire::ForwardFrame {
     }
 }
 
-/// Serves a stream until its end. `named` is the group in its header. When `stop` is true, a frame without answers asks the client to end it.
+/// Serves a stream until it ends. `named` is the group in its header. When `stop` becomes true, we send an empty frame,
+/// which asks the client to close the stream.
 pub(crate) fn serve<F: Frame>(
     forwarder: Forwarder,
     named: Option<GroupId>,
@@ -130,7 +132,7 @@ pub(crate) fn serve<F: Frame>(
     ReceiverStream::new(answers)
 }
 
-/// Lets the streams of a node take one large frame between two turns of all other tasks, however many arrive at once.
+/// Limits all streams together to one large frame per scheduler turn, so that a burst cannot starve other tasks.
 async fn wait_for_turn(calls: usize) {
     static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
     if calls > LARGE_FRAME_CALLS {
@@ -139,7 +141,7 @@ async fn wait_for_turn(calls: usize) {
     }
 }
 
-/// How many of these answers go into the next frame.
+/// Returns how many of these answers fit in the next frame.
 fn fitting(answers: &[wire::Answer]) -> usize {
     let mut bytes = 0;
     let fits = |answer: &&wire::Answer| {
@@ -149,25 +151,25 @@ fn fitting(answers: &[wire::Answer]) -> usize {
     answers.iter().take(FRAME_ANSWERS_MAX).take_while(fits).count().max(1)
 }
 
-/// The server's end of one stream.
+/// The server side of one stream.
 struct CallStream {
     forwarder: Forwarder,
     named: Option<GroupId>,
     caller: Arc<Caller>,
     is_forwarded: bool,
     pending: BTreeMap<u64, Pending>,
-    /// Both ends of the queue over which the replica answers.
+    /// The sender and receiver of the queue that the replica answers on.
     replies: mpsc::Sender<(u64, group::Outcome)>,
     outcomes: mpsc::Receiver<(u64, group::Outcome)>,
-    /// Calls and answers that need a look into the state database or other groups, or can be cancelled.
+    /// Calls that need their own future, because they read the state database or other groups, or can be cancelled.
     lookups: FuturesUnordered<BoxFuture<'static, (u64, Result<Outcome, Status>)>>,
-    /// Those of the lookups that are forwarded reads, or forwarded claims which wait.
+    /// Abort handles for the cancellable `lookups`: forwarded reads, and forwarded claims that wait.
     cancellable: BTreeMap<u64, AbortHandle>,
-    /// The claims that want to wait.
+    /// The claims that have asked to wait for a job.
     waits: BTreeMap<u64, Wait>,
-    /// A claim has found no room to wait.
+    /// A claim was refused because there was no room for it to wait.
     is_crowded: bool,
-    /// Answers to send.
+    /// Answers that are ready to send.
     ready: Vec<wire::Answer>,
 }
 
@@ -219,9 +221,10 @@ impl CallStream {
                     None => is_open = false,
                 },
                 _ = deadlines.tick(), if !self.pending.is_empty() => self.answer_late(),
-                // The connection is broken: a claim that waits must not get a job any more.
+                // The connection broke. Stop now, so that waiting claims are not given jobs.
                 () = frames.closed() => return Ok(()),
             }
+            // Collect all other finished calls, so that their answers share frames.
             while let Ok((number, outcome)) = self.outcomes.try_recv() {
                 self.decided(number, outcome);
             }
@@ -235,7 +238,7 @@ impl CallStream {
                     return Ok(()); // The client has gone.
                 }
             }
-            // An open stream keeps the slot of its connection, so the client is asked to end it.
+            // An open stream holds on to its connection's slot, so ask the client to close it.
             if std::mem::take(&mut self.is_crowded) && self.pending_count() == 0 {
                 let _ = frames.send(Ok(wire::AnswerFrame::default())).await; // Fails if the client has gone.
             }
@@ -243,7 +246,7 @@ impl CallStream {
         Ok(())
     }
 
-    /// Pairs each call of a frame with its caller, and answers those whose caller is refused.
+    /// Pairs each call in a frame with its caller. Calls from refused callers are answered immediately.
     fn with_callers(
         &mut self,
         calls: Vec<wire::Call>,
@@ -269,7 +272,7 @@ impl CallStream {
         Ok(paired)
     }
 
-    /// Hands the calls of a frame to the replicas of their groups. `refused` are the answers to those that were not decoded.
+    /// Dispatches a frame's calls to their groups. `refused` has the answers for calls that could not be decoded.
     fn take(&mut self, frame: wire::ForwardFrame) -> Result<(), Status> {
         let wire::ForwardFrame { calls, origins, refused, reads, cancelled: _ } = frame;
         if calls.len() > CALLS_MAX {
@@ -279,6 +282,7 @@ impl CallStream {
         let mut calls = self.with_callers(calls, &origins)?;
         let mut refused = refused.into_iter().map(|answer| (answer.number, answer)).collect::<BTreeMap<_, _>>();
         let mut reads = reads.into_iter().map(|read| (read.call, read)).collect::<BTreeMap<_, _>>();
+        // Start the calls that need special handling, and find the group for each of the rest.
         calls.retain_mut(|(call, caller)| {
             if let Some(read) = reads.remove(&call.number) {
                 self.begin_read(read);
@@ -307,6 +311,7 @@ impl CallStream {
                 .map_or(Ok(GroupId::FIRST), |request| self.forwarder.router.group_for(named, request));
             group.map(|group| call.group = group.0).map_err(|status| self.answer(call.number, Err(status))).is_ok()
         });
+        // Submit the remaining calls in one batch per group.
         while let Some(&(wire::Call { group, .. }, _)) = calls.first() {
             let others = calls.extract_if(.., |(call, _)| call.group != group).collect();
             let own = std::mem::replace(&mut calls, others);
@@ -318,7 +323,7 @@ impl CallStream {
         Ok(())
     }
 
-    /// Takes the request out of a call that names no group. A client of release 0.2.0 names group 1 in such a call.
+    /// Takes the request out of a call if it names no group. Clients from 0.2.0 name group 1 in such calls.
     fn for_all_groups(&self, call: &mut wire::Call) -> Option<call::Request> {
         let names_none = |request: &mut call::Request| match call.group {
             _ if matches!(request, call::Request::Keys(_)) => false,
@@ -342,12 +347,12 @@ impl CallStream {
             };
             match self.prepare(&leader.group, number, request, &caller) {
                 Err(status) => self.answer(number, Err(status)),
-                // The replica sees that the caller has gone when this future is dropped.
+                // Cancelling drops this future, which tells the replica that the caller has gone.
                 Ok((prepared, convert)) if self.is_forwarded && prepared.proposal.wait > Some(Duration::ZERO) => {
                     let outcome = execute(Arc::clone(leader), prepared, convert, Arc::clone(&caller));
                     self.begin_cancellable(number, async move { caller.while_unchanged(outcome).await }.boxed());
                 }
-                // The leader reads or writes something first.
+                // The leader must read or write something before proposing, so the call needs its own future.
                 Ok((prepared, convert))
                     if leader.reads_first(&prepared.proposal.op)
                         || (is_limited && names_jobs(&prepared))
@@ -372,7 +377,7 @@ impl CallStream {
         }
     }
 
-    /// Begins a read that another node passes on.
+    /// Starts a read forwarded by another node.
     fn begin_read(&mut self, read: wire::ForwardRequest) {
         let number = read.call;
         let forwarder = self.forwarder.clone();
@@ -391,7 +396,7 @@ impl CallStream {
         self.lookups.push(Box::pin(async move { (number, outcome.await.unwrap_or_else(cancelled)) }));
     }
 
-    /// Begins an operation on keys, which another node passes on.
+    /// Starts a key-value operation forwarded by another node.
     fn pass_to_keys(&mut self, leader: Arc<Leader>, number: u64, request: wire::KeysRequest, caller: Arc<Caller>) {
         let is_allowed = caller.check("/raftdeck.v1.Jobs/Keys");
         self.lookups.push(Box::pin(async move {
@@ -423,7 +428,7 @@ impl CallStream {
         prepare(group, request, caller)
     }
 
-    /// Answers a call that the replica has decided, unless it was answered at its deadline.
+    /// Answers a call with the replica's outcome, unless it has already timed out.
     fn decided(&mut self, number: u64, outcome: group::Outcome) {
         let Some(Pending { leader, details, convert, call, .. }) = self.pending.remove(&number) else {
             return;
@@ -464,7 +469,7 @@ impl CallStream {
     }
 }
 
-/// Whether only its jobs tell which queues a request uses.
+/// Returns whether we have to look up a request's jobs to know which queues it uses.
 fn names_jobs(prepared: &Prepared) -> bool {
     prepared.details.job.is_some() || matches!(prepared.proposal.op, raftdeck_jobs::Op::Delete(_))
 }
@@ -480,7 +485,7 @@ async fn execute(
 
 macro_rules! prepare {
     ($($method:ident: $variant:ident($request:ident) -> $reply:ident;)*) => {
-        /// Checks and converts a call of any operation.
+        /// Validates and converts a call for any operation.
         pub(super) fn prepare(
             group: &Group,
             request: call::Request,

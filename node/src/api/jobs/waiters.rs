@@ -1,4 +1,4 @@
-//! The calls that wait for the end of a job. One task looks at the replica for all of them.
+//! Tracks calls that wait for a job to finish. A single task polls the replica for all of them.
 
 use std::{
     collections::BTreeSet,
@@ -16,11 +16,11 @@ use tokio::{
 
 use super::group::Group;
 
-/// Maximum of the calls that wait on a node. Each takes a stream of its connection, and they must leave streams for other calls.
-/// A further call is answered at once, and its client asks again.
+/// Maximum number of waiting calls per node. Each occupies an HTTP/2 stream, and other calls need streams too. Beyond
+/// this limit, a call returns immediately and its client asks again.
 const WAITERS_MAX: usize = 512;
 
-/// Minimum time between two looks at the replica.
+/// Minimum interval between checks of the replica.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Default)]
@@ -31,9 +31,9 @@ pub(super) struct Waiters {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// A call continues when its sender is dropped.
+    /// The waiting calls. Dropping a sender wakes its call.
     calls: Vec<(JobId, oneshot::Sender<()>)>,
-    /// The share of this group in [`WAITERS_MAX`]; 0 while no task looks at the replica.
+    /// This group's share of [`WAITERS_MAX`], or 0 while the polling task is not running.
     calls_max: usize,
 }
 
@@ -42,7 +42,7 @@ impl Waiters {
         self.waiting.lock().expect("no holder panics")
     }
 
-    /// Returns when the job has finished, this node no longer leads, or the time is up.
+    /// Waits until the job finishes, this node loses leadership, or `time` runs out.
     pub(super) async fn wait(&self, job: JobId, time: Duration) {
         let (waker, woken) = oneshot::channel();
         {
@@ -54,11 +54,11 @@ impl Waiters {
             waiting.calls.push((job, waker));
         }
         self.added.notify_one();
-        let _ = timeout(time.min(CLAIM_WAIT_MAX), woken).await; // The caller reads the job in any case.
+        let _ = timeout(time.min(CLAIM_WAIT_MAX), woken).await; // The caller rereads the job either way.
     }
 }
 
-/// Wakes the calls that wait in a group, and all of them when the node stops.
+/// Wakes a group's waiting calls as their jobs finish. Wakes all of them when the node stops.
 pub(super) async fn wake_until_stop(group: Arc<Group>, mut stop: watch::Receiver<bool>) {
     group.waiters.lock().calls_max = WAITERS_MAX / group.group_count();
     tokio::select! {

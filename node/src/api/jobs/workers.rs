@@ -1,4 +1,4 @@
-//! Workers: their registrations, their reports, and their list.
+//! Worker registration, progress reports and the worker list.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::api::call::{peer_error::unexpected, refusal::stopping};
 
-/// Together, these keep the list within one message.
+/// Together, these two limits keep the worker list within one message.
 const LISTED_MAX: usize = 1000;
 const HANDLERS_LISTED_MAX: usize = 20;
 

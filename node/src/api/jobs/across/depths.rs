@@ -1,4 +1,4 @@
-//! Reads the depths of queues from the leaders of their groups.
+//! Reads queue depths from the leaders of the queues' groups.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ impl PeerRequest for ReadDepths {
 }
 
 impl Forwarder {
-    /// Returns the queues by name, with their partitions summed up. Beyond the limit of a page, some may be missing.
+    /// Returns the queues sorted by name, summing each queue's partitions. Beyond the page limit, some may be missing.
     pub(crate) async fn queue_depths(&self, wanted: &WantedQueues, caller: &Caller) -> Result<Vec<QueueDepth>, Status> {
         let groups = match wanted {
             WantedQueues::Named(name) => {

@@ -1,7 +1,7 @@
-//! Asks the leader of a group what the diagnosis of this node needs: the problems, so that they outlast that leader, and the workers
-//! that are busy there, so that no other group misses them.
+//! Polls each group's leader for this node's diagnosis. We fetch the leader's problems, so that they survive a leader
+//! change, and the workers that are busy in its group, so that other groups do not report them as missing.
 //!
-//! The request takes the path of forwarded calls, so it also finds a closed api port before a client does.
+//! The request takes the same path as forwarded calls, so it also detects an unreachable API port before a client does.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +32,7 @@ pub(super) struct Request {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Reply {
-    /// Each is a [`Problem`], which later releases may extend.
+    /// Each is a Protobuf-encoded [`Problem`], so that later releases can add fields.
     problems: Vec<Vec<u8>>,
     workers: BusyWorkers,
 }
@@ -47,7 +47,7 @@ pub(super) async fn answer(group: &Group, request: Request) -> Result<Reply, Pee
     Ok(Reply { problems, workers })
 }
 
-/// Ends with the node.
+/// Polls the group's leader until the node stops.
 pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
     let context = &group.context;
     let replica_state = context.handle.replica_state();
@@ -62,7 +62,7 @@ pub(crate) async fn follow_leader(forwarder: Forwarder, group: Arc<Group>) {
         let leader = replica_state.borrow().leader;
         let reply = match ask(&forwarder, &group, Request { wants_workers }).await {
             Ok(reply) => reply,
-            // Without an answer, also from an older release, what is known stays.
+            // If there is no answer (e.g. from an older release), keep what we already know.
             Err(error) => {
                 let now = *replica_state.borrow();
                 let still_follows = follows && now.in_touch && now.leader == leader;

@@ -1,4 +1,4 @@
-//! The bytes of the requests between nodes, and of their replies: a value in a protobuf message with one field.
+//! Encodes requests and replies between nodes. Each is a serialised value wrapped in a single-field Protobuf message.
 
 use bytes::Bytes;
 use prost::Message;
@@ -21,7 +21,7 @@ pub(super) fn reply<T: DeserializeOwned>(bytes: Bytes) -> Result<T, PeerError> {
         .map_err(|error| PeerError::new(Cause::Unknown(Unknown::Internal), error.to_string()))
 }
 
-/// A request begins with one byte for the version of its encoding, and one for its kind.
+/// Returns a request's kind. The first byte is the encoding version, and the second is the kind.
 pub(super) fn kind(packed: &[u8]) -> Result<Kind, Status> {
     let kind = packed.get(..2).and_then(|head| raftdeck_state_machine::decode(head).ok());
     kind.ok_or_else(|| Status::unimplemented("this node does not know the request"))

@@ -1,4 +1,4 @@
-//! Checks the operations of a caller that names no group, and passes them to [`raftdeck_cross_group::fan_out`].
+//! Validates operations from callers that do not name a group, and hands them to [`raftdeck_cross_group::fan_out`].
 
 use futures_util::future::BoxFuture;
 use raftdeck_cross_group::{Cause, fan_out};
@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl Forwarder {
-    /// Opens a session in all groups that answer.
+    /// Opens a session in every group that responds.
     pub(crate) async fn open_shared_session(&self, caller: &Caller) -> Result<u64, Status> {
         let owner = caller.principal.user().map_or(SessionOwner::NONE, |user| SessionOwner::named(user));
         let session = SessionId::shared(owner, uuid::Uuid::new_v4().as_u64_pair().1);
@@ -32,7 +32,7 @@ impl Forwarder {
         }
     }
 
-    /// Executes an operation in the groups that it concerns.
+    /// Executes an operation in all the groups that it affects.
     pub(crate) fn execute<'a>(
         &'a self,
         mut request: Request,
@@ -50,7 +50,8 @@ impl Forwarder {
         })
     }
 
-    /// Refuses what is wrong with any part before a group has done its own, and confines a claim to the queues of its caller.
+    /// Validates the whole request before any group executes a part of it. Also restricts a claim to the caller's
+    /// queues.
     fn check(&self, request: &mut Request, caller: &Caller) -> Result<Call, Status> {
         let (prepared, _) = stream::prepare(self.router.first(), request.clone(), caller)?;
         if let (Request::Claim(asked), Op::Claim(confined)) = (request, prepared.proposal.op) {
@@ -60,7 +61,8 @@ impl Forwarder {
     }
 }
 
-/// A client of release 0.2.0 takes the cluster for one group once it has a session. It must not learn otherwise halfway.
+/// Removes the group count from an error. A 0.2.0 client with a session assumes that there is only one group, and must
+/// not learn otherwise partway through.
 fn without_count(mut status: Status) -> Status {
     status.metadata_mut().remove(GROUPS_HEADER);
     status

@@ -1,4 +1,4 @@
-//! Passes a request to the leader of a group, in the name of its caller. `serve` is the other end.
+//! Forwards a request to a group's leader on behalf of its caller. The `serve` module is the receiving side.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,12 +27,12 @@ use crate::{
     },
 };
 
-/// A larger read gets its own RPC, so that it does not delay the calls on a stream.
+/// Larger reads use a separate RPC, so that they do not delay other calls on the stream.
 const STREAMED_BYTES_MAX: usize = 64 << 10;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Clones share everything.
+/// Forwards requests to group leaders. Clones share all state.
 #[derive(Clone, Debug)]
 pub(crate) struct Forwarder {
     pub(crate) router: Router,
@@ -40,23 +40,24 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    /// This node as the leader of a group, whether it leads or not.
+    /// Returns a [`Leader`] for the local replica of a group. It does not check that this node is actually the leader.
     pub(crate) fn leader_here(&self, group: GroupId) -> Result<Leader, Status> {
         Ok(Leader { group: Arc::clone(self.router.group(group)?), forwarder: self.clone() })
     }
 
-    /// Returns a client that reads from all groups in the name of a caller.
+    /// Returns a client that reads from all groups on behalf of `caller`.
     pub(crate) fn client_for(&self, caller: &Caller) -> Client {
         GroupId::all(self.router.count()).for_each(|group| drop(self.client_of(group, None, false)));
         self.peers.client.on_behalf_of(self.origin_of(caller))
     }
 
-    /// Returns a client of one group. It first asks the node that this one takes for the leader. `is_apart` selects the connections for RPCs that wait.
+    /// Returns a client for one group, which tries the presumed leader first. If `is_apart` is set, it uses the
+    /// separate connections for long-polling RPCs.
     pub(crate) fn client_of(&self, group: GroupId, caller: Option<&Caller>, is_apart: bool) -> Client {
         self.aimed(if is_apart { &self.peers.waiting } else { &self.peers.client }, group, caller)
     }
 
-    /// As [`Forwarder::client_of`], over the connections of `client`.
+    /// Like [`Forwarder::client_of`], but uses `client`'s connections.
     fn aimed(&self, client: &Client, group: GroupId, caller: Option<&Caller>) -> Client {
         let mut client = client.in_group(group);
         if let Some(caller) = caller {
@@ -71,7 +72,7 @@ impl Forwarder {
         client
     }
 
-    /// Executes an operation in one group, here or at its leader.
+    /// Executes an operation in one group, locally if we are its leader and otherwise by forwarding.
     pub(crate) fn send<'a>(
         &'a self,
         group: GroupId,
@@ -86,6 +87,7 @@ impl Forwarder {
                     outcome => return outcome,
                 }
             }
+            // Forward over a shared stream if possible. A long poll that finds no room there gets its own RPC.
             let wait_ms = if let call::Request::Claim(claim) = &request { claim.wait_ms } else { 0 };
             let grace = self.limit(CHANGE_MAX) + Duration::from_millis(wait_ms).min(CLAIM_WAIT_MAX);
             let timeout = self.limit(LEADER_MAX);
@@ -104,7 +106,8 @@ impl Forwarder {
             };
             match outcome {
                 Ok(outcome) => outcome,
-                // The leader runs an older release, so the caller must go there itself.
+                // The leader is too old to accept forwarded calls. Running the call locally gives the caller a
+                // redirect.
                 Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
                     Box::pin(leader.call(request, caller)).await
                 }
@@ -114,7 +117,7 @@ impl Forwarder {
         })
     }
 
-    /// Retries one job, and waits for an election in its group.
+    /// Retries one job, waiting for an election in its group if necessary.
     pub(crate) async fn retry(&self, request: wire::RetryRequest, caller: &Caller) -> Result<wire::RetryReply, Status> {
         let group = GroupSet::of_job(request.id, self.router.count()).only().expect("a job has one group");
         let deadline = self.now() + self.limit(CHANGE_MAX);
@@ -146,7 +149,8 @@ impl Forwarder {
         }
     }
 
-    /// Passes a read with a small reply to the leader, on a stream if one has room. The leader may take `wait` to answer.
+    /// Forwards a read with a small reply to the leader, on a shared stream if one has room. The leader may hold the
+    /// read for up to `wait`.
     pub(super) async fn read(
         &self,
         request: &wire::ForwardRequest,
@@ -165,7 +169,7 @@ impl Forwarder {
     }
 }
 
-/// The status of a read, or of a request that may be repeated, which a group has not answered.
+/// Converts the client error of a read or an idempotent request. If the group did not answer, it is safe to retry.
 pub(super) fn not_done(error: ClientError) -> Status {
     match error {
         ClientError::Refused { code, message } => Status::new(code, message),
@@ -173,7 +177,7 @@ pub(super) fn not_done(error: ClientError) -> Status {
     }
 }
 
-/// As [`not_done`], with the name of the group.
+/// Like [`not_done`], but names the group in the message.
 pub(super) fn not_done_in(group: GroupId, error: ClientError) -> Status {
     match not_done(error) {
         status if is_not_done(&status) => unanswered(group, &status),

@@ -1,4 +1,4 @@
-//! The server as the host of the algorithms in [`raftdeck_cross_group`]. It moves bytes and time, and decides nothing.
+//! Implements the [`raftdeck_cross_group`] host for the server. It provides I/O and time, and makes no decisions.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -33,7 +33,7 @@ use crate::{
     },
 };
 
-/// How long a claim that waits looks for the leader of one group.
+/// How long a waiting claim searches for a group's leader.
 const FIND_LEADER_MAX: Duration = Duration::from_millis(200);
 
 impl Host for Forwarder {
@@ -137,7 +137,7 @@ impl Host for Forwarder {
 }
 
 impl Forwarder {
-    /// Each request has its own RPC, because its reply may be large.
+    /// Sends an encoded peer request. Each gets its own RPC, because the reply may be large.
     pub(super) fn transmit_packed(
         &self,
         since: LogFormat,

@@ -1,6 +1,7 @@
-//! Lists and counts jobs in all groups that a query concerns.
+//! Lists and counts jobs across all the groups that a query covers.
 //!
-//! Each group searches for a slice of time, and says down to which [`Position`] it is complete. The merged page ends at the newest of these.
+//! Each group searches for one time slice, newest jobs first, and reports the [`Position`] that it reached. The merged
+//! page ends at the newest of those positions, since older jobs could still be missing.
 
 use std::{cmp::Reverse, time::Duration};
 
@@ -26,14 +27,14 @@ use crate::{
     },
 };
 
-/// How long a caller that can do without a group waits for one that did not answer the last time.
+/// The shorter timeout for a group that did not answer last time, used if the caller can skip unavailable groups.
 const SILENT_TIMEOUT: Duration = Duration::from_millis(150);
 
 fn position(job: &wire::Job) -> Position {
     Position { submitted_at_ms: job.submitted_at_ms, id: job.id }
 }
 
-/// The jobs of one group, and the position down to which it has no others; `None` if it has no older ones either.
+/// One group's jobs, and the position down to which they are complete. `end` is `None` if there are no older jobs.
 struct Part {
     reply: ListReply,
     end: Option<Position>,
@@ -53,12 +54,13 @@ impl Forwarder {
     async fn page(&self, mut groups: GroupSet, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let limit = page::limit_of(request)?;
         let has_one_group = groups.only().is_some();
-        // Any other caller continues after the last job of a page, and may take a short page for the last one.
+        // Older callers resume after the last job of a page, and may mistake a short page for the final one.
         let knows_positions = request.before_ms.is_some();
         let until = Instant::now() + LEADER_MAX / 2;
         let mut next = self.start_of(request, has_one_group, caller).await?;
         let mut page = ListReply::default();
         loop {
+            // Ask every group, then keep only the jobs down to the position that all of them have reached.
             let reads = Vec::from_iter(groups.iter().map(|group| self.part(group, request, next, caller)));
             let mut parts = Vec::new();
             for (group, part) in groups.iter().zip(join_all(reads).await) {
@@ -79,6 +81,7 @@ impl Forwarder {
                 next = Some(position(last));
                 break;
             }
+            // Older callers need a non-empty page, so keep searching for them until it is full or time runs out.
             if next.is_none() || knows_positions {
                 break;
             }
@@ -100,7 +103,7 @@ impl Forwarder {
         })
     }
 
-    /// The position after which a page begins; `None` for the first page.
+    /// Returns the position after which the requested page starts, or `None` for the first page.
     async fn start_of(
         &self,
         request: &ListRequest,
@@ -137,7 +140,8 @@ impl Forwarder {
         if let Some(submitted_at_ms) = reply.next_before_ms {
             return Ok(Part { end: reply.more.then_some(Position { submitted_at_ms, id: reply.next_before }), reply });
         }
-        // A leader of release 0.3.0 knows no positions. It begins with its newest job, and this node skips the newer ones.
+        // A 0.3.0 leader does not support positions. It starts from its newest job, so we skip the newer ones
+        // ourselves.
         let foreign_start = start.filter(|start| start.submitted_at_ms > 0 && group_of_job(start.id) != group);
         if foreign_start.is_some() {
             request.before_id = 0;
@@ -153,7 +157,7 @@ impl Forwarder {
         }
     }
 
-    /// The order does not matter for a count, so the groups are counted one after the other, by falling ids.
+    /// Counts matching jobs. Order does not matter for a count, so we go through the groups by descending job ID.
     async fn count(&self, groups: GroupSet, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let until = Instant::now() + SLICE;
         let next_group = |before_id| groups.iter().filter(|group| job_id_offset(*group) < before_id).last();
@@ -194,7 +198,7 @@ impl Forwarder {
         Ok(ListReply { more, next_before, next_before_ms: Some(0), summary: Some(summary), ..reply })
     }
 
-    /// Asks the leader of one group for one slice.
+    /// Asks one group's leader to search for one time slice.
     async fn list_in(&self, group: GroupId, request: &ListRequest, caller: &Caller) -> Result<ListReply, Status> {
         let request = ListRequest { min_index: 0, allow_empty: true, ..request.clone() };
         let is_silent = request.skip_unavailable && self.volatile_state().silent_since(group).is_some();
@@ -210,7 +214,7 @@ impl Forwarder {
     }
 }
 
-/// Returns `None` for a group that does not answer, and names it in the reply, if the request allows that.
+/// If a group did not answer and the request allows skipping it, lists it as unavailable and returns `None`.
 fn unless_skipped<T>(
     part: Result<T, Status>,
     request: &ListRequest,

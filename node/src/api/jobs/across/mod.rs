@@ -1,4 +1,4 @@
-//! Makes several groups behave as one: for callers that name no group, and for jobs that wait for those of another group.
+//! Makes several groups look like one, for callers that do not name a group and for dependencies across groups.
 
 mod depths;
 pub(super) mod diagnosis;

@@ -1,4 +1,4 @@
-//! What nodes of earlier releases need during a rolling upgrade.
+//! Compatibility with nodes that run older releases, for rolling upgrades.
 
 use std::time::Duration;
 
@@ -29,15 +29,16 @@ use crate::{
     },
 };
 
-/// The format of the first release with peer requests. Earlier ones lack the whole RPC.
+/// The log format of the first release with peer requests. Older releases do not have the RPC at all.
 const PEER_REQUESTS_SINCE: LogFormat = LogFormat(4);
 
-/// All nodes are members of group 1, so its log has a format only once all of them have said that they read it.
+/// Returns the log format that every node supports. That is group 1's format, since all nodes are members of it.
 fn cluster_format(forwarder: &Forwarder) -> LogFormat {
     forwarder.router.first().handle().replica_state().borrow().format
 }
 
-/// Releases 0.3.0 and 0.4.0 call a request invalid if they do not know its kind. `since` is that of the request.
+/// Recognises errors that mean the leader is too old for a request introduced in format `since`. Releases 0.3.0 and
+/// 0.4.0 report an unknown request kind as an invalid argument.
 pub(super) fn classify(forwarder: &Forwarder, group: GroupId, since: LogFormat, status: Status) -> PeerError {
     let may_be_unknown = since > cluster_format(forwarder).max(PEER_REQUESTS_SINCE);
     match status.code() {
@@ -50,7 +51,7 @@ pub(crate) fn older_leader(group: GroupId) -> Status {
     Status::unimplemented(format!("the leader of group {} runs a release without queries; upgrade it first", group.0))
 }
 
-/// An earlier release would ignore `predict`, and execute the call.
+/// Builds a prediction request. Older releases would ignore `predict` and execute the call, so they get a wrapped form.
 pub(super) fn prediction(
     forwarder: &Forwarder,
     group: GroupId,
@@ -63,7 +64,7 @@ pub(super) fn prediction(
     forwarder.request(group, Some(caller), Method::Inquiry, &pack(&(Kind::WrappedPrediction, call.encode_to_vec())))
 }
 
-/// Sends a batch in the form of release 0.2.0, which keeps no results and no events.
+/// Sends a batch in the 0.2.0 format, which has no support for results or events.
 pub(super) async fn deliver(
     forwarder: &Forwarder,
     to: GroupId,
@@ -85,7 +86,7 @@ pub(super) async fn deliver(
         .map_err(from_status)
 }
 
-/// The other end of [`deliver`].
+/// Receives a batch sent by [`deliver`].
 pub(crate) async fn receive(forwarder: &Forwarder, request: &wire::DeliverRequest) -> Result<(), Status> {
     let messages = decode(&request.messages).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let batch = OutboxBatch::Commands(messages);
@@ -93,7 +94,7 @@ pub(crate) async fn receive(forwarder: &Forwarder, request: &wire::DeliverReques
     serve(forwarder, GroupId(to), None, Receive(batch)).await.map_err(to_status)
 }
 
-/// Finds the dependents as the client of such a release does.
+/// Retries dependents the way that older clients do, without the dependents index.
 pub(super) async fn retry_dependents(
     forwarder: &Forwarder,
     caller: &Caller,

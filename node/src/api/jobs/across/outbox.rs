@@ -1,4 +1,4 @@
-//! Carries batches from the outbox of one group to the log of another. `node/crates/jobs/src/leader/outbox_sender.rs` decides what is sent.
+//! Delivers batches from one group's outbox to another group's log. [`OutboxSender`] decides what to send.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,20 +12,20 @@ use tracing::debug;
 use super::{forward::Forwarder, older_peers};
 use crate::api::{call::CHANGE_MAX, jobs::group::Group};
 
-/// Pause between a change of the group and the next look into its outbox.
+/// Delay between a change in the group and the next check of its outbox.
 const LOOK_AFTER: Duration = Duration::from_millis(20);
 
-/// Pause after a delivery has failed.
+/// Delay after a failed delivery.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The sender of the batches of one group.
+/// Sends one group's outgoing batches.
 pub(crate) struct Outbox {
     pub(crate) group: Arc<Group>,
     pub(crate) forwarder: Forwarder,
 }
 
 impl Outbox {
-    /// Sends the batches of this group whenever this node leads it. Ends with the node.
+    /// Sends the group's batches whenever this node is its leader. Runs until the node stops.
     pub(crate) async fn send_forever(self) {
         let mut replica_state = self.group.handle().replica_state();
         let mut leadership = self.group.handle().leadership();
@@ -73,7 +73,7 @@ impl Outbox {
     }
 }
 
-/// Returns when the receiver has committed the batch. The timeout is that for the default timing.
+/// Sends a batch and waits until the receiving group has committed it. `timeout` is scaled to the cluster's timing.
 pub(crate) async fn send_batch(
     forwarder: &Forwarder,
     to: GroupId,

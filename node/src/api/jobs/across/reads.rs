@@ -1,6 +1,6 @@
-//! Serves the reads of a caller that names no group. Such a read is linearizable in each group, and fails if any group fails.
+//! Serves reads for callers that do not name a group. A read is linearizable per group, and fails if any group fails.
 //!
-//! `min_index` is left out, because the caller may have it from another group. A reply of several groups has the index 0.
+//! We ignore `min_index`, since the caller may have got it from a different group. A merged reply has index 0.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Forwarder {
     pub(crate) async fn limits(&self, caller: &Caller) -> Result<wire::LimitsReply, Status> {
         let mut reply =
             self.read_all(Method::Limits, &wire::LimitsRequest::default(), caller, wire::LimitsReply::append).await?;
-        // A leader of an older release sends those of all queues.
+        // Older leaders do not filter by the caller's queues.
         reply.queues.retain(|limits| caller.principal.may_use(&limits.queue));
         reply.waits.retain(|wait| caller.principal.may_use(&wait.queue));
         Ok(reply)
@@ -50,7 +50,7 @@ impl Forwarder {
         self.read_all(Method::Schedules, &request, caller, wire::SchedulesReply::append).await
     }
 
-    /// Only one group has the schedule. The others are not waited for.
+    /// Finds a schedule by name. Only one group can have it, so we return on the first success.
     async fn find_schedule(
         &self,
         request: &wire::SchedulesRequest,

@@ -1,4 +1,5 @@
-//! Serves what another node has passed on. The leader authenticates the caller again, and treats the request as if the caller had sent it.
+//! Serves requests forwarded by another node. The leader checks the caller's permissions again, then treats the request
+//! as if the caller had sent it directly.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -53,7 +54,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
     let group = &leader.group;
     let method = request.method();
     let bytes = request.message;
-    // A node reads for itself whatever it needs.
+    // Only check users. A node reading on its own behalf may read anything.
     if let Some(path) = path_of_read(method)
         && caller.principal.user().is_some()
     {
@@ -81,7 +82,8 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
     })
 }
 
-/// The RPC whose roles a read needs. An operation checks its own, and so does [`raftdeck_cross_group::serve`].
+/// Returns the RPC path to authorise a read against. Operations and [`raftdeck_cross_group::serve`] do their own
+/// checks.
 fn path_of_read(method: Method) -> Option<&'static str> {
     match method {
         Method::AwaitJobs => Some("/raftdeck.v1.Jobs/AwaitJobs"),

@@ -1,4 +1,4 @@
-//! Runs the retention over all groups while this node leads group 1.
+//! Enforces cluster-wide job retention while this node leads group 1.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use tracing::warn;
 
 use super::forward::Forwarder;
 
-/// Pause between two rounds.
+/// The interval between rounds.
 const EVERY: Duration = Duration::from_secs(2);
 
-/// Ends with the node.
+/// Trims finished jobs periodically, until the node stops.
 pub(crate) async fn trim_forever(forwarder: Forwarder) {
     let context = &forwarder.router.first().context;
     let mut needs_warning = context.cluster.jobs.keep_finished_per.is_none();

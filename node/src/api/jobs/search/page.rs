@@ -1,4 +1,4 @@
-//! Answers `List` in one group: with a page of jobs, or with a part of their count.
+//! Serves `List` for one group, returning either a page of jobs or a partial count.
 
 use std::{ops::ControlFlow, time::Instant};
 
@@ -37,7 +37,7 @@ use crate::{
 const LIST_DEFAULT: u32 = 50;
 const LIST_MAX: u32 = 1000;
 
-/// Maximum of the discarded jobs that are counted for each list.
+/// Maximum number of discarded jobs to count per list request.
 const DISCARDED_MAX: u32 = 100_000;
 
 pub(crate) fn list<'a>(
@@ -51,6 +51,7 @@ pub(crate) fn list<'a>(
         let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;
         until_readable(&group.context, request.min_index).await?;
         let has_other_groups = group.group_count() > 1;
+        // Find the ID to resume from. If the last page ended in another group, search for that position in ours.
         let before = match (request.before_id, request.before_ms) {
             (0, _) => JobId(u64::MAX),
             (id, Some(submitted_at_ms @ 1..)) if has_other_groups && group_of_job(id) != group.id() => {
@@ -93,7 +94,7 @@ pub(crate) fn limit_of(request: &wire::ListRequest) -> Result<usize, Status> {
     }
 }
 
-/// Cuts a page to its limit and to [`PAGE_BYTES`]. Returns its last job if others were removed.
+/// Truncates a page to `limit` jobs and [`PAGE_BYTES`]. If it removed any jobs, returns the last one kept.
 pub(crate) fn cut(jobs: &mut Vec<wire::Job>, limit: usize) -> Option<&wire::Job> {
     let mut bytes = 0;
     let fits = |job: &&wire::Job| {
@@ -123,7 +124,8 @@ impl Collector for Rows {
     }
 }
 
-/// Takes steps until the page is full, or `until` has passed and the caller can continue after the page.
+/// Searches until the page is full, or until the `until` deadline has passed and the caller has a position to resume
+/// from.
 async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
     step: impl Fn(JobId, Rows) -> Next,
     mut before: JobId,
@@ -134,7 +136,7 @@ async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
     let mut reply = wire::ListReply::default();
     let mut first_index = None;
     loop {
-        // One job more than the page has shows that there are others.
+        // Ask for one extra job, to find out whether there are more.
         let step = step(before, Rows { jobs: Vec::new(), wanted: limit + 1 - reply.jobs.len(), bytes: 0 }).await?;
         reply.applied = *first_index.get_or_insert(step.read.index);
         reply.scanned += step.searched.jobs;
@@ -150,7 +152,7 @@ async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
     }
 }
 
-/// Roughly what a stored job takes beside its payload, its result and its error.
+/// The approximate size of a stored job, excluding its payload, result and error.
 const RECORD_BYTES: usize = 200;
 
 #[derive(Clone)]
@@ -176,7 +178,7 @@ impl Collector for Counted {
     }
 }
 
-/// Counts jobs for one slice of time.
+/// Counts jobs for one time slice.
 async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Result<wire::ListReply, PeerError> {
     let until = Instant::now() + SLICE;
     let mut reply = wire::ListReply::default();
@@ -203,7 +205,8 @@ mod tests {
 
     use super::*;
 
-    /// A page of 100 jobs, of which 7 and 40 match. Each step looks at one job in a later state, and the time is up at once.
+    /// Lists a page from 100 jobs, of which 7 and 40 match. Each step examines one job at a later log index, and the
+    /// deadline has already passed.
     async fn late_page(before: u64, may_be_empty: bool) -> wire::ListReply {
         let step = |before: JobId, mut found: Rows| {
             let id = before.0 - 1;

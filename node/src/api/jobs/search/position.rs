@@ -1,4 +1,4 @@
-//! The order of jobs over several groups. It lets each group continue a page that has ended in another one.
+//! Orders jobs across groups, so that any group can resume from a page that ended in another group.
 
 use std::{collections::VecDeque, convert::Infallible, sync::Mutex};
 
@@ -8,14 +8,14 @@ use raftdeck_replica::storage::jobs::search::newest_finished;
 
 use crate::api::jobs::group::Group;
 
-/// Within a group, both fields have the same order.
+/// A job's position in the cross-group order. Within a group, ordering by either field gives the same result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     pub(crate) submitted_at_ms: u64,
     pub(crate) id: u64,
 }
 
-/// The last jobs of recent pages. A caller that names the next page only by such a job may have deleted it meanwhile.
+/// The positions of the last jobs on recent pages. A caller that resumes by job ID alone may have deleted that job.
 #[derive(Debug, Default)]
 pub(crate) struct PageEnds(Mutex<VecDeque<Position>>);
 
@@ -41,14 +41,14 @@ fn newest_in_memory(jobs: &Jobs, before: JobId) -> Option<Position> {
     jobs.held_before(before, &[]).next().map(|job| of(&job))
 }
 
-/// When the newest job with an id below `before` was submitted, if there is one.
+/// Returns the submit time of the newest job with an ID below `before`, if there is one.
 pub(super) async fn time_before(group: &Group, before: JobId) -> Result<Option<u64>, PeerError> {
     let in_memory = group.read_jobs(move |jobs, _| newest_in_memory(jobs, before)).await?;
     let on_disk = group.read_state_db(move |conn, _| newest_finished(conn, before)).await?;
     Ok(in_memory.max(on_disk.as_ref().map(of)).map(|newest| newest.submitted_at_ms))
 }
 
-/// The id below which a group has the jobs that are older than a position.
+/// Returns the ID below which all of this group's jobs are older than `position`.
 pub(super) async fn seek(group: &Group, position: Position) -> Result<JobId, PeerError> {
     let in_memory =
         group.read_jobs(move |jobs, _| bisect(position, |id| Ok::<_, Infallible>(newest_in_memory(jobs, id))));
@@ -58,7 +58,7 @@ pub(super) async fn seek(group: &Group, position: Position) -> Result<JobId, Pee
     Ok(in_memory.max(on_disk.await?))
 }
 
-/// Returns the id after that of the newest job that is older than `position`, or 0.
+/// Binary-searches for the newest job older than `position`. Returns its ID plus one, or 0 if there is none.
 fn bisect<E>(position: Position, newest_before: impl Fn(JobId) -> Result<Option<Position>, E>) -> Result<JobId, E> {
     let mut bound = JobId(0);
     let mut open = 0..u64::MAX;
