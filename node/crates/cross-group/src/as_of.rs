@@ -1,4 +1,4 @@
-//! The state in which jobs were counted. A bulk action that is given it affects no job that the count has not seen.
+//! The point in time at which jobs were counted. Passing it to a bulk action limits the action to the counted jobs.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -7,17 +7,17 @@ use raftdeck_shared::plain::shown;
 
 use crate::PeerError;
 
-/// Callers hold it as text, such as `1798570000000.2-417.3-96`.
+/// The time and log indexes of a count. Callers see it as a string such as `1798570000000.2-417.3-96`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AsOf {
-    /// The time from which ages count. The first leader that is asked sets it, because the clock of any other node may be wrong.
+    /// The reference time for job ages. The first leader we ask sets it, since other nodes' clocks may be wrong.
     pub now_ms: Option<u64>,
-    /// For each group that was counted, the last entry that was applied when its count began.
+    /// The applied index of each counted group when its count began.
     pub applied: BTreeMap<GroupId, u64>,
 }
 
 impl AsOf {
-    /// An empty text stands for a count that has not begun.
+    /// Parses the string form. An empty string means that the count has not started.
     pub fn parse(text: &str) -> Result<AsOf, PeerError> {
         if text.is_empty() {
             return Ok(AsOf { now_ms: None, applied: BTreeMap::new() });
@@ -34,7 +34,8 @@ impl AsOf {
         }
     }
 
-    /// Also refuses a count of no group. A bare number, such as that of the counted jobs, reads as one.
+    /// Like `parse`, but refuses a value with no groups. A bare number, such as a job count, would otherwise be
+    /// accepted.
     pub fn parse_finished(text: &str) -> Result<AsOf, PeerError> {
         let as_of = AsOf::parse(text)?;
         if !text.is_empty() && as_of.applied.is_empty() {

@@ -1,4 +1,4 @@
-//! Serves a claim over several groups for a caller that names none. It waits in all of them, and claims in one at a time.
+//! Serves a claim that spans several groups. A long poll waits on all of them, but claims from only one at a time.
 
 use std::time::Duration;
 
@@ -14,26 +14,26 @@ use raftdeck_shared::{
 
 use crate::{Cause, Host, OTHER_GROUP_MAX, PeerError, ask, lookups::ReadParents, timeout};
 
-/// Time for a group that did not answer the last time. A group that is down must not slow the workers of the others.
+/// The timeout for a group that did not answer last time. A group that is down must not slow down the others' workers.
 const SILENT_MAX: Duration = Duration::from_millis(50);
 
-/// A claim of a session waits so long for a group that has become silent.
+/// How long a claim with a session waits for a group that has just stopped answering.
 const ELECTION_MAX: Duration = Duration::from_secs(2);
 
-/// Pause after a group has refused to wait.
+/// Delay before polling a group again after it returned no job or an error.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A claim that has passed its checks.
+/// A validated claim in progress.
 struct Claiming<'a, H: Host> {
     host: &'a H,
     caller: &'a H::Caller,
-    /// It does not wait.
+    /// The claim with its wait time set to 0.
     claim: ClaimRequest,
-    /// The end of the wait.
+    /// When the long poll ends.
     end: Duration,
 }
 
-/// Claims in the first of these groups that has jobs. `turn` chooses the group that is asked first.
+/// Claims jobs from the first of `groups` that has any. `turn` selects the group to try first.
 pub async fn claim<H: Host>(
     host: &H,
     caller: &H::Caller,
@@ -42,6 +42,7 @@ pub async fn claim<H: Host>(
     turn: usize,
 ) -> Result<ClaimReply, PeerError> {
     let claiming = Claiming::new(host, caller, claim);
+    // Ask every group what the claim would get. A group that is down is only an error if all of them are.
     let mut predictions = Vec::new();
     let mut failure = None;
     for (group, prediction) in claiming.predictions(groups, turn).await? {
@@ -55,10 +56,11 @@ pub async fn claim<H: Host>(
         Some(error) if predictions.is_empty() => Err(error),
         _ => Ok(ClaimReply::default()),
     };
+    // Claim from the groups that have something for us.
     predictions.retain(|(_, prediction)| *prediction != Prediction::Idle);
     predictions.sort_by_key(|(_, prediction)| *prediction);
     for (group, prediction) in predictions {
-        // A claim that is sent again gets what it has got there, and nothing else.
+        // This is a retry, and this group already ran it. Return the same jobs, and claim nothing else.
         if prediction == Prediction::Done {
             return claiming.claim_in(group).await;
         }
@@ -67,6 +69,7 @@ pub async fn claim<H: Host>(
             return Ok(reply);
         }
     }
+    // No group had a job. Wait on all of them, and claim from whichever gets one first.
     let mut waiting: FuturesUnordered<_> = groups.in_turn(turn).map(|group| claiming.wait_in(group, 0)).collect();
     while !claiming.time_left().is_zero()
         && let Some(Some(group)) = timeout(host, claiming.time_left(), waiting.next()).await
@@ -82,7 +85,7 @@ pub async fn claim<H: Host>(
     nothing
 }
 
-/// Waits until a claim would get a job in any of its groups. Returns false at the end of its wait.
+/// Waits until a claim would get a job in any of its groups. Returns false if its wait time runs out.
 pub async fn await_in_any<H: Host>(host: &H, caller: &H::Caller, claim: ClaimRequest) -> Result<bool, PeerError> {
     let groups = GroupSet::of_queues(&claim.queues, host.group_count());
     let wait_ms = claim.wait_ms.max(PAUSE.as_millis() as u64);
@@ -101,8 +104,8 @@ impl<'a, H: Host> Claiming<'a, H> {
         self.end.saturating_sub(self.host.now())
     }
 
-    /// Asks all groups what the claim would get. One that is sent again must go where it has leased jobs, so it waits for a group
-    /// that may only be electing a leader.
+    /// Asks every group what the claim would get. A retried claim must go back to the group where it leased jobs, so
+    /// with a session we wait for any group that may just be electing a leader.
     async fn predictions(
         &self,
         groups: GroupSet,
@@ -132,11 +135,11 @@ impl<'a, H: Host> Claiming<'a, H> {
         }
     }
 
-    /// Gives a silent group the usual time now and then, beside the claims: it may only be slow.
+    /// Occasionally probes a silent group in the background with the normal timeout, in case it is merely slow.
     fn probe(&self, group: GroupId) {
         if self.host.volatile_state().takes_probe(group, self.host.limit(OTHER_GROUP_MAX), self.host.now()) {
             let host = self.host.clone();
-            // Any read will do, and every release knows this one.
+            // Any read will do, and every release supports this one.
             self.host
                 .spawn(async move { drop(ask(&host, group, None, &ReadParents(Vec::new()), OTHER_GROUP_MAX).await) });
         }
@@ -147,7 +150,7 @@ impl<'a, H: Host> Claiming<'a, H> {
         Ok(ClaimRequest::reply(outcome).unwrap_or_default())
     }
 
-    /// A group that has lost its leader, or has no room on its disks, has no jobs for now.
+    /// Claims from one group without waiting. A group with no leader or no disk space is treated as having no jobs.
     async fn claim_now(&self, group: GroupId) -> Result<ClaimReply, PeerError> {
         match self.claim_in(group).await {
             Err(PeerError { cause: Cause::NotDone(_) | Cause::NoRoom, .. }) => {
@@ -158,13 +161,13 @@ impl<'a, H: Host> Claiming<'a, H> {
         }
     }
 
-    /// Returns the group when the claim would get a job there. Otherwise it returns only if the caller is refused.
+    /// Waits until the claim would get a job in `group`, then returns it. Only fails if the caller is refused.
     async fn wait_in(&self, group: GroupId, after_index: u64) -> Result<GroupId, PeerError> {
         loop {
             let claim = Some(ClaimRequest { wait_ms: self.time_left().as_millis() as u64, ..self.claim.clone() });
             match self.host.await_jobs(group, self.caller, AwaitJobsRequest { claim, after_index }).await {
                 Ok(true) => break,
-                // That leader cannot be asked, so the caller must try.
+                // The leader is too old for this request, so just let the caller try a claim.
                 Err(PeerError { cause: Cause::OlderPeer, .. }) => {
                     self.host.sleep(SILENT_MAX).await;
                     break;

@@ -1,7 +1,7 @@
-//! What a job waits for, as a tree, and which jobs wait for it, in any group.
+//! Reads a job's dependencies (as a tree) and its dependents, across all groups.
 //!
-//! In queues that the caller may not use, and in groups that do not answer, dependents are left out and dependencies have only
-//! their ids.
+//! If a job is in a queue that the caller may not use, or in a group that does not answer, we omit it as a dependent
+//! and only show its ID as a dependency.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Caller, Host, Kind, LocalGroup as _, PeerError, PeerRequest, ask};
 
-/// Most dependencies, and most dependents, that are shown.
+/// Maximum number of dependencies to show, and likewise of dependents.
 const SHOWN_MAX: usize = 50;
 
-/// Time for one other group to answer. All of them together have twice as much.
+/// The timeout for each request to another group. All groups together get twice this.
 const GROUP_MAX: Duration = Duration::from_millis(500);
 
-/// A line of the tree.
+/// One row of the dependency tree.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Branch {
     depth: u32,
@@ -29,11 +29,11 @@ pub struct Branch {
     state: Option<JobState>,
     finished: u64,
     total: u64,
-    /// The job, if another group has it.
+    /// The job's ID, if it belongs to another group.
     remote: Option<JobId>,
 }
 
-/// Asks for a job with what it waits for.
+/// Requests a job's dependency tree.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReadTree {
     job: JobId,
@@ -58,7 +58,7 @@ impl PeerRequest for ReadTree {
     }
 }
 
-/// Asks for the jobs that wait for a job of another group.
+/// Requests the jobs that depend on a job in another group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReadChildren(JobId);
 
@@ -80,7 +80,7 @@ impl PeerRequest for ReadChildren {
     }
 }
 
-/// The queues to which a caller is limited, if it is.
+/// The queues that a caller is restricted to, or `None` if it may use all queues.
 struct Queues(Option<BTreeSet<Name>>);
 
 impl Queues {
@@ -142,12 +142,12 @@ async fn with_other_groups<H: Host>(host: &H, mut tree: Vec<Branch>, caller: &H:
     tree
 }
 
-/// The ids of the first jobs that the caller may see.
+/// Returns the IDs of the first `SHOWN_MAX` jobs, omitting those that the caller may not see.
 fn shown(jobs: impl Iterator<Item = std::sync::Arc<Job>>, queues: &Queues) -> Vec<u64> {
     jobs.take(SHOWN_MAX).filter(|job| queues.contains(&job.queue)).map(|job| job.id.0).collect()
 }
 
-/// A job with what it waits for.
+/// Returns a job and its dependencies as tree rows.
 fn tree(jobs: &Jobs, queues: &Queues, id: JobId, depth: u32) -> Vec<Branch> {
     let mut tree = Vec::new();
     add_job(jobs, queues, id, depth, &mut tree);

@@ -1,7 +1,7 @@
-//! Retries the jobs that the failure of others has cancelled, then their dependents, and so on, in any group.
+//! Retries the jobs that were cancelled because a parent failed, then their dependents, and so on across all groups.
 //!
-//! Each group finds them by the conditions for which they waited, so the cost is that of the jobs that are found. The walk also passes
-//! through blocked jobs: a call that is repeated after an interruption finds the rest behind them.
+//! Each group indexes dependents by the condition that they waited for, so the cost is proportional to the number
+//! found. The walk also passes through blocked jobs, so that repeating an interrupted call finds the remaining jobs.
 
 use std::collections::BTreeSet;
 
@@ -25,13 +25,13 @@ use crate::{
     },
 };
 
-/// Maximum of the jobs, and of the conditions, in one request.
+/// Maximum number of jobs, and of conditions, per request.
 const PAGE_MAX: usize = 100;
 
-/// Maximum of the ids in a reply, which must fit into a message.
+/// Maximum number of IDs in a reply, so that it fits in a message.
 const DEPENDENTS_MAX: usize = 500_000;
 
-/// Asks for [`Job::awaited_as`] of these jobs.
+/// Requests [`Job::awaited_as`] for these jobs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AwaitedAs(Vec<JobId>);
 
@@ -52,7 +52,7 @@ impl PeerRequest for AwaitedAs {
     }
 }
 
-/// Asks for the next jobs that wait for one of these conditions, or did when a parent cancelled them.
+/// Requests the next page of jobs that wait for one of these conditions, or did until a parent cancelled them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FindDependents {
     conditions: Vec<Condition>,
@@ -61,7 +61,7 @@ pub struct FindDependents {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Dependents {
-    /// Each job, with the conditions under which others wait for it.
+    /// Each job, along with the conditions that other jobs use to wait for it.
     found: Vec<(JobId, Vec<Condition>)>,
     cancelled: Selection,
     /// The next request continues after this job.
@@ -82,7 +82,7 @@ impl PeerRequest for FindDependents {
     ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
         let FindDependents { conditions, after } = self;
-        // Memory first: a job leaves it only after the state database has it.
+        // Check memory first, since a job is only evicted once the state database has it.
         let wanted = conditions.clone();
         let in_memory = group.read_jobs(move |jobs, applied| {
             let held = wanted.iter().flat_map(|condition| jobs.held_dependents(condition, after, PAGE_MAX));
@@ -121,7 +121,7 @@ fn visible<'a>(lookups: &'a [Lookup], caller: Option<&impl Caller>) -> impl Iter
     lookups.iter().filter_map(Lookup::job).filter(move |job| caller.is_none_or(|caller| caller.may_use(&job.queue)))
 }
 
-/// Retries the dependents of these jobs, as an action of its own.
+/// Retries the dependents of these jobs, as a standalone action.
 pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Result<BulkReply, PeerError> {
     let query = match parents {
         [parent] => format!("dependents of job {parent}"),
@@ -163,7 +163,7 @@ pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId])
 struct Walk<'a, H: Host> {
     action: &'a mut Action<H>,
     revived: Revived,
-    /// The jobs whose dependents were, or will be, looked for.
+    /// The jobs whose dependents we have already searched for, or queued a search for.
     passed: BTreeSet<JobId>,
     next_level: BTreeSet<Condition>,
 }
@@ -172,6 +172,7 @@ impl<H: Host> Walk<'_, H> {
     async fn run(&mut self, parents: &[JobId]) -> Result<(), PeerError> {
         let count = self.action.host.group_count();
         let groups = Vec::from_iter(GroupSet::all(count).iter());
+        // Walk breadth-first, starting from all the conditions under which a job can wait for one of the parents.
         self.next_level.extend(parents.iter().copied().map(Condition::Finished));
         for &group in &groups {
             let own =
@@ -196,9 +197,9 @@ impl<H: Host> Walk<'_, H> {
         Ok(())
     }
 
-    /// Returns where the next page begins.
+    /// Retries the cancelled jobs in a page and queues their dependents. Returns where the next page starts.
     async fn retry_page(&mut self, group: GroupId, page: Dependents) -> Result<Option<JobId>, PeerError> {
-        // A job that was refused gets its next turn when another of its parents is retried.
+        // A job that was refused gets another chance when another of its parents is retried.
         for (id, _) in &page.found {
             self.revived.refused.remove(id);
         }

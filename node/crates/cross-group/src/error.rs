@@ -1,4 +1,4 @@
-//! Why a request has no reply. Only the server knows the gRPC code of each cause.
+//! The error type for requests between groups. The server maps each cause to a gRPC code.
 
 use raftdeck_jobs::Reply;
 
@@ -6,29 +6,29 @@ use raftdeck_jobs::Reply;
 pub struct PeerError {
     pub cause: Cause,
     pub message: String,
-    /// Hints for the client, such as the address of the leader. The algorithms only pass them on.
+    /// Hints for the client, such as the leader's address. This crate just passes them along.
     pub headers: Vec<(String, String)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// Another attempt may succeed. A request that is safe to repeat also ends this way after a timeout, when it may have been done.
+    /// A retry may succeed. Idempotent requests also report this after a timeout, when they may have been executed.
     NotDone(NotDone),
-    /// The request was not done, and may succeed when there is room.
+    /// The request was not executed, but may succeed once there is room.
     NoRoom,
-    /// The request may have been done.
+    /// The request may or may not have been executed.
     Unknown(Unknown),
-    /// Another attempt would fail in the same way.
+    /// A retry would fail in the same way.
     Refused(Refusal),
-    /// The leader, or a member of its group, runs a release that does not know the request.
+    /// The leader or another member of its group runs a release that does not support the request.
     OlderPeer,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotDone {
-    /// No leader has taken the request.
+    /// No leader accepted the request.
     NoLeader,
-    /// The request has lost against another change, such as an entry of a new leader.
+    /// The request lost to another change, such as an entry from a new leader.
     Superseded,
 }
 

@@ -1,8 +1,8 @@
-//! Serves the operations of a caller that names no group: this node sends them to their groups and merges the replies.
+//! Serves operations for callers that do not name a group, by sending them to the right groups and merging the replies.
 //!
-//! The session of such a caller is open in every group under one id. Each group runs its part of a call once, so a call that is
-//! sent again, to any node, completes what is missing. A group that was down when the session was opened says that it has expired,
-//! and the caller opens another.
+//! Such a caller has a session with the same ID in every group. Each group executes its part of a call only once, so
+//! retrying the call on any node completes just the missing parts. A group that was down when the session was opened
+//! reports it as expired, and the caller opens a new one.
 
 use std::time::Duration;
 
@@ -23,12 +23,12 @@ use crate::{
     timeout,
 };
 
-/// Time for each of the steps of an event, after which a group gets it later.
+/// The timeout for each step of sending an event. A group that misses it gets the event later, through an outbox.
 const EVENT_STEP_MAX: Duration = Duration::from_millis(600);
 
-/// Opens a session in all groups that answer. It fails if any leader runs a release without such sessions.
+/// Opens a session in every group that responds. Fails if any leader's release does not support shared sessions.
 pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: SessionId) -> Result<(), PeerError> {
-    // Also in group 1: all nodes are its members, so it knows whether one runs an older release.
+    // Include group 1: all nodes are members of it, so it knows whether any runs an older release.
     let request = JoinSession(session);
     let joins = GroupId::all(host.group_count()).map(|group| ask(host, group, Some(caller), &request, OTHER_GROUP_MAX));
     let joined = join_all(Vec::from_iter(joins)).await;
@@ -42,8 +42,8 @@ pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: Sessio
     joined.into_iter().skip(1).reduce(Result::or).expect("a group has queues").map(drop)
 }
 
-/// Executes a checked operation in the groups that it concerns. `turn` chooses among partitions, and must be the same for all
-/// attempts at a call of a session.
+/// Executes a validated operation in the groups that it affects. `turn` selects a partition, and must be the same for
+/// every attempt of a session call.
 pub async fn execute<H: Host>(
     host: &H,
     caller: &H::Caller,
@@ -58,7 +58,7 @@ pub async fn execute<H: Host>(
     };
     match only_group {
         Some(group) => host.send(group, caller, request).await,
-        // This future is large. Without the box, every call would allocate and copy it.
+        // Box this large future, or every call would have to allocate and copy it.
         None => Box::pin(FanOut { host, caller }.execute_in_several(scope, request, turn)).await,
     }
 }
@@ -93,7 +93,8 @@ impl<H: Host> FanOut<'_, H> {
         }
     }
 
-    /// These operations change nothing when they are done again, so a caller whose session has expired in one group may repeat them.
+    /// Sends each group its part. These operations are idempotent, so a caller can repeat one if its session has
+    /// expired in some group.
     async fn send_to_each(&self, groups: GroupSet, request: &Request) -> Result<Outcome, PeerError> {
         let count = self.host.group_count();
         let sends = groups.iter().map(|group| self.send(group, parts::part(request, group, count)));
@@ -102,14 +103,15 @@ impl<H: Host> FanOut<'_, H> {
         if let Some(refusal) = errors.find(|error| error.cause == Cause::Refused(Refusal::Session)) {
             return Err(refusal.clone());
         }
-        // A worker repeats its registration, and must not stop because one group is down.
+        // Workers re-register periodically, and must not stop just because one group is down.
         let is_down = |error: &PeerError| error.is_not_done() || error.is_unknown();
         let may_miss = matches!(request, Request::Register(_)) && outcomes.iter().any(|(_, outcome)| outcome.is_ok());
         let outcomes = outcomes.into_iter().filter(|(_, outcome)| !(may_miss && outcome.as_ref().is_err_and(is_down)));
         Ok(parts::sum(request, count, all_done(outcomes.collect(), false)?))
     }
 
-    /// A worker must not give up the jobs of all groups because one is down. The leases of that one get no outcome.
+    /// Renews leases in each group. Leases in a group that is down get an empty outcome instead of failing the call, so
+    /// that the worker keeps its other jobs.
     async fn renew_in(&self, groups: GroupSet, request: &Request) -> Result<Outcome, PeerError> {
         let count = self.host.group_count();
         let parts = Vec::from_iter(groups.iter().map(|group| (group, parts::part(request, group, count))));
@@ -129,7 +131,7 @@ impl<H: Host> FanOut<'_, H> {
         Ok(parts::sum(request, count, filled.collect::<Result<_, _>>()?))
     }
 
-    /// Only the group that has the schedule finds it. No other is waited for.
+    /// Sends a schedule change to all groups. Only one can have the schedule, so we return on the first success.
     async fn change_schedule_in(&self, groups: GroupSet, request: Request) -> Result<Outcome, PeerError> {
         let mut sends: FuturesUnordered<_> = groups.iter().map(|group| self.send(group, request.clone())).collect();
         let mut errors = Vec::new();
@@ -145,8 +147,9 @@ impl<H: Host> FanOut<'_, H> {
         Err(errors.into_iter().max_by_key(weight).expect("no scope is empty"))
     }
 
-    /// A group that does not answer gets the event through the outbox of one that does.
+    /// Sends an event to all groups. A group that does not answer gets it later, through the outbox of one that did.
     async fn send_event_in(&self, groups: GroupSet, event: wire::EventRequest) -> Result<Outcome, PeerError> {
+        // Check with every group first. If one would refuse the event, send it there to get the error.
         let request = &Request::Event(event.clone());
         let asks =
             groups.iter().map(|group| self.host.predict(group, self.caller, request, self.host.limit(EVENT_STEP_MAX)));
@@ -164,6 +167,7 @@ impl<H: Host> FanOut<'_, H> {
                 .find_map(|(_, prediction)| prediction.err())
                 .expect("no scope is empty"));
         }
+        // Send the event to the groups that are up, then have one of them keep it for the rest.
         let sends = up
             .iter()
             .map(|group| timeout(self.host, self.host.limit(EVENT_STEP_MAX), self.send(group, request.clone())));
@@ -183,7 +187,8 @@ impl<H: Host> FanOut<'_, H> {
         Ok(parts::sum(request, self.host.group_count(), outcomes))
     }
 
-    /// Submits a bulk with jobs of several groups. No group gets its part until all have said that they would take theirs.
+    /// Submits a batch whose jobs belong to several groups. No group gets its part until all have said they would
+    /// accept it.
     async fn submit_parts(&self, bulk: wire::SubmitBulkRequest, turn: usize) -> Result<Outcome, PeerError> {
         let group_of = |job| {
             Ok(GroupSet::of_new_job(job, self.host.group_count())?.in_turn(turn).next().expect("a job has a group"))
@@ -202,7 +207,7 @@ impl<H: Host> FanOut<'_, H> {
             join_all(Vec::from_iter(asks)).await.into_iter().collect::<Result<_, _>>()?;
         let is_begun = predictions.contains(&Prediction::Done);
         let mut outcomes = Vec::new();
-        // The group that would refuse says why.
+        // If a group would refuse its part, send that part first to get the actual error.
         for (group, _) in groups.iter().zip(predictions).filter(|(_, prediction)| *prediction == Prediction::Refused) {
             outcomes.push((group, self.send(group, part(group)).await));
             if outcomes.iter().any(|(_, outcome)| outcome.is_err()) {
@@ -217,6 +222,7 @@ impl<H: Host> FanOut<'_, H> {
             .into_iter()
             .filter_map(wire::SubmitBulkRequest::reply)
             .flat_map(|reply| reply.jobs);
+        // The replies are ordered by group. Restore the order of the request.
         let mut places = Vec::from_iter(0..homes.len());
         places.sort_by_key(|place| homes[*place]);
         let mut jobs = Vec::from_iter(places.into_iter().zip(made));
@@ -225,7 +231,7 @@ impl<H: Host> FanOut<'_, H> {
     }
 }
 
-/// Returns the replies of all groups. If one has failed while another may have done its part, the outcome is unknown.
+/// Returns all groups' replies, or an error. If one group failed after another succeeded, the outcome is unknown.
 fn all_done(outcomes: Vec<(GroupId, Result<Outcome, PeerError>)>, is_begun: bool) -> Result<Vec<Outcome>, PeerError> {
     let is_begun = is_begun || outcomes.iter().any(|(_, outcome)| outcome.is_ok());
     let errors = outcomes.iter().filter_map(|(group, outcome)| Some((group.0, outcome.as_ref().err()?)));

@@ -1,4 +1,4 @@
-//! What the algorithms need of their node, and how a request reaches the leader of a group.
+//! The interface that the algorithms need from their node, and the routing of requests to a group's leader.
 
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
@@ -17,38 +17,38 @@ use crate::{
     volatile_state::VolatileState,
 };
 
-/// Time for another group to answer. A client waits two seconds for a node.
+/// The timeout for a request to another group. A client only waits two seconds for a node.
 pub const OTHER_GROUP_MAX: Duration = Duration::from_secs(1);
 
-/// How long a node looks for the leader of a group before it tells the caller that nothing was done.
+/// How long a node searches for a group's leader before telling the caller that nothing was done.
 pub const LEADER_MAX: Duration = Duration::from_millis(1500);
 
-/// One node. Clones share everything.
+/// The node that the algorithms run on. Clones share all state.
 pub trait Host: Clone + Send + Sync + 'static {
     type Group: LocalGroup;
     type Caller: Caller;
 
     fn group_count(&self) -> usize;
 
-    /// This node's replica of a group, whether it leads or not.
+    /// Returns the local replica of a group, whether or not it is the leader.
     fn group(&self, group: GroupId) -> Result<&Self::Group, PeerError>;
 
     fn volatile_state(&self) -> &VolatileState;
 
-    /// The time since the start of the node, by a monotonic clock.
+    /// Returns the monotonic time since the node started.
     fn now(&self) -> Duration;
 
     fn unix_ms(&self) -> u64;
 
-    /// A timeout that follows the timing of the cluster. `default` is that for the default timing.
+    /// Scales a timeout to the cluster's timing settings. `default` is the timeout under the default timing.
     fn limit(&self, default: Duration) -> Duration;
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send;
 
-    /// Runs work that outlasts its caller.
+    /// Runs `work` in the background, independently of the caller.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static);
 
-    /// Lets the leader of a group on another node [`serve`] a request. That node authenticates the caller again. Algorithms use [`ask`].
+    /// Sends a request for a remote leader to [`serve`], which checks the caller again. Algorithms should use [`ask`].
     fn transmit<R: PeerRequest>(
         &self,
         group: GroupId,
@@ -57,7 +57,7 @@ pub trait Host: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Pending<R::Reply>;
 
-    /// Executes an operation at the leader of one group. Like the next two, it travels as its client has sent it.
+    /// Executes an operation on a group's leader. This and the next two methods forward the client's own wire request.
     fn send(
         &self,
         group: GroupId,
@@ -65,7 +65,7 @@ pub trait Host: Clone + Send + Sync + 'static {
         call: wire::call::Request,
     ) -> impl Pending<wire::answer::Outcome>;
 
-    /// Asks what would become of a call in one group.
+    /// Asks one group to predict a call's outcome, without executing it.
     fn predict(
         &self,
         group: GroupId,
@@ -74,13 +74,13 @@ pub trait Host: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Pending<Prediction>;
 
-    /// Waits until a claim would get a job in one group. Returns false at the end of its wait.
+    /// Waits until a claim would get a job in one group. Returns false if its wait time runs out.
     fn await_jobs(&self, group: GroupId, caller: &Self::Caller, request: wire::AwaitJobsRequest) -> impl Pending<bool>;
 
-    /// Retries the dependents of these jobs by listing all cancelled jobs, for groups that have no index of them yet.
+    /// Retries these jobs' dependents by listing all cancelled jobs. A fallback for groups without a dependents index.
     fn retry_unindexed(&self, caller: &Self::Caller, parents: &[JobId]) -> impl Pending<Revived>;
 
-    /// Adds an entry to the audit log of a group or, failing that, of this node.
+    /// Adds an entry to a group's audit log, falling back to the node-local audit log.
     fn audit(
         &self,
         group: GroupId,
@@ -90,15 +90,15 @@ pub trait Host: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = ()> + Send;
 }
 
-/// The client for which a node acts, with the rights that this node knows.
+/// The client that a node is acting for, with its permissions as known to this node.
 pub trait Caller: Clone + Send + Sync + 'static {
-    /// Checks that it still has the rights with which its request has begun, on whichever node.
+    /// Checks that the caller still has the permissions that its request started with, on whichever node that was.
     fn check_current(&self) -> Result<(), PeerError>;
 
-    /// The queues to which it is limited, if it is.
+    /// Returns the queues that the caller is restricted to, or `None` if it may use all queues.
     fn queues(&self) -> Option<&BTreeSet<Name>>;
 
-    /// Checks the queues that a query names. One that names none gets those of the caller.
+    /// Checks the queues named in a query. A query that names none is restricted to the caller's queues.
     fn confine(&self, query: Query) -> Result<Query, PeerError>;
 
     fn may_use(&self, queue: &str) -> bool {
@@ -106,19 +106,20 @@ pub trait Caller: Clone + Send + Sync + 'static {
     }
 }
 
-/// A request to the leader of a group. It may be repeated. The encodings of a released request and of its reply never change.
+/// A request to a group's leader. It must be safe to retry. Once released, the encodings of a request and its reply
+/// must never change.
 pub trait PeerRequest: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     const KIND: Kind;
-    /// The log format of the first release that answers it.
+    /// The log format of the first release that supports this request.
     const SINCE: LogFormat;
 
     type Reply: Serialize + DeserializeOwned + Send + 'static;
 
-    /// Answers it at the leader. There is no caller if a node asks for itself.
+    /// Answers the request on the leader. `caller` is `None` if a node is asking on its own behalf.
     fn answer<H: Host>(self, host: &H, group: &H::Group, caller: Option<&H::Caller>) -> impl Pending<Self::Reply>;
 }
 
-/// New kinds are added at the end: the place of one is its number between nodes.
+/// Identifies a request type. Add new kinds at the end, since a variant's position is its number on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     Parents,
@@ -126,7 +127,7 @@ pub enum Kind {
     ScheduleName,
     Tree,
     Children,
-    /// How releases up to 0.4.0 ask for [`Host::predict`].
+    /// Used by releases up to 0.4.0 for [`Host::predict`].
     WrappedPrediction,
     Kept,
     Trim,
@@ -141,11 +142,11 @@ pub enum Kind {
     Depths,
     AwaitedAs,
     Dependents,
-    /// The problems that a leader has found. Only the server has those.
+    /// Requests the problems that a leader has found. Only the server implements this.
     Diagnosis,
 }
 
-/// Asks the leader of a group, here or on another node. `default_timeout` is that for the default timing.
+/// Sends a request to a group's leader, whether local or remote. `default_timeout` is scaled to the cluster's timing.
 pub fn ask<'a, H: Host, R: PeerRequest>(
     host: &'a H,
     group: GroupId,
@@ -160,7 +161,7 @@ pub fn ask<'a, H: Host, R: PeerRequest>(
     })
 }
 
-/// Runs `here` if this node leads a group. If that does nothing, runs `there` with the time that is left.
+/// Runs `here` if this node leads the group. If it does not, or `here` had no effect, runs `there` with the time left.
 pub async fn at_leader<H: Host, T, There: Pending<T>>(
     host: &H,
     group: GroupId,
@@ -173,14 +174,14 @@ pub async fn at_leader<H: Host, T, There: Pending<T>>(
     let answer = match local_result {
         Some(Ok(reply)) => Ok(reply),
         Some(Err(error)) if !error.is_not_done() => Err(error),
-        // This node does not lead, or its leadership has ended before the request ran.
+        // We are not the leader, lost leadership before the request ran, or timed out.
         Some(Err(_)) | None => there(end.saturating_sub(host.now())).await,
     };
     host.volatile_state().set_silent(group, answer.as_ref().is_err_and(PeerError::is_not_done), host.now());
     answer
 }
 
-/// Answers a request if this node leads its group.
+/// Answers a request, provided that this node leads the group.
 pub async fn serve<H: Host, R: PeerRequest>(
     host: &H,
     group: GroupId,
@@ -189,12 +190,12 @@ pub async fn serve<H: Host, R: PeerRequest>(
 ) -> Result<R::Reply, PeerError> {
     let group = host.group(group)?;
     group.must_lead()?;
-    // The first node has checked the request against the rights that it knew.
+    // The forwarding node checked the request against its own view of the permissions, which may be stale.
     caller.map_or(Ok(()), Caller::check_current)?;
     request.answer(host, group, caller).await
 }
 
-/// Returns `None` if `work` takes longer than `time`.
+/// Runs `work`, or returns `None` if it takes longer than `time`.
 pub async fn timeout<T>(host: &impl Host, time: Duration, work: impl Future<Output = T>) -> Option<T> {
     match select(pin!(work), pin!(host.sleep(time))).await {
         Either::Left((outcome, _)) => Some(outcome),

@@ -1,16 +1,16 @@
-//! What nodes ask each other, and the algorithms that span groups.
+//! Algorithms that span several Raft groups, and the requests that nodes send each other to run them.
 //!
-//! A [`PeerRequest`] goes to the leader of a group with [`ask`], and has a typed reply. Nothing here knows a clock, a socket or a
-//! thread: the server and the simulator each provide a [`Host`], and run the same code.
+//! [`ask`] sends a [`PeerRequest`] to a group's leader and returns a typed reply. This crate does not use clocks,
+//! sockets or threads directly. The server and the simulator each provide a [`Host`], so both run the same code.
 //!
 //! | module | algorithm |
 //! |---|---|
-//! | [`fan_out`] | sends an operation to the groups that it concerns, and merges their replies |
-//! | [`claims`] | a claim over several groups |
-//! | [`schedule_names`] | keeps the names of schedules unique |
+//! | [`fan_out`] | sends an operation to the groups that it affects, and merges their replies |
+//! | [`claims`] | claims jobs from several groups |
+//! | [`schedule_names`] | keeps schedule names unique across groups |
 //! | [`bulk`], [`dependents`] | acts on all jobs that match a query, and retries a pipeline |
-//! | [`retention`] | holds all groups together to `keep_finished` |
-//! | [`dependencies`] | reads what a job waits for, and which jobs wait for it |
+//! | [`retention`] | enforces `keep_finished` across all groups |
+//! | [`dependencies`] | reads a job's dependencies and dependents |
 //! | [`lookups`] | reads the parents and the lock that an operation needs |
 
 mod as_of;

@@ -1,4 +1,4 @@
-//! How an algorithm reads the replica of a group on its own node, and proposes to it.
+//! The interface that algorithms use to read from and propose to a group's local replica.
 
 use raftdeck_jobs::{JobId, Jobs, Lookup, Op};
 use raftdeck_raft::GroupId;
@@ -12,7 +12,7 @@ use tokio_rusqlite::rusqlite::Connection;
 
 use crate::PeerError;
 
-/// A result that takes time.
+/// Shorthand for a `Send` future that returns a `Result<T, PeerError>`.
 pub trait Pending<T>: Future<Output = Result<T, PeerError>> + Send {}
 
 impl<T, F: Future<Output = Result<T, PeerError>> + Send> Pending<T> for F {}
@@ -20,30 +20,30 @@ impl<T, F: Future<Output = Result<T, PeerError>> + Send> Pending<T> for F {}
 pub trait LocalGroup: Send + Sync {
     fn id(&self) -> GroupId;
 
-    /// The term in which this node leads the group, if it does.
+    /// Returns the current term if this node leads the group.
     fn led_term(&self) -> Option<u64>;
 
-    /// The error that sends a caller to the leader.
+    /// Returns the error that redirects a caller to the leader.
     fn redirect(&self) -> PeerError;
 
     /// See [`raftdeck_replica::config::ConfigSources::retention`].
     fn retention(&self) -> JobSettings;
 
-    /// Waits until a read is linearizable, and `min_index` is applied.
+    /// Waits until a local read would be linearizable, and `min_index` has been applied.
     fn read_barrier(&self, min_index: u64) -> impl Pending<()>;
 
     fn query<T: Send + 'static>(&self, read: impl FnOnce(&Replica) -> T + Send + 'static) -> impl Pending<T>;
 
-    /// `read` may run again after a corrupt record was repaired.
+    /// Reads from the state database. `read` may be called again after a corrupt record is repaired.
     fn read_state_db<T: Send + 'static>(
         &self,
         read: impl FnMut(&Connection, &StateStore) -> Result<T, StorageError> + Send + 'static,
     ) -> impl Pending<T>;
 
-    /// Hands an operation to the replica as it is. The caller sets the timeout.
+    /// Proposes an operation without validating it. The caller must set a timeout.
     fn propose(&self, proposal: Proposal) -> impl Pending<Applied>;
 
-    /// Proposes an operation of the node itself, with the usual timeout.
+    /// Proposes an operation on the node's own behalf, with the standard timeout.
     fn commit(&self, op: group::Op) -> impl Pending<Applied<group::Reply>>;
 
     fn leads(&self) -> bool {
@@ -54,7 +54,7 @@ pub trait LocalGroup: Send + Sync {
         if self.leads() { Ok(()) } else { Err(self.redirect()) }
     }
 
-    /// Checks and commits an operation on jobs, which is charged to no caller.
+    /// Validates and commits a job operation, without charging it to any caller.
     fn propose_own(&self, op: Op) -> impl Pending<Applied> {
         async {
             op.validate().map_err(|invalid| PeerError::invalid(invalid.to_string()))?;
@@ -66,7 +66,7 @@ pub trait LocalGroup: Send + Sync {
         self.query(|replica| read(replica.machine()))
     }
 
-    /// Reads the jobs in memory. `read` also gets the last index that was applied.
+    /// Reads the in-memory jobs. `read` also gets the last applied index.
     fn read_jobs<T: Send + 'static>(&self, read: impl FnOnce(&Jobs, u64) -> T + Send + 'static) -> impl Pending<T> {
         self.read_machine(|machine| read(&machine.service().jobs, machine.applied()))
     }
@@ -78,7 +78,7 @@ pub trait LocalGroup: Send + Sync {
         }
     }
 
-    /// Adds the records that only the state database has.
+    /// Completes the lookups with any records that are only in the state database.
     fn completed(&self, mut lookups: Vec<Lookup>) -> impl Pending<Vec<Lookup>> {
         async move {
             if lookups.iter().all(Lookup::is_complete) {

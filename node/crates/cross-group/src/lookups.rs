@@ -1,4 +1,4 @@
-//! What a leader reads for a submit or a retry before it proposes it: the parents in any group, and a lock in group 1.
+//! The reads that a leader does before proposing a submit or retry: parent jobs in any group, and a lock in group 1.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
 
-/// Maximum of the parents that are looked up while the replica waits.
+/// Maximum number of parents to look up at once, since a lookup blocks the replica.
 pub const LOOKUPS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ impl PeerRequest for ReadParents {
     }
 }
 
-/// Asks for the oldest holder of a lock, if the token holds it.
+/// Requests a lock's oldest holder, provided that `token` holds the lock.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReadLock {
     lock: Name,
@@ -52,7 +52,7 @@ pub async fn readings_for<H: Host>(host: &H, group: &H::Group, submit: &Submit) 
     Ok(Readings { parents, lock: read_lock(host, group, submit).await? })
 }
 
-/// The operation that retries a job. With `keeps_waiting`, a blocked job stays so unless the retry is forced.
+/// Builds the operation that retries a job. With `keeps_waiting`, a blocked job stays blocked unless `force` is set.
 pub async fn retry_of<H: Host>(
     host: &H,
     group: &H::Group,
@@ -68,7 +68,7 @@ pub async fn retry_of<H: Host>(
     Ok(retry)
 }
 
-/// Leaves out the parents of another group that does not answer.
+/// Reads the state of parent jobs. Parents in another group that does not answer are omitted.
 async fn read_parents<H: Host>(host: &H, group: &H::Group, ids: BTreeSet<JobId>) -> Result<Parents, PeerError> {
     group.must_lead()?;
     let read = |ids: Vec<JobId>| async move {
@@ -96,7 +96,7 @@ async fn own_parents(group: &impl LocalGroup, ids: &[JobId]) -> Result<Parents, 
     Ok(parents)
 }
 
-/// Asks group 1 for the lock of a fence, unless this group has it.
+/// Reads the lock of a fenced submit from group 1, unless the token holds it in this group.
 async fn read_lock<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Option<LockReading>, PeerError> {
     let Some((lock, token)) = submit.fences().pop_first() else { return Ok(None) };
     if host.group_count() == 1 {

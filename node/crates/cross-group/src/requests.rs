@@ -1,4 +1,4 @@
-//! Requests that only add an entry to the log of a group.
+//! Simple peer requests that just add an entry to a group's log.
 
 use raftdeck_jobs::{MESSAGES_MAX, Name, Op, OutboxBatch, Relay, Reply, SessionId};
 use raftdeck_replica::group;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Host, Kind, LocalGroup as _, PeerError, PeerRequest};
 
-/// Opens a session of all groups. The reply is false if another session has its id.
+/// Opens a shared session in one group. The reply is false if its ID is already in use.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JoinSession(pub SessionId);
 
@@ -25,7 +25,7 @@ impl PeerRequest for JoinSession {
     }
 }
 
-/// Keeps an event in the outbox, for groups that did not answer.
+/// Stores an event in the outbox, for later delivery to groups that did not answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct KeepEvent {
     pub event: Name,
@@ -43,7 +43,7 @@ impl PeerRequest for KeepEvent {
     }
 }
 
-/// Executes a batch from the outbox of another group.
+/// Executes a batch from another group's outbox.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Receive(pub OutboxBatch);
 

@@ -1,5 +1,6 @@
-//! Holds all groups together to `keep_finished`. The leader of group 1 collects what they keep, and [`Trim::choose`] says what they
-//! delete. A group that does not answer is not counted, so the others keep more for a while.
+//! Enforces `keep_finished` across all groups. Group 1's leader collects each group's finished jobs, and
+//! [`Trim::choose`] decides what to delete. A group that does not answer is not counted, so the others temporarily keep
+//! more.
 
 use futures_util::future::join_all;
 use raftdeck_jobs::{Expiry, Kept, Op, Trim};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, ask};
 
-/// Asks for the finished jobs that a group keeps, with the times of the oldest `surplus`.
+/// Requests the number of finished jobs in a group, and the finish times of the oldest `surplus` of them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CountKept {
     surplus: u64,
@@ -36,7 +37,7 @@ impl PeerRequest for CountKept {
     }
 }
 
-/// Deletes the jobs of the general rule that finished before a log time.
+/// Deletes the jobs under the general retention rule that finished before the given log time.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TrimOldest {
     before_ms: u64,
@@ -60,16 +61,18 @@ impl PeerRequest for TrimOldest {
     }
 }
 
-/// `None` if each group counts for itself, or if this node keeps all jobs because it is not sure of the settings.
+/// Returns the cluster-wide retention rules. Returns `None` if retention is per group, or if this node is keeping all
+/// jobs because it is unsure of the settings.
 fn rules_of_cluster(group: &impl LocalGroup) -> Option<JobSettings> {
     let rules = group.retention();
     (rules.keep_finished_per == Some(RetentionScope::Cluster) && rules.keep_finished < u64::MAX).then_some(rules)
 }
 
-/// One round, on the leader of group 1. Returns whether it has asked a group to delete jobs.
+/// Runs one round on group 1's leader. Returns whether it asked any group to delete jobs.
 pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
     let first = host.group(GroupId::FIRST)?;
     let Some(rules) = rules_of_cluster(first) else { return Ok(false) };
+    // Count first. Only if there is a surplus do we fetch finish times to choose a cutoff.
     let groups = GroupSet::all(host.group_count());
     let surplus = Trim::surplus(&kept_in(host, groups, 0).await, rules.keep_finished);
     if surplus == 0 {
@@ -77,7 +80,7 @@ pub async fn trim(host: &impl Host) -> Result<bool, PeerError> {
     }
     let kept = kept_in(host, groups, surplus).await;
     let Some(Trim { before_ms, .. }) = Trim::choose(&kept, rules.keep_finished, surplus) else { return Ok(false) };
-    // A deposed leader may go by settings that no longer hold.
+    // Confirm our leadership before deleting, since a deposed leader's settings may be outdated.
     first.read_barrier(0).await?;
     if first.retention() != rules {
         return Ok(false);

@@ -1,7 +1,8 @@
-//! Keeps the names of schedules unique over all groups. A schedule lives with its queue, so its group must ask the others.
+//! Keeps schedule names unique across groups. A schedule is stored in its queue's group, which must ask the others.
 //!
-//! A leader marks the name before it asks, and keeps the mark until its entry is decided. Of two leaders that want the same name,
-//! at least one therefore sees the other. The one of the higher group removes its mark until the other is gone.
+//! A leader marks the name before asking, and keeps the mark until its entry is decided. If two leaders want the same
+//! name, at least one of them therefore sees the other's mark. The leader of the higher-numbered group then backs off,
+//! by removing its mark until the other one is gone.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::{Cause, Host, Kind, LocalGroup, OTHER_GROUP_MAX, PeerError, PeerRequest, Refusal, ask};
 
-/// Pause while another group is adding the name.
+/// The polling interval while another group is adding the same name.
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +42,7 @@ impl PeerRequest for UseOfName {
         group: &H::Group,
         _: Option<&H::Caller>,
     ) -> Result<Self::Reply, PeerError> {
-        // The mark first: it goes only after the schedule has come.
+        // Check the mark first, since it is only removed after the schedule has been added.
         let is_marked = host.volatile_state().marked_names().contains(&(group.id(), self.0.clone()));
         group.read_barrier(0).await?;
         if group.read_jobs(move |jobs, _| jobs.schedule(&self.0).is_some()).await? {
@@ -72,7 +73,8 @@ impl<H: Host> Drop for Reservation<H> {
     }
 }
 
-/// Proposes a schedule as the leader of its group, unless another group has its name. The caller sets the timeout.
+/// Proposes a schedule as its group's leader, unless another group already uses the name. The caller must set a
+/// timeout.
 pub async fn set_unique<H: Host>(
     host: &H,
     group: &H::Group,
@@ -85,6 +87,7 @@ pub async fn set_unique<H: Host>(
     let term = group.led_term();
     let session = proposal.session;
     let has_run = group.read_machine(move |machine| session.is_some_and(|call| machine.has_run(call))).await?;
+    // Wait until we hold the mark and have no rival. Skip this for a retried call, or if the name is already ours.
     let question = UseOfName(name.clone());
     while !has_run && question.clone().answer(host, group, None).await? != NameUse::Taken {
         match first_rival(host, id, &question).await? {
@@ -94,11 +97,11 @@ pub async fn set_unique<H: Host>(
         }
         host.sleep(PAUSE).await;
     }
-    // A leader between two terms of this node did not know the mark.
+    // If the term changed, another leader may have answered in between without knowing about our mark.
     if term.is_none() || group.led_term() != term {
         return Err(group.redirect());
     }
-    // A task of its own: the entry may be committed after the caller has gone.
+    // Use a separate task to hold the mark, since the entry can still commit after the caller has gone.
     let (decide, decided) = oneshot::channel();
     let own_host = host.clone();
     let proposal = proposal.clone();
@@ -110,7 +113,7 @@ pub async fn set_unique<H: Host>(
     decided.await.map_err(|_| PeerError::unknown("the node is stopping"))?
 }
 
-/// The lowest other group that is adding the name.
+/// Returns the lowest other group that is adding the name. Fails if another group already has it.
 async fn first_rival(host: &impl Host, own: GroupId, question: &UseOfName) -> Result<Option<GroupId>, PeerError> {
     let others = Vec::from_iter(GroupSet::all(host.group_count()).iter().filter(|group| *group != own));
     let asks = Vec::from_iter(others.iter().map(|group| ask(host, *group, None, question, OTHER_GROUP_MAX)));
@@ -125,7 +128,7 @@ async fn first_rival(host: &impl Host, own: GroupId, question: &UseOfName) -> Re
                 ));
             }
             Ok(NameUse::Marked) => rival = rival.or(Some(group)),
-            // In an older release, only the client checks.
+            // Older releases leave this check to the client.
             Ok(NameUse::Free) | Err(PeerError { cause: Cause::OlderPeer, .. }) => {}
             Err(error) => return Err(error),
         }

@@ -1,7 +1,8 @@
-//! Evaluates a query in one group, for pages, counts and bulk actions.
+//! Evaluates a query in one group, for lists, counts and bulk actions.
 //!
-//! A search sees every operation that was confirmed before it began. Its steps run on the thread of the state database, and each
-//! request gets a slice of time, after which its caller continues. So a caller cancels a search by not asking again.
+//! A search sees every operation that was acknowledged before it started. Its steps run on the state database thread.
+//! Each request only searches for one time slice, and the caller then asks to continue. To cancel, it just stops
+//! asking.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -11,12 +12,12 @@ use raftdeck_shared::query::{Query, QueryError};
 
 use crate::{LocalGroup, PeerError};
 
-/// The time after which a request ends although there may be more jobs.
+/// How long one request may search before returning, even if there may be more jobs.
 pub const SLICE: Duration = Duration::from_millis(300);
 
-/// Gathers the jobs that one step finds.
+/// Collects the jobs found in one step.
 pub trait Collector: Clone + Send + 'static {
-    /// Breaks when it wants no further job.
+    /// Adds a job. Returns `Break` if no more jobs are wanted.
     fn add(&mut self, job: &Job) -> ControlFlow<()>;
 }
 
@@ -25,7 +26,7 @@ pub trait Collector: Clone + Send + 'static {
 pub struct Step<C> {
     pub found: C,
     pub searched: Searched,
-    /// Each job is as of this state or a later one.
+    /// The state that the step read. Each job is at least this recent.
     pub read: ReadAt,
 }
 
@@ -33,12 +34,12 @@ pub struct Step<C> {
 pub struct Search<'a, G> {
     pub group: &'a G,
     pub query: Arc<Query>,
-    /// The time from which ages count.
+    /// The reference time for job ages.
     pub now_ms: u64,
 }
 
 impl<G: LocalGroup> Search<'_, G> {
-    /// Looks at the next jobs with an id below `before`.
+    /// Searches the next batch of jobs with an ID below `before`.
     pub async fn step<C: Collector>(&self, before: JobId, empty: C) -> Result<Step<C>, PeerError> {
         let states = self.query.states();
         let in_memory =

@@ -1,4 +1,4 @@
-//! What a node remembers between requests. None of it is replicated, or outlasts the process.
+//! In-memory state that a node keeps between requests. It is neither replicated nor persisted.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 use raftdeck_jobs::Name;
 use raftdeck_raft::GroupId;
 
-/// Its times are those of [`Host::now`](crate::Host::now).
+/// All times are relative to [`Host::now`](crate::Host::now).
 #[derive(Debug, Default)]
 pub struct VolatileState {
     /// The groups that did not answer their last request.
@@ -40,14 +40,14 @@ impl VolatileState {
         }
     }
 
-    /// Whether a silent group is to be probed now.
+    /// Returns whether a silent group is due for a probe. If so, records that it is being probed now.
     pub(crate) fn takes_probe(&self, group: GroupId, every: Duration, now: Duration) -> bool {
         let mut silent = self.silent();
         let due = silent.get_mut(&group).filter(|silence| now >= silence.probed_at + every);
         due.map(|silence| silence.probed_at = now).is_some()
     }
 
-    /// The schedules that this node is adding.
+    /// Returns the names of the schedules that this node is currently adding.
     pub(crate) fn marked_names(&self) -> MutexGuard<'_, Vec<(GroupId, Name)>> {
         self.marked_names.lock().expect("no holder panics")
     }

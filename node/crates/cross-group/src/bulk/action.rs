@@ -1,4 +1,4 @@
-//! What every action of many steps needs: steps that outlast a change of the leader, its progress, and its entries in the audit log.
+//! Shared support for multi-step actions: retrying steps across leader changes, tracking progress, and auditing.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use tokio::sync::{oneshot, watch};
 
 use crate::{Caller as _, Cause, Host, PeerError, PeerRequest, ask};
 
-/// How long a step is repeated while its group has no leader or no room, the time for one attempt, and the pause between two.
+/// How long to keep retrying a step while its group has no leader or no room.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Maximum of the reasons in a reply, which must fit into a message.
+/// Maximum number of refusal reasons in a reply, so that it fits in a message.
 pub(crate) const REFUSALS_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,9 +27,9 @@ pub(crate) struct Action<H: Host> {
     pub(crate) host: H,
     pub(crate) caller: H::Caller,
     pub(crate) counts: watch::Sender<Counts>,
-    /// What the audit log says about it.
+    /// The action's description for the audit log.
     asked: wire::OperatorRequest,
-    /// The group whose audit log has the start of the action, and still lacks its end.
+    /// The group whose audit log recorded the action's start, until we have recorded its end too.
     audited_in: Option<GroupId>,
 }
 
@@ -39,7 +39,7 @@ impl<H: Host> Action<H> {
         Action { host, caller, counts: watch::Sender::default(), asked, audited_in: None }
     }
 
-    /// Makes attempts at a step, until one is decided or the time is up.
+    /// Sends a step to a group's leader, retrying until it gets a definite answer or times out.
     pub(crate) async fn ask<R: PeerRequest>(&self, group: GroupId, request: &R) -> Result<R::Reply, PeerError> {
         let host = &self.host;
         let deadline = host.now() + host.limit(STEP_TIMEOUT);
@@ -54,7 +54,7 @@ impl<H: Host> Action<H> {
         }
     }
 
-    /// Records the start, once.
+    /// Records the action's start in the audit log, unless it has already been recorded.
     pub(crate) async fn begin(&mut self, group: GroupId) {
         if self.audited_in.is_none() {
             self.audited_in = Some(group);
@@ -68,7 +68,8 @@ impl<H: Host> Action<H> {
         }
     }
 
-    /// Records the end once, in a task that outlasts the caller.
+    /// Records the action's end at most once. This runs in its own task, so it completes even if the caller
+    /// disconnects.
     fn record_end(&mut self, is_complete: bool) -> Option<oneshot::Receiver<()>> {
         let group = self.audited_in.take()?;
         let mut asked = self.asked.clone();
@@ -87,7 +88,7 @@ impl<H: Host> Action<H> {
     }
 }
 
-/// The end is also recorded if the caller leaves.
+/// Records the end of an action that was abandoned by its caller.
 impl<H: Host> Drop for Action<H> {
     fn drop(&mut self) {
         self.record_end(false);

@@ -1,5 +1,5 @@
-//! Bulk actions. The node that gets a request runs it (`run`), and the leader of each group takes its steps (`steps`). An action is a
-//! future, so it stops after the current step when its caller leaves.
+//! Bulk actions. The node that receives the request coordinates it (`run`), and each group's leader executes the steps
+//! (`steps`). An action is a future, so it stops after the current step if its caller disconnects.
 
 pub(crate) mod action;
 mod run;

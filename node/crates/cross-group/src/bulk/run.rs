@@ -1,6 +1,7 @@
-//! Works a bulk action off: in one group after the other, it selects the next jobs and acts on them.
+//! Coordinates a bulk action. It goes through the groups in turn, repeatedly selecting a batch of jobs and acting on
+//! it.
 //!
-//! Both requests of a step may be repeated, so an action outlasts a change of the leader.
+//! Both the select and the act request are safe to retry, so an action survives a leader change.
 
 use std::time::Duration;
 
@@ -21,25 +22,25 @@ use super::{
 };
 use crate::{AsOf, Caller as _, Cause, Host, PeerError, dependents, search};
 
-/// Retries in a second, unless the request has a rate. Thousands of jobs that start together may cause the next outage.
+/// The default number of job retries per second. Starting thousands of jobs at once could cause another outage.
 const RETRY_RATE: u32 = 100;
 
-/// A bulk action that has passed its checks.
+/// A validated bulk action.
 pub struct BulkRun<H: Host> {
     steps: Action<H>,
     request: wire::BulkRequest,
     action: BulkAction,
-    /// The query of the request, with the states of the action and the queues of the caller.
+    /// The request's query, narrowed to the states that the action applies to and to the caller's queues.
     query: Query,
     as_of: AsOf,
     reply: BulkReply,
-    /// Whether a change was sent to a group.
+    /// Whether we have sent a change to any group.
     has_begun: bool,
-    /// The rate allows the next retries at this time.
+    /// The earliest time at which the rate limit allows the next retries.
     next_retry: Duration,
-    /// The jobs that were retried, if their dependents are to follow.
+    /// The jobs that were retried. Only collected if their dependents should be retried too.
     retried: Vec<JobId>,
-    /// The jobs that a parent or a unique key has kept from their retry.
+    /// The jobs that could not be retried because of a parent or a unique key.
     held_back: Vec<(GroupId, Selection)>,
 }
 
@@ -50,7 +51,7 @@ impl<H: Host> std::fmt::Debug for BulkRun<H> {
 }
 
 impl<H: Host> BulkRun<H> {
-    /// `arguments` are for the audit log.
+    /// Validates a request and prepares the action. `arguments` are recorded in the audit log.
     pub fn new(
         host: H,
         caller: H::Caller,
@@ -107,7 +108,7 @@ impl<H: Host> BulkRun<H> {
         let is_meant = |group: &GroupId| self.request.as_of.is_empty() || self.as_of.applied.contains_key(group);
         let meant = Vec::from_iter(groups.iter().filter(is_meant));
         let starts = join_all(Vec::from_iter(meant.iter().map(|group| self.steps.ask(*group, &Begin)))).await;
-        // A group that is down must not keep the action from the others.
+        // If a group is down, still run the action in the others, and report the error at the end.
         let mut outcome = Ok(());
         let mut started = Vec::new();
         for (group, start) in meant.into_iter().zip(starts) {
@@ -120,7 +121,7 @@ impl<H: Host> BulkRun<H> {
         if let Some((group, _)) = started.first() {
             self.steps.begin(*group).await;
         }
-        // The end of a job may start a child in another group before the turn of that group. So blocked jobs end first.
+        // Ending a job can unblock its child in a group that we have not reached yet, so end blocked jobs first.
         if matches!(self.action, BulkAction::Cancel | BulkAction::Terminate) && started.len() > 1 {
             for (group, start) in started.iter().filter(|(_, start)| start.has_blocked_jobs) {
                 let select = Select { only_blocked: true, ..self.first_select(*group, *start) };
@@ -135,7 +136,7 @@ impl<H: Host> BulkRun<H> {
             self.reply.index = 0;
         }
         outcome = outcome.and(self.retry_held_back().await);
-        // Also after an error, because a repeated request would no longer match their parents.
+        // Do this even after an error, because a repeated request would no longer match the retried parents.
         if !self.retried.is_empty() {
             let revived = dependents::retry_in(&mut self.steps, &self.retried).await?;
             self.reply.dependents = revived.dependents;
@@ -166,11 +167,11 @@ impl<H: Host> BulkRun<H> {
             let Selected { selection, uncounted, next } = self.steps.ask(group, &select).await?;
             self.reply.index = selection.read.index;
             let selected = selection.jobs.len() as u64;
-            // The selection of a step that is outdated is made again.
+            // If the selection was outdated, select again.
             let Some(done) = self.act(group, selection).await? else { continue };
             self.steps.counts.send_modify(|counts| {
                 counts.done += done;
-                // The pass over all jobs meets those again that are skipped here.
+                // Do not count skips in the blocked-only pass, since the full pass sees those jobs again.
                 if !select.only_blocked {
                     counts.skipped += uncounted + selected - done;
                 }
@@ -182,7 +183,7 @@ impl<H: Host> BulkRun<H> {
         }
     }
 
-    /// Returns the number of jobs to which the action was done, or `None` if the selection is outdated.
+    /// Applies the action to a selection. Returns the number of jobs affected, or `None` if the selection is outdated.
     async fn act(&mut self, group: GroupId, selection: Selection) -> Result<Option<u64>, PeerError> {
         if selection.jobs.is_empty() {
             return Ok(Some(0));
@@ -225,7 +226,8 @@ impl<H: Host> BulkRun<H> {
         Ok(done)
     }
 
-    /// A child is newer than its parent, so its turn comes first. It comes again, the oldest job first, as long as that helps.
+    /// Retries the held-back jobs, oldest first, for as long as that makes progress. The main pass goes from newest to
+    /// oldest, so it reaches a child before the parent that is holding it back.
     async fn retry_held_back(&mut self) -> Result<(), PeerError> {
         let mut has_helped = self.steps.counts.borrow().done > 0;
         while has_helped && !self.held_back.is_empty() {

@@ -1,4 +1,4 @@
-//! The steps of a bulk action, as the leader of a group takes them.
+//! The steps of a bulk action, as executed by a group's leader.
 
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
@@ -19,13 +19,13 @@ use crate::{
     unexpected,
 };
 
-/// A selection ends at about this size of its records.
+/// The approximate maximum size of the job records in one selection.
 const SELECTION_BYTES: u64 = 2 << 20;
 
-/// The pause while the state database has enough to write.
+/// The polling interval while the state database has a write backlog.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// The state of a group before the first step in any group.
+/// A group's state before the action has taken a step in any group.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Start {
     pub(super) now_ms: u64,
@@ -59,16 +59,16 @@ impl PeerRequest for Begin {
     }
 }
 
-/// Asks for the next jobs of a bulk action.
+/// Requests the next batch of jobs for a bulk action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Select {
-    /// The action and the query, as they are in the request.
+    /// The action and the query, exactly as given in the request.
     pub(super) action: String,
     pub(super) query: String,
     pub(super) now_ms: u64,
-    /// The entry at which the jobs were counted, if the action is bound to a count.
+    /// The log index at which the jobs were counted, if the action is limited to that count.
     pub(super) counted_at: Option<u64>,
-    /// The entry of its [`Start`]. Jobs that were submitted or have finished later are not meant.
+    /// The log index from [`Start`]. Jobs that were submitted or finished after it are excluded.
     pub(super) started_at: u64,
     pub(super) only_blocked: bool,
     pub(super) before: JobId,
@@ -78,7 +78,7 @@ pub struct Select {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Selected {
     pub(super) selection: Selection,
-    /// The number of jobs that match now, but may not have been counted.
+    /// The number of jobs that match now, but were skipped because they may not have been counted.
     pub(super) uncounted: u64,
     pub(super) next: Option<JobId>,
 }
@@ -92,7 +92,7 @@ pub struct Stepped {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Retried {
     pub(crate) retried: Vec<JobId>,
-    /// The jobs that a parent or a unique key keeps from their retry, each with the reason.
+    /// The jobs that could not be retried because of a parent or a unique key, with the reasons.
     pub(crate) refused: BTreeMap<JobId, String>,
 }
 
@@ -124,7 +124,7 @@ impl Collector for Selector {
     }
 }
 
-/// Selects the next jobs. It selects none while the state database has enough to write: that sets the pace of the action.
+/// Selects the next jobs. Waits while the state database has a write backlog, which applies backpressure to the action.
 impl PeerRequest for Select {
     const KIND: Kind = Kind::Select;
     const SINCE: LogFormat = LogFormat(5);
@@ -191,7 +191,8 @@ impl PeerRequest for BulkStep {
     }
 }
 
-/// Uses the operations that members of earlier releases know. They do not notice a change since the selection.
+/// Applies a step using the per-job operations that older members understand. These do not detect whether a job has
+/// changed since it was selected.
 async fn change_by_id(group: &impl LocalGroup, BulkStep { change, selection }: BulkStep) -> Result<Stepped, PeerError> {
     const AT_ONCE: usize = 64;
     let ops = match change {
@@ -271,7 +272,7 @@ async fn retry_one<H: Host>(
         let lookup = group.look_up(id).await?;
         let Some(job) = lookup.job() else { return Ok(Retrial::Skipped) };
         if !job.is_as_it_was(selected_at, false) {
-            // An earlier attempt at this step may have retried it.
+            // An earlier attempt at this step may already have retried the job.
             let was_retried =
                 job.history.iter().any(|event| event.index > selected_at && event.what == HistoryKind::Retried);
             return Ok(if was_retried { Retrial::Done } else { Retrial::Skipped });
