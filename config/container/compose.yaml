@@ -34,7 +34,7 @@ services:
     entrypoint: [raftdeck, cert, all]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs"]
 
-  # Runs handlers apart from the nodes, and has none of their keys. See docs/operations/separate-workers.md#compose.
+  # Runs handlers apart from the nodes, and has none of their keys. See docs/operations/containers.md#workers-with-compose.
   worker:
     <<: *node
     profiles: [worker]

@@ -1,4 +1,4 @@
-# Workers that run the handlers of cluster.toml apart from the nodes. See docs/operations/separate-workers.md#kubernetes.
+# Workers that run the handlers of cluster.toml apart from the nodes. See docs/operations/containers.md#workers-on-kubernetes.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
