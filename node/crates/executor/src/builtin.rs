@@ -1,17 +1,17 @@
-//! The handlers that every node has: to try out a cluster, and for tests.
+//! The built-in handlers that every node has, for trying out a cluster and for tests.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use raftdeck_shared::worker::{Job, JobError, Outcome};
 
-/// Longest sleep: a day.
+/// Maximum sleep time: one day.
 const SLEEP_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-/// Length of a sleep without a payload.
+/// The sleep time if the payload is empty.
 const SLEEP_MS_DEFAULT: u64 = 1000;
 
-/// Fails, with the payload as the error.
+/// Fails the job, using the payload as the error message.
 pub(super) async fn fail(job: Job) -> Outcome {
     match String::from_utf8_lossy(&job.payload).trim() {
         "" => Err("failed on request".into()),

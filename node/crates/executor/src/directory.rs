@@ -1,4 +1,4 @@
-//! Removes the folder of a job, whatever permissions its program has left in it.
+//! Removes a job's directory, regardless of the permissions that its program left on the contents.
 
 use std::{
     fs::{self, Permissions},
@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-/// A folder that does not exist counts as removed.
+/// Removes a directory recursively. Succeeds if it does not exist.
 pub(super) fn remove(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -19,7 +19,7 @@ pub(super) fn remove(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Symbolic links are not followed.
+/// Makes a directory and all its subdirectories writable, without following symbolic links.
 fn make_writable(directory: &Path) -> io::Result<()> {
     let mut paths = vec![directory.to_owned()];
     while let Some(path) = paths.pop() {

@@ -1,7 +1,8 @@
-//! Remembers the handlers whose last job could not be started on this machine.
+//! Tracks the handlers whose last job could not be started on this machine.
 //!
-//! [`crate::readiness`] cannot predict every such failure, so only another job shows that it is over. The handler is therefore
-//! suspended for a while and then tried again, and it is reported until a job starts or the cluster file is reloaded.
+//! [`crate::readiness`] cannot detect every such failure, so the only way to see if it has been fixed is to try another
+//! job. We suspend the handler briefly and then retry. It is reported until a job starts or the cluster file is
+//! reloaded.
 
 use std::{
     collections::BTreeMap,
@@ -37,7 +38,8 @@ impl FailedStarts {
         self.changed.notify_one();
     }
 
-    /// Forgets a failure from before this time. A job that began earlier says nothing about a later failure.
+    /// Clears a failure recorded at or before `time`. A job that started before a failure does not prove that it is
+    /// fixed.
     pub(super) fn forget_before(&self, handler: &str, time: Instant) {
         let mut by_handler = self.lock();
         if by_handler.get(handler).is_some_and(|failed| failed.at <= time) {

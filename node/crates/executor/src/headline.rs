@@ -1,23 +1,24 @@
-//! Finds the line of a program's stderr that says why it has failed. Lists show that line, and errors are grouped by it.
+//! Finds the line in a program's stderr that explains why it failed. Job lists show this line and group errors by it.
 //!
-//! It is the last exception of Python, Node.js or Java, or else the last line. Lines are judged as they arrive, because the
-//! exception may be in the middle of more output than is kept. A wrong guess loses nothing: the error also has the output.
+//! We use the last Python, Node.js or Java exception, or else the last line. Lines are parsed as they arrive, since the
+//! exception may be in the part of the output that we discard. A wrong guess is harmless, because the error also
+//! includes the output.
 
 use std::mem;
 
-/// An exception that is followed by more unindented lines than this was handled, and the program went on.
+/// If more unindented lines than this follow an exception, we assume that the program handled it and carried on.
 const LINES_AFTER_MAX: usize = 20;
 
-/// A longer exception is reduced to its class if it has a cause, so that the cause is within the pattern of the error.
+/// A longer exception with a cause is shortened to its class name, so that the cause fits in the error's pattern.
 const WRAPPER_BYTES_MAX: usize = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Headline {
     state: State,
     exception: Option<Exception>,
-    /// Unindented lines since the last line of an exception.
+    /// The number of unindented lines since the last line of an exception.
     lines_after: usize,
-    /// Lines since the last one like `/srv/app.js:17`. Node.js follows that with the source line and a caret.
+    /// The number of lines since a location like `/srv/app.js:17`. Node.js follows it with the source line and a caret.
     lines_after_location: Option<usize>,
     last_line: Option<String>,
 }
@@ -34,7 +35,7 @@ enum State {
     Other,
     /// The next unindented line is an exception.
     BeforeException,
-    /// The same, but Python has ignored that exception, for example in a destructor.
+    /// The next unindented line is an exception that Python ignored, for example in a destructor.
     BeforeIgnored,
     /// This line is an exception if stack frames follow.
     Candidate(String),
@@ -43,9 +44,9 @@ enum State {
 }
 
 impl Headline {
-    /// Takes the next line, without white space at its end.
+    /// Processes the next line, which must have no trailing whitespace.
     pub(super) fn push(&mut self, line: &str) {
-        // Python draws a margin beside the members of an exception group.
+        // Strip the margin that Python draws next to the members of an exception group.
         let line = line.trim_start().strip_prefix("| ").filter(|_| line.starts_with(' ')).unwrap_or(line);
         let text = line.trim_start();
         if text.is_empty() || is_boilerplate(line) && self.last_line.is_some() {
@@ -74,7 +75,7 @@ impl Headline {
         } else if let Some(exception) = &mut self.exception
             && exception.line == "{"
         {
-            // Node.js prints a thrown object with a line for each field.
+            // Node.js prints a thrown object with one field per line.
             exception.line = format!("{{ {text}");
         } else if !is_indented {
             self.push_unindented(line);
@@ -112,7 +113,7 @@ impl Headline {
         self.lines_after = 0;
     }
 
-    /// Forgets the exception if this later line shows that the program has failed for another reason.
+    /// Forgets the exception if this later line shows that the program failed for a different reason.
     fn went_on(&mut self, line: &str) {
         let is_error = line
             .split_once(": ")
@@ -134,14 +135,14 @@ impl Headline {
     }
 }
 
-/// Whether a line says nothing about the cause: a header, a footer, a hint, or a command that `set -x` has traced.
+/// Returns whether a line is uninformative: a header, a footer, a hint, or a command traced by `set -x`.
 fn is_boilerplate(line: &str) -> bool {
     let is_trace = line.starts_with('+') && line.trim_start_matches('+').starts_with(' ');
     let is_hint = line.starts_with("Try ") && line.ends_with("for more information.");
     is_trace || is_hint || line.starts_with("Node.js v") || line == "Traceback (most recent call last):"
 }
 
-/// Java abbreviates the frames of a cause as `... 3 more`.
+/// Returns whether a line is a stack frame. Java abbreviates a cause's frames as `... 3 more`.
 fn is_frame(text: &str) -> bool {
     text.starts_with("at ") || text.starts_with("... ")
 }
@@ -150,7 +151,7 @@ fn is_location(line: &str) -> bool {
     line.rsplit_once(':').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }
 
-/// Whether a line begins like `TypeError: ..`, `Declined [Error]: ..` or `com.shop.Declined: ..`.
+/// Returns whether a line starts like `TypeError: ..`, `Declined [Error]: ..` or `com.shop.Declined: ..`.
 fn begins_with_class(line: &str) -> bool {
     let head = line.split_once(':').map_or(line, |(head, _)| head);
     let name = head.split_once(" [").map_or(head, |(name, _)| name);
@@ -169,7 +170,7 @@ mod tests {
         headline.text().unwrap()
     }
 
-    /// Each sample is a line `=== HEADLINE`, and then the output of a real program.
+    /// Each sample is a `=== HEADLINE` line followed by the output of a real program.
     #[test]
     fn the_cause_is_found_in_real_output_whatever_precedes_it() {
         let handled = "Error: handled\n    at retry (/srv/app.js:1:1)\n".to_owned() + &"working\n".repeat(30);

@@ -1,5 +1,4 @@
-//! Runs a job as an HTTP request: a POST of its payload to the URL of its handler. A job cannot change the URL, and
-//! redirects are not followed.
+//! Runs a job by POSTing its payload to its handler's URL. A job cannot change the URL, and we do not follow redirects.
 //!
 //! | status | the job |
 //! |---|---|
@@ -7,9 +6,11 @@
 //! | 4xx, except 408 and 429 | is discarded |
 //! | others | is retried after its backoff, or after `Retry-After` if that is longer |
 //!
-//! The status decides, also if the body breaks off or hangs: the server has done the work. The log of the job then says so.
+//! The status decides the outcome even if the body is cut off or hangs, since the server has already done the work. We
+//! note the incomplete body in the job's log.
 //!
-//! With a secret, the request is signed as <https://www.standardwebhooks.com> specifies, so that its libraries can verify it.
+//! If the handler has a secret, requests are signed per <https://www.standardwebhooks.com>, so that its libraries can
+//! verify them.
 
 use std::{
     path::Path,
@@ -36,15 +37,15 @@ use tokio::sync::OnceCell;
 
 use crate::{http_client::HttpClient, output::Tail};
 
-/// Time limit of a request if its handler has none.
+/// The request timeout if the handler does not set one.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 
-/// Most bytes of parents' results in a request. Many servers take 8 KiB for a line of the head.
+/// Maximum total size of the parents' results in a request header. Many servers limit a header line to 8 KiB.
 const RESULTS_IN_HEADER_BYTES_MAX: usize = 4096;
 
 const USER_AGENT: &str = concat!("raftdeck/", env!("CARGO_PKG_VERSION"));
 
-/// `client` is that of the handler. The first job makes it.
+/// Runs one attempt at a job. `client` is the handler's HTTP client, which the first job initialises.
 pub(super) async fn run(
     (handler, url): (&Handler, &str),
     client: &OnceCell<HttpClient>,
@@ -57,6 +58,7 @@ pub(super) async fn run(
         let client = client.get_or_try_init(|| HttpClient::new(&url, handler.proxy.as_deref())).await?;
         let mut keys = handler.secret_file.as_deref().map(read_keys).transpose()?.unwrap_or_default().into_iter();
         let response = client.send(request(handler, &url, keys.next(), job)?).await?;
+        // A secret can have two interpretations. If the server rejects the first, try the second.
         match keys.next().filter(|_| matches!(response.status().as_u16(), 400 | 401 | 403)) {
             Some(other) => client.send(request(handler, &url, Some(other), job)?).await,
             None => Ok(response),
@@ -83,7 +85,7 @@ pub(super) async fn run(
         job.log(&format!("the body of the reply is incomplete: it has not ended after {bytes} bytes"));
     }
     let status = response.status();
-    // The last line of an error page is a closing tag.
+    // Skip the last line if it is markup, such as an HTML error page's closing tag.
     let why = body.last_line().filter(|line| !(line.starts_with('<') && line.ends_with('>')));
     let error = format!("HTTP {status}{}", why.map(|line| format!(": {line}")).unwrap_or_default());
     let wait = retry_after(response.headers(), SystemTime::now());
@@ -130,7 +132,7 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
     Ok(request)
 }
 
-/// `17=b2s=, 18`: each parent, with its result in base64 as long as the header stays small.
+/// Formats the parents header, e.g. `17=b2s=, 18`. Each result is included in base64 if there is room for it.
 fn parents(parents: &[ParentJob]) -> String {
     let mut room = RESULTS_IN_HEADER_BYTES_MAX;
     let described = parents.iter().map(|parent| match parent.result.as_ref().filter(|result| result.len() <= room) {
@@ -151,7 +153,7 @@ pub(super) fn own_headers(handler: &Handler) -> Result<Vec<(HeaderName, HeaderVa
     headers.collect()
 }
 
-/// The least wait that a server asks for, in seconds or as a date. A date counts by the server's clock, if it names that.
+/// Parses `Retry-After`, given in seconds or as a date. A date is relative to the server's `Date` header, if present.
 fn retry_after(headers: &header::HeaderMap, now: SystemTime) -> Option<Duration> {
     let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
     let date = |name| httpdate::parse_http_date(text(name)?).ok();
@@ -170,8 +172,8 @@ pub(super) fn read_keys(file: &Path) -> Result<Vec<Vec<u8>>, String> {
     if keys.is_empty() { Err(failed(&"the secret is empty, or is not base64 after whsec_")) } else { Ok(keys) }
 }
 
-/// The keys that a secret may mean, the more probable first. It is base64 after `whsec_`. Without that, the libraries of Standard
-/// Webhooks decode it, too, and other servers take the text itself.
+/// Returns the keys that a secret could represent, most likely first. A secret with the `whsec_` prefix is base64.
+/// Without the prefix, Standard Webhooks libraries still decode it, while other servers use the raw text.
 fn keys_of(secret: &[u8]) -> Vec<Vec<u8>> {
     let secret = secret.strip_prefix("\u{feff}".as_bytes()).unwrap_or(secret).trim_ascii();
     let has_both_cases = secret.iter().any(u8::is_ascii_lowercase) && secret.iter().any(u8::is_ascii_uppercase);
@@ -193,7 +195,7 @@ fn sign(key: &[u8], id: &str, timestamp: u64, body: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// The expected value is from the `hmac` module of Python.
+    /// The expected value was computed with Python's `hmac` module.
     #[test]
     fn the_signature_covers_id_time_and_body() {
         for secret in ["secret", "whsec_c2VjcmV0", "\u{feff}secret\r\n"] {

@@ -1,4 +1,4 @@
-//! The HTTP client of one handler: its pool of connections, its proxy, and the authorities that it trusts.
+//! A handler's HTTP client, with its connection pool, proxy and trusted CAs.
 
 use std::{
     error::Error,
@@ -35,10 +35,10 @@ use tokio::net::TcpStream;
 use tonic::codegen::Service;
 use tracing::{info, warn};
 
-/// Shared by all addresses of a name, so that a silent one does not take the whole time of an attempt.
+/// The connect timeout. It is split between a host's addresses, so that a dead one cannot use up the whole attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Shorter than the five seconds after which many servers close a connection: a request that meets that costs an attempt.
+/// Many servers close idle connections after five seconds. Stay below that, since losing the race costs an attempt.
 const IDLE_MAX: Duration = Duration::from_secs(4);
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -46,7 +46,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 #[derive(Debug)]
 pub(super) struct HttpClient {
     client: Client<HttpsConnector<Connector>, Full<Bytes>>,
-    /// A proxy that gets the requests themselves, not a tunnel.
+    /// The proxy for plain HTTP, which receives the requests directly instead of through a tunnel.
     plain_proxy: Option<Intercept>,
 }
 
@@ -88,8 +88,8 @@ impl HttpClient {
     }
 }
 
-/// The proxy of the handler, else that of `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`. These do not count for this machine and for
-/// `NO_PROXY`.
+/// Returns the handler's own proxy, or else the one from `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY`. The variables do
+/// not apply to localhost or to hosts in `NO_PROXY`.
 fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher, no_proxy: &str) -> Option<Intercept> {
     if let Some(own) = own {
         return Matcher::builder().all(own.to_owned()).build().intercept(url);
@@ -98,14 +98,14 @@ fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher, no_proxy: &st
     if host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
         return None;
     }
-    // The matcher applies `*` only to names, not to IP addresses.
+    // Handle `*` ourselves, because the matcher only applies it to host names and not to IP addresses.
     if no_proxy.split(',').any(|entry| entry.trim() == "*") {
         return None;
     }
     let proxy = environment.intercept(url)?;
     let scheme = proxy.uri().scheme_str().unwrap_or_default();
     if scheme != "http" {
-        // The variable may be meant for other programs, so it must not fail the jobs.
+        // The variable may be meant for other programs, so ignore it instead of failing the jobs.
         warn!("requests to {host} ignore the proxy of the environment: expected the scheme http, got {scheme}");
         return None;
     }
@@ -113,7 +113,7 @@ fn find_proxy(url: &Uri, own: Option<&str>, environment: &Matcher, no_proxy: &st
     Some(proxy)
 }
 
-/// Those of the system, unless `SSL_CERT_FILE` or `SSL_CERT_DIR` names others.
+/// Loads the system's trusted CAs, or those in `SSL_CERT_FILE` or `SSL_CERT_DIR` if set.
 pub(super) fn certificate_authorities() -> Result<RootCertStore, String> {
     let (found, mut roots) = (rustls_native_certs::load_native_certs(), RootCertStore::empty());
     roots.add_parsable_certificates(found.certs);
@@ -126,7 +126,7 @@ pub(super) fn certificate_authorities() -> Result<RootCertStore, String> {
     }
 }
 
-/// Makes the connection below TLS: to the server, to a proxy, or through its tunnel.
+/// Opens the connection underneath TLS: directly to the server, to a proxy, or through a proxy tunnel.
 #[derive(Clone, Debug)]
 struct Connector {
     tcp: HttpConnector,
@@ -162,7 +162,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// Tells the client whether a request must have the whole URL.
+/// A connection that tells the client whether it goes to a proxy, in which case requests need the absolute URL.
 #[derive(Debug)]
 struct Stream {
     io: TokioIo<TcpStream>,

@@ -1,7 +1,8 @@
-//! Finds out afterwards whether a process has ended before its program began.
+//! Determines whether a failed process exited before the handler's program even started.
 //!
-//! `prlimit`, `env` and the dynamic loader run in the process first. Their exit codes and messages prove nothing, because a script
-//! that has done half of its work can pass on those of a child. So they only prompt a check that runs none of the program.
+//! `prlimit`, `env` and the dynamic loader all run before the program. Their exit codes and messages are not proof,
+//! because a script that is halfway through its work could pass on the same ones from a child. We therefore only treat
+//! them as a hint, and confirm it with a check that does not run the program.
 
 use std::{fs, process::Stdio, sync::LazyLock, time::Duration};
 
@@ -10,17 +11,17 @@ use tokio::{process::Command, time::timeout};
 
 use crate::{process::handler_environment, readiness, sandbox::Account};
 
-/// `prlimit` runs under this name, which begins its errors. It is random, and gone once the program begins, so a program that prints its input cannot
-/// pass for `prlimit`.
+/// The process name for `prlimit`, which prefixes its error messages. It is random and hidden from the program, so a
+/// program that echoes its input cannot impersonate `prlimit`.
 pub(super) static PRLIMIT_NAME: LazyLock<String> =
     LazyLock::new(|| format!("prlimit-{}", uuid::Uuid::new_v4().simple()));
 
-/// The exit codes of `env` and of the loader for a program that they cannot run.
+/// The exit codes that `env` and the loader use when they cannot run a program.
 const EXIT_NOT_RUN: [i32; 2] = [126, 127];
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns why the program of a process that has failed never began, if that is certain.
+/// Returns the reason why a failed process never started its program, or `None` if we cannot be sure of that.
 pub(super) async fn failure(handler: &Handler, code: Option<i32>, last_error: Option<String>) -> Option<String> {
     if let Some(error) = last_error.as_ref().and_then(|line| line.strip_prefix(&*PRLIMIT_NAME)) {
         return Some(format!("prlimit{error}"));
@@ -29,7 +30,7 @@ pub(super) async fn failure(handler: &Handler, code: Option<i32>, last_error: Op
         return None;
     }
     for program in readiness::programs(handler).ok()? {
-        // The handler's user may find another file in PATH than the node does, or none.
+        // Search PATH as the handler's user, who may find a different file than the node does, or none.
         let found = probe(handler, Command::new("/bin/sh").args(["-c", r#"command -v "$0""#, &program])).await?;
         if found.is_empty() {
             return Some(format!("the user of the handler cannot run {program:?}"));
@@ -44,7 +45,7 @@ pub(super) async fn failure(handler: &Handler, code: Option<i32>, last_error: Op
     None
 }
 
-/// Runs a command as the user of a handler, with its environment. Returns the output, unless the command itself cannot run.
+/// Runs a command with the handler's user and environment. Returns its output, or `None` if it could not run.
 async fn probe(handler: &Handler, command: &mut Command) -> Option<String> {
     command.env_clear().envs(handler_environment(handler).ok()?).stdin(Stdio::null()).kill_on_drop(true);
     if let Some(directory) = &handler.working_directory {

@@ -1,23 +1,24 @@
-//! The executor of a node: a [`Worker`] like any other, in the process of the node or alone, for the handlers of the cluster file.
+//! The executor runs the handlers defined in the cluster file. It is an ordinary [`Worker`], either inside a node or as
+//! a standalone process.
 //!
-//! It has no access to the replica. It claims, renews, acks and fails jobs over the same wire as a worker in another language,
-//! and its leases are checked in the same way. So what is proven about the protocol holds here too, and a node with a damaged
-//! disk can still run jobs for the others.
+//! It has no direct access to the replica. It claims, renews, acks and fails jobs through the same API as a worker in
+//! any other language, with the same lease checks. The protocol's guarantees therefore apply to it too, and a node with
+//! a damaged disk can still run jobs for the others.
 //!
 //! # Invariants
 //!
-//! - No result is longer than the output limit: a longer one keeps its end.
-//! - A job that this machine cannot start is given back, and loses no attempt.
-//! - When an attempt ends, for whatever reason, its process group is killed and its directory is removed.
+//! - Results never exceed the output limit. A longer result is truncated to its end.
+//! - A job that this machine cannot start is returned to its queue without using up an attempt.
+//! - However an attempt ends, its process group is killed and its directory is removed.
 //!
 //! # Caveats
 //!
-//! - If the node is stopped (SIGSTOP), its programs run on. Their jobs are run again when their leases end, so a job may run
-//!   twice at the same time; the cluster refuses the token of the first run. A program with effects elsewhere must pass
-//!   `FENCE_TOKEN` on to the place of the effect.
-//! - The monotonic clock stops while the machine is suspended: a program may continue to run for a moment after the machine
-//!   wakes up, until the first renewal is refused.
-//! - A timeout does not end a program that has left its process group (setsid).
+//! - If the node is suspended (SIGSTOP), its programs keep running. Their jobs are rerun when the leases expire, so a
+//!   job can run twice concurrently, and the cluster rejects the first run's token. A program with external side
+//!   effects must pass `FENCE_TOKEN` to the system that it affects.
+//! - The monotonic clock stops while the machine sleeps. After it wakes up, a program may keep running briefly, until
+//!   its first lease renewal is refused.
+//! - A timeout does not kill a program that has left its process group (setsid).
 
 mod builtin;
 mod directory;
@@ -58,35 +59,36 @@ pub use self::{
     sandbox::unenforceable,
 };
 
-/// The handlers that cannot run on this machine, each with the reason.
+/// The handlers that cannot run on this machine, and why.
 pub type Unavailable = BTreeMap<String, String>;
 
-/// Claims and runs the jobs of those handlers that can run on this machine.
+/// Claims and runs jobs for the handlers that can run on this machine.
 pub struct Executor {
     pub name: String,
     pub labels: BTreeMap<String, u32>,
-    /// Whether it tells the cluster its handlers and labels.
+    /// Whether to register our handlers and labels with the cluster.
     pub registers: bool,
     pub client: Arc<Client>,
     pub settings: ExecutorSettings,
-    /// The executor follows the handlers of this file. It leaves external ones to other workers.
+    /// The cluster file, whose handlers we run. Handlers marked as external are left to other workers.
     pub file: watch::Receiver<Arc<ClusterFile>>,
-    /// While this is false, running jobs go on and no others are claimed.
+    /// While this is false, running jobs continue but no new ones are claimed.
     pub may_claim: watch::Receiver<bool>,
-    /// Programs work in folders below this one. What an earlier run has left there is removed.
+    /// The parent of the jobs' working directories. It is emptied on startup.
     pub scratch: PathBuf,
-    /// The executor keeps this at the number of its running jobs.
+    /// Updated by the executor with the number of running jobs.
     pub running: Arc<AtomicU64>,
-    /// The executor keeps this up to date.
+    /// Updated by the executor with the handlers that cannot run.
     pub unavailable: watch::Sender<Unavailable>,
 }
 
 impl Executor {
-    /// Runs until `shutdown` turns true or its sender is dropped. Running jobs then have `drain_ms` to finish, or until `shutdown` is
-    /// set once more. The others are ended and given back, within a few seconds whether the cluster answers or not.
+    /// Runs until `shutdown` becomes true or its sender is dropped. Running jobs then have `drain_ms` to finish, or
+    /// until `shutdown` is set a second time. Any that remain are killed and returned to their queues, which takes at
+    /// most a few seconds even if the cluster does not respond.
     ///
     /// # Errors
-    /// The cluster has refused the registration.
+    /// Fails if the cluster refuses the registration.
     pub async fn run(self, mut shutdown: watch::Receiver<bool>) -> Result<(), ClientError> {
         let Executor { name, labels, registers, client, settings, file, may_claim, scratch, running, unavailable } =
             self;
@@ -96,7 +98,7 @@ impl Executor {
         let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max } = settings;
         let host = Arc::new(Host { scratch, output_bytes_max, stopping: shutdown.clone() });
         let options = Options {
-            // A program that crashes does not take its worker along.
+            // No isolation is needed, since a crashing program cannot take down the worker.
             isolate: false,
             queues: Vec::new(),
             round_robin: false,
@@ -123,7 +125,7 @@ impl Executor {
             failed_starts: Arc::default(),
         };
         let mut again = shutdown.clone();
-        // A task, so that it sees the first change as soon as the worker does.
+        // Wait for the second signal in a separate task, so that it sees the first one as soon as the worker does.
         let hurry = task::spawn(async move {
             drop(again.wait_for(|stop| *stop).await);
             let _ = again.changed().await;

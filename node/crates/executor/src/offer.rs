@@ -1,4 +1,4 @@
-//! Decides which handlers the executor claims jobs for: those of the current file that can run on this machine.
+//! Decides which handlers to claim jobs for: those in the current cluster file that can run on this machine.
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -28,7 +28,7 @@ pub(super) struct Offer {
     pub(super) file: watch::Receiver<Arc<ClusterFile>>,
     pub(super) may_claim: watch::Receiver<bool>,
     pub(super) host: Arc<Host>,
-    /// An executor without slots needs no programs.
+    /// False if the executor has no slots, in which case we need not check for the handlers' programs.
     pub(super) runs_jobs: bool,
     pub(super) handlers: watch::Sender<Handlers>,
     pub(super) unavailable: watch::Sender<Unavailable>,
@@ -63,7 +63,7 @@ impl Offer {
         if self.runs_jobs {
             for (name, handler) in handlers.clone() {
                 if let Ok(Some(why)) = task::spawn_blocking(move || readiness::missing_requirement(&handler)).await {
-                    // The check explains the failure, and will see its end.
+                    // The readiness check explains the failure and will notice when it is fixed, so stop tracking it.
                     self.failed_starts.forget_before(&name, Instant::now());
                     handlers.remove(&name);
                     unavailable.insert(name, why);
@@ -96,7 +96,7 @@ impl Offer {
                 async move {
                     let (handler, host, client, failed_starts) = &*shared;
                     let began = Instant::now();
-                    // A file may have vanished since the last check.
+                    // Check again, since a file may have disappeared after the last periodic check.
                     let started = match (readiness::check_files(handler), &handler.url) {
                         (Err(why), _) => Err(NotStarted(why)),
                         (Ok(()), Some(url)) => Ok(http::run((handler, url), client, &job, output_bytes_max).await),
@@ -109,7 +109,7 @@ impl Offer {
                         }
                         Err(NotStarted(why)) => {
                             failed_starts.record(&job.handler, why);
-                            // The program never ran, so the job is given back and loses no attempt.
+                            // The program never ran, so return the job without using up an attempt.
                             Err(JobError::Snooze(Duration::ZERO))
                         }
                     }

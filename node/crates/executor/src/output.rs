@@ -1,16 +1,16 @@
-//! The end of a stream. If output is too long, its last bytes say most about what happened.
+//! Keeps the tail of an output stream. When output is too long, its end usually says the most about what happened.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// Bytes read from a pipe at once.
+/// How many bytes to read from a pipe at a time.
 const CHUNK_BYTES: usize = 8 * 1024;
 
-/// The last bytes of a stream, and the number of all its bytes.
+/// The last bytes of a stream, and its total length.
 ///
-/// Invariant: memory is bounded by the limit and one chunk.
+/// Memory use is bounded by the limit plus one chunk.
 #[derive(Debug)]
 pub(super) struct Tail {
     bytes_max: usize,
@@ -23,7 +23,7 @@ impl Tail {
         Tail { bytes_max, kept: VecDeque::new(), seen_bytes: 0 }
     }
 
-    /// Reads until the pipe ends or breaks.
+    /// Reads from the pipe until EOF or an error.
     pub(super) async fn read_from(&mut self, mut pipe: impl AsyncRead + Unpin) {
         let mut chunk = vec![0; CHUNK_BYTES];
         while let Ok(count @ 1..) = pipe.read(&mut chunk).await {
@@ -38,8 +38,8 @@ impl Tail {
         self.kept.drain(..excess);
     }
 
-    /// The kept bytes. If others were dropped, a first line says how many. It counts against the limit, and is left out where
-    /// the limit has no room for it.
+    /// Returns the kept bytes. If any were dropped, they are prefixed with a line that says how many. That line counts
+    /// towards the limit, and is omitted if it does not fit.
     pub(super) fn into_bytes(self) -> Bytes {
         let kept: Vec<u8> = self.kept.into();
         if self.seen_bytes == kept.len() as u64 {
@@ -47,7 +47,7 @@ impl Tail {
         }
         let line = |rest: usize| format!("[{} bytes dropped]\n", self.seen_bytes - rest as u64);
         let mut rest = kept.len();
-        // Room for the line is taken from the kept bytes; that may add a digit to the number in it.
+        // Making room for the line drops more bytes, which can add a digit to the count, so repeat until it fits.
         while line(rest).len() + rest > self.bytes_max {
             match self.bytes_max.checked_sub(line(rest).len()) {
                 Some(fits) => rest = fits,
@@ -57,7 +57,7 @@ impl Tail {
         [line(rest).as_bytes(), &kept[kept.len() - rest..]].concat().into()
     }
 
-    /// The end of these bytes, or all of them if they fit.
+    /// Returns the tail of `whole`, or all of it if it fits.
     pub(super) fn of(whole: &Bytes, bytes_max: usize) -> Bytes {
         if whole.len() <= bytes_max {
             return whole.clone();
@@ -67,7 +67,7 @@ impl Tail {
         tail.into_bytes()
     }
 
-    /// The last line that is not blank, without control characters.
+    /// Returns the last non-blank line, without control characters.
     pub(super) fn last_line(&self) -> Option<String> {
         let kept: Vec<u8> = self.kept.iter().copied().collect();
         let uncoloured = raftdeck_shared::plain::without_colours(&kept);

@@ -1,21 +1,21 @@
 //! Runs a program for one attempt at a job.
 //!
-//! The program gets the arguments of the cluster file (no shell, and nothing from the job), the payload on stdin, and only the
-//! variables that `docs/guides/handlers.md` lists. Each attempt has an empty directory of its own, which is also its working directory
-//! unless the handler names one.
+//! The program gets its arguments from the cluster file (no shell, and nothing from the job) and the payload on stdin.
+//! Its environment only has the variables listed in `docs/guides/handlers.md`. Each attempt gets its own empty
+//! directory, which is also the working directory unless the handler sets one.
 //!
-//! Exit code 0 is success, and stdout the result. Codes 100 to 109 fail the job without a retry, all others with one. The
-//! start and the end of stderr become part of the error.
+//! Exit code 0 means success, with stdout as the result. Codes 100 to 109 fail the job permanently, and any other code
+//! fails it with a retry. The start and end of stderr are included in the error.
 //!
-//! Lines of stderr are the log of the job, except for `::progress DONE/TOTAL` and `::step NAME [VALUE]`.
+//! Lines on stderr go to the job's log, except for `::progress DONE/TOTAL` and `::step NAME [VALUE]`.
 //!
 //! # Invariants
 //!
-//! - The program leads a process group, and no process of that group is left when [`run`] ends or is dropped, or
-//!   when the node dies.
-//! - stdin is written while the output is read, so the program and the node never wait for each other; a program need not
-//!   read its payload.
-//! - Output costs bounded memory, and a pipe that a process outside the group keeps open costs bounded time.
+//! - The program runs in its own process group. The whole group is killed when [`run`] returns or is dropped, and when
+//!   the node dies.
+//! - We write stdin and read the output concurrently, so the program and the node cannot deadlock. A program does not
+//!   have to read its payload.
+//! - Output uses bounded memory. If a process outside the group keeps a pipe open, we only wait for a bounded time.
 
 use std::{
     collections::BTreeMap,
@@ -63,10 +63,10 @@ use crate::{
     stderr::Stderr,
 };
 
-/// Longest line of stderr. A step that is cut here is too large for the cluster, so none is recorded in part.
+/// Maximum length of a stderr line. It exceeds the step size limit, so a truncated step is refused, not half recorded.
 const LINE_BYTES_MAX: u64 = 2 * STEP_BYTES_MAX as u64;
 
-/// Time to read the rest of the output when the process group has ended.
+/// How long to keep reading output after the process group has been killed.
 const DRAIN_MAX: Duration = Duration::from_millis(500);
 
 /// Exit codes that fail a job without a retry.
@@ -75,31 +75,31 @@ const EXIT_NON_RETRYABLE: std::ops::RangeInclusive<i32> = 100..=109;
 /// The search path if the node was started without one.
 const PATH_DEFAULT: &str = "/usr/local/bin:/usr/bin:/bin";
 
-/// A service manager may signal all processes at once. The node has seen its own signal within this time.
+/// A service manager may signal all processes at once. If a program gets SIGTERM, we wait this long for our own signal.
 const SIGNAL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What all programs of a node share.
+/// Settings shared by all of a node's programs.
 #[derive(Debug)]
 pub(super) struct Host {
-    /// The parent of the directories of attempts.
+    /// The parent of the attempts' directories.
     pub(super) scratch: PathBuf,
     pub(super) output_bytes_max: usize,
-    /// True when the node stops.
+    /// Becomes true when the node is stopping.
     pub(super) stopping: watch::Receiver<bool>,
 }
 
-/// Why this machine could not start a job. None of the job's work was done, so another machine may try.
+/// The reason why this machine could not start a job. No work was done, so another machine can try.
 #[derive(Debug)]
 pub(super) struct NotStarted(pub(super) String);
 
-/// How a process has exited.
+/// A process's exit status and output.
 struct Exit {
     status: ExitStatus,
     stdout: Tail,
     stderr: Stderr,
 }
 
-/// Runs a program until it exits, the time limit has passed, or the job has to stop.
+/// Runs a program until it exits, times out, or the job is stopped.
 pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Outcome, NotStarted> {
     let (mut command, scratch) = prepare(handler, host, job).map_err(NotStarted)?;
     let program = &handler.command[0];
@@ -112,7 +112,7 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Out
             },
             Err(error) => Ok(Err(error)),
         },
-        // The variables for the job's steps are too long or invalid, so it would fail on any machine.
+        // The job's steps make the environment too long or invalid, so it would fail on any machine.
         Err(error) if !job.steps.is_empty() && matches!(error.kind(), ArgumentListTooLong | InvalidInput) => {
             Ok(Err(format!("program {program:?}: {error}").into()))
         }
@@ -122,7 +122,7 @@ pub(super) async fn run(handler: &Handler, host: &Host, job: &Job) -> Result<Out
     started
 }
 
-/// Makes the directory of an attempt, and its command.
+/// Creates an attempt's directory and builds its command.
 fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratch), String> {
     if handler.command.is_empty() {
         return Err("the handler has no program".into());
@@ -161,7 +161,7 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
     Ok((command, scratch))
 }
 
-/// Feeds a program and reads its output until it has ended, or has to end. Then ends its process group.
+/// Writes a program's input and reads its output until it exits or must be stopped, then kills its process group.
 async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &Host) -> Result<Exit, JobError> {
     let group = Group::led_by(&child);
     child.id().into_iter().for_each(kill_first_for_memory);
@@ -184,7 +184,7 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &
         if end.is_err() {
             poll_beside(pipes_io.as_mut(), group.end(&mut child, job.grace())).await;
         }
-        // Kills the processes that the program has left in its group, which closes the pipes.
+        // Kill any processes left in the group, which also closes the pipes.
         drop(group);
         if !pipes_io.is_terminated() {
             let _ = timeout(DRAIN_MAX, pipes_io).await;
@@ -198,13 +198,13 @@ async fn supervise(mut child: Child, job: &Job, timeout_ms: Option<u64>, host: &
     Ok(Exit { status, stdout, stderr })
 }
 
-/// Whether a program has ended by SIGTERM. A shell and the JVM report that as an exit code.
+/// Returns whether a program was ended by SIGTERM. Shells and the JVM report this as an exit code.
 fn is_terminated(status: ExitStatus) -> bool {
     let term = Signal::TERM.as_raw();
     status.signal() == Some(term) || status.code() == Some(128 + term)
 }
 
-/// The outcome that an exit status means.
+/// Converts a program's exit to a job outcome.
 fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
     let why = stderr.headline().map(|line| format!(": {line}")).unwrap_or_default();
     match (status.code(), status.signal()) {
@@ -213,13 +213,13 @@ fn outcome(Exit { status, stdout, stderr }: Exit) -> Outcome {
             Err(JobError::Discard(stderr.error(&format!("exit {code}{why}"))))
         }
         (Some(code), _) => Err(stderr.error(&format!("exit {code}{why}")).into()),
-        // What a program wrote last does not say why it was killed.
+        // Omit the headline, since a program's last output does not explain why it was killed.
         (None, Some(signal)) => Err(stderr.error(&format!("killed by signal {signal}")).into()),
         (None, None) => Err(status.into()),
     }
 }
 
-/// Turns the lines of stderr into the steps, the progress and the log of the job. A very long line counts as several.
+/// Parses stderr into the job's steps, progress and log. Very long lines are split.
 async fn read_log(stderr: ChildStderr, job: &Job, kept: &mut Stderr) {
     let (mut stderr, mut bytes) = (BufReader::new(stderr), Vec::new());
     let fraction =
@@ -235,12 +235,12 @@ async fn read_log(stderr: ChildStderr, job: &Job, kept: &mut Stderr) {
             kept.push(&line);
         }
         bytes.clear();
-        // One read may bring thousands of lines, and this thread also sends heartbeats.
+        // Yield regularly: one read can contain thousands of lines, and this thread also sends heartbeats.
         tokio::task::consume_budget().await;
     }
 }
 
-/// Records `NAME [VALUE]`. The name must be one that a shell keeps in its environment.
+/// Records a step given as `NAME [VALUE]`. The name must be usable in a shell environment variable.
 fn finish_step(job: &Job, step: &str) {
     let (name, value) = step.split_once(' ').unwrap_or((step, ""));
     if !(1..=NAME_BYTES_MAX).contains(&name.len())
@@ -254,12 +254,12 @@ fn finish_step(job: &Job, step: &str) {
     }
 }
 
-/// Writes the payload. A program that closes the pipe early may still succeed: its exit code decides.
+/// Writes the payload to stdin. Errors are ignored, since a program that closes stdin early can still succeed.
 async fn feed(mut stdin: ChildStdin, payload: &Bytes) {
     let _ = stdin.write_all(payload).await;
 }
 
-/// Waits for `until`, and polls `other` until then.
+/// Waits for `until`, polling `other` in the meantime.
 async fn poll_beside<T>(other: Pin<&mut impl FusedFuture>, until: impl Future<Output = T>) -> T {
     match select(pin!(until), other).await {
         Either::Left((done, _)) => done,
@@ -267,7 +267,7 @@ async fn poll_beside<T>(other: Pin<&mut impl FusedFuture>, until: impl Future<Ou
     }
 }
 
-/// The variables that are the same for all jobs of a handler. There is always a `PATH`.
+/// Returns the environment variables common to all of a handler's jobs. They always include `PATH`.
 pub(super) fn handler_environment(handler: &Handler) -> Result<BTreeMap<&str, String>, String> {
     let mut variables = BTreeMap::from([("PATH", PATH_DEFAULT.into()), ("LANG", "C.UTF-8".into())]);
     variables.extend(["PATH", "LANG", "TZ"].into_iter().filter_map(|name| Some((name, env::var(name).ok()?))));
@@ -288,14 +288,15 @@ fn job_environment(job: &wire::ClaimedJob) -> impl Iterator<Item = (&'static str
     ])
 }
 
-/// The process group of a program. It is killed when this is dropped.
+/// A program's process group, which is killed on drop.
 ///
-/// The system does not reuse the number of a group that has a member. Between the end of the last member and the drop are
-/// microseconds, in which it would have to use up all other process numbers for a foreign group to be killed.
+/// The kill is safe from ID reuse in practice. The OS does not reuse a group's ID while it has members. Only
+/// microseconds pass between the last member's exit and the drop, and the OS would have to cycle through all PIDs in
+/// that time.
 struct Group {
     id: Pid,
-    /// A member of the group that kills it when a pipe from the node closes, however the node has died. It needs `/bin/sh`. A
-    /// container without that ends all its processes with the node anyway.
+    /// A group member that kills the group when its pipe from the node closes, however the node died. It needs
+    /// `/bin/sh`. A container without that kills all its processes along with the node anyway.
     _watchdog: Option<Child>,
 }
 
@@ -308,7 +309,7 @@ impl Group {
         Group { id: Pid::from_raw(id).expect("a process id is positive"), _watchdog: watchdog.spawn().ok() }
     }
 
-    /// Sends TERM, and KILL if the program has not ended after `grace`. Returns when it has ended.
+    /// Sends SIGTERM, then SIGKILL if the program is still running after `grace`. Waits for it to exit.
     async fn end(&self, child: &mut Child, grace: Duration) {
         self.signal(Signal::TERM);
         if timeout(grace, child.wait()).await.is_err() {
@@ -318,7 +319,7 @@ impl Group {
     }
 
     fn signal(&self, signal: Signal) {
-        // Fails if the group is empty, as it should be, or if its programs run as another user, which cannot be helped.
+        // This fails if the group is already empty (the normal case), or if it runs as a user that we cannot signal.
         let _ = kill_process_group(self.id, signal);
     }
 }
@@ -329,23 +330,23 @@ impl Drop for Group {
     }
 }
 
-/// Empties the folder for working directories. A node that was killed did not remove them.
+/// Removes the working directories left behind by a node that was killed.
 pub(super) fn sweep(directory: &Path) -> io::Result<()> {
     let temporary = fs::read_dir(public_temp_dir()).into_iter().flatten().flatten();
     for left in temporary.filter(|entry| entry.file_name().to_string_lossy().starts_with(&temporary_prefix(directory)))
     {
-        let _ = directory::remove(&left.path()); // The node works without.
+        let _ = directory::remove(&left.path()); // Leftovers do no harm.
     }
     directory::remove(directory)?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// Marks the working directories of this node among the temporary files of the machine.
+/// Returns the prefix that identifies this node's working directories in the system's temporary directory.
 fn temporary_prefix(directory: &Path) -> String {
     format!("raftdeck-{:x}-", raftdeck_state_machine::digest(&directory.as_os_str().as_encoded_bytes()))
 }
 
-/// The working directory of one attempt, removed afterwards.
+/// An attempt's working directory, which is removed afterwards.
 struct Scratch {
     path: PathBuf,
 }
@@ -353,7 +354,7 @@ struct Scratch {
 impl Scratch {
     fn create(directory: &Path, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<Scratch> {
         let name = format!("job-{}-{}", job.id, uuid::Uuid::new_v4().simple());
-        // Another user cannot enter the data directory.
+        // Other users cannot access the data directory, so use the system's temporary directory for them.
         let path = if owner.is_some() {
             public_temp_dir().join(temporary_prefix(directory) + &name)
         } else {
@@ -369,9 +370,9 @@ impl Scratch {
         Ok(scratch)
     }
 
-    /// Writes a file for each parent that has a result. Returns their folder.
+    /// Writes each parent's result to a file, and returns the directory that holds them.
     fn add_results(&self, job: &wire::ClaimedJob, owner: Option<Account>) -> io::Result<PathBuf> {
-        // Hidden, because a program may count on an empty directory.
+        // Use a hidden directory, since a program may expect its working directory to be empty.
         let directory = self.path.join(".parents");
         let give = |path: &Path| owner.map_or(Ok(()), |Account { uid, gid }| chown(path, Some(uid), Some(gid)));
         fs::create_dir(&directory)?;
@@ -382,7 +383,7 @@ impl Scratch {
         give(&directory).map(|()| directory)
     }
 
-    /// Removes the directory on a blocking thread: there may be many files in it.
+    /// Removes the directory on a blocking thread, since it may contain many files.
     async fn remove(mut self) {
         let path = std::mem::take(&mut self.path);
         let removed = path.clone();
@@ -393,7 +394,7 @@ impl Scratch {
 }
 
 impl Drop for Scratch {
-    /// Removes the directory of an attempt that was dropped before its end.
+    /// Removes the directory if the attempt was dropped before it finished.
     fn drop(&mut self) {
         if !self.path.as_os_str().is_empty() {
             let _ = directory::remove(&self.path);

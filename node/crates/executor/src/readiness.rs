@@ -1,4 +1,4 @@
-//! Finds what a handler lacks on this machine, before a job does.
+//! Checks whether a handler can run on this machine, so that we do not find out by failing a job.
 
 use std::{
     env, fs,
@@ -14,15 +14,15 @@ use raftdeck_shared::{cluster::Handler, system::public_temp_dir};
 
 use crate::{http, http_client, process, sandbox};
 
-/// Linux reads this much of a script to find its interpreter.
+/// Linux only reads this many bytes of a script to find its interpreter.
 const SHEBANG_BYTES_MAX: u64 = 256;
 
-/// Says why every job of a handler would fail here.
+/// Returns the reason why a handler cannot run on this machine, if there is one.
 pub fn missing_requirement(handler: &Handler) -> Option<String> {
     check_files(handler).and_then(|()| check_user(handler)).and_then(|()| check_certificate_authorities(handler)).err()
 }
 
-/// The part of [`missing_requirement`] that is cheap enough for each job.
+/// The subset of [`missing_requirement`] that is cheap enough to run before every job.
 pub(super) fn check_files(handler: &Handler) -> Result<(), String> {
     programs(handler)?;
     handler.secret_file.as_deref().map(http::read_keys).transpose()?;
@@ -30,7 +30,7 @@ pub(super) fn check_files(handler: &Handler) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives a folder to the user, as each job does. To be root is not enough in a sandbox without capabilities.
+/// Tries to chown a directory to the handler's user, as each job does. Even root cannot do that without capabilities.
 fn check_user(handler: &Handler) -> Result<(), String> {
     let Some(user) = &handler.user else { return Ok(()) };
     let account = sandbox::Account::find(user)?;
@@ -38,11 +38,11 @@ fn check_user(handler: &Handler) -> Result<(), String> {
     let probe = parent.join(format!("raftdeck-probe-{}", uuid::Uuid::new_v4().simple()));
     fs::create_dir(&probe).map_err(|error| format!("user {user:?} needs a folder in {}: {error}", parent.display()))?;
     let given = chown(&probe, Some(account.uid), Some(account.gid));
-    let _ = fs::remove_dir(&probe); // An empty folder does no harm.
+    let _ = fs::remove_dir(&probe); // Leaving an empty directory behind is harmless.
     given.map_err(|error| format!("to run as user {user:?} needs root: {error}"))
 }
 
-/// Says what is unusual about the URL of a handler. It works, but may be a typing error.
+/// Returns a warning if a handler's URL is valid but looks like a typo.
 pub fn url_warning(handler: &Handler) -> Option<String> {
     let url: Uri = handler.url.as_ref()?.parse().ok()?;
     let host = url.host()?;
@@ -56,7 +56,8 @@ pub fn url_warning(handler: &Handler) -> Option<String> {
     None
 }
 
-/// Says why the script of a handler will probably not run. Only an attempt can tell: some ways to start it fall back to a shell.
+/// Returns a warning if a handler's script will probably not run. We cannot be sure, since some ways of starting it
+/// fall back to a shell.
 pub fn script_warning(handler: &Handler) -> Option<String> {
     let directory = handler.working_directory.as_deref();
     if let Some(place) = handler.script_place() {
@@ -67,7 +68,7 @@ pub fn script_warning(handler: &Handler) -> Option<String> {
     let variables = process::handler_environment(handler).ok()?;
     let path = find(handler.command.first()?, &variables["PATH"], directory).ok()?;
     let line = first_line(&path).filter(|line| !line.contains('\0'))?;
-    // `programs` finds the same mistake only at the end of an interpreter's name.
+    // `programs` only catches CRLF line endings when the CR directly follows the interpreter's name.
     if line.ends_with('\r') && programs(handler).is_ok() && interpreters(&line).iter().any(|name| name.ends_with("sh"))
     {
         return Some(windows_line_ends(&path));
@@ -78,7 +79,7 @@ pub fn script_warning(handler: &Handler) -> Option<String> {
     interpreters(&line).is_empty().then(|| format!("script {} needs a first line such as #!/bin/sh", path.display()))
 }
 
-/// Checks that the program of a handler and its interpreters exist, and returns their names.
+/// Checks that a handler's program and its interpreters exist, and returns their names.
 pub(super) fn programs(handler: &Handler) -> Result<Vec<String>, String> {
     let Some(program) = handler.command.first() else { return Ok(Vec::new()) };
     let directory = handler.working_directory.as_deref();
@@ -100,7 +101,7 @@ pub(super) fn programs(handler: &Handler) -> Result<Vec<String>, String> {
             }
         })?;
     }
-    // With limits, the first word is the program that sets them.
+    // If the handler has limits, the command starts with `prlimit`, which must exist too.
     locate(&sandbox::command_line(handler)[0])?;
     Ok(names)
 }
@@ -116,7 +117,7 @@ fn first_line(path: &Path) -> Option<String> {
     String::from_utf8(head).ok()
 }
 
-/// Returns the programs that the first line of a script certainly needs: its interpreter, and the one that `env` looks up.
+/// Returns the programs that a shebang line definitely needs: the interpreter, and the program that `env` looks up.
 fn interpreters(line: &str) -> Vec<&str> {
     let command = line.strip_prefix("#!").unwrap_or_default();
     let words = Vec::from_iter(command.split([' ', '\t']).filter(|word| !word.is_empty()));
@@ -124,7 +125,7 @@ fn interpreters(line: &str) -> Vec<&str> {
     match words[..] {
         [env, "-S", program, ..] if env.ends_with("/bin/env") && is_plain(program) => vec![env, program.trim_end()],
         [env, program, ..] if env.ends_with("/bin/env") && is_plain(program) => {
-            // Linux passes the rest of the line as one word.
+            // Linux passes the rest of the line as a single argument.
             let rest = command.trim_matches([' ', '\t'])[env.len()..].trim_start_matches([' ', '\t']);
             vec![env, if cfg!(target_os = "linux") { rest } else { program }]
         }
@@ -152,7 +153,7 @@ fn find(program: &str, search_path: &str, directory: Option<&Path>) -> Result<Pa
 }
 
 fn check_certificate_authorities(handler: &Handler) -> Result<(), String> {
-    // To read them takes milliseconds, so that is done only until they are found.
+    // Loading the CAs takes milliseconds, so stop checking once they have been found.
     static ARE_FOUND: AtomicBool = AtomicBool::new(false);
     let is_tls = handler.url.as_ref().is_some_and(|url| url.to_lowercase().starts_with("https:"));
     if is_tls && !ARE_FOUND.load(Ordering::Relaxed) {

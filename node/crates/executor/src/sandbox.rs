@@ -1,9 +1,9 @@
-//! Confines the program of a handler: resource limits, and a user of its own.
+//! Confines a handler's program with resource limits and a separate user.
 //!
-//! Limits must be set between fork and exec, which safe Rust cannot do. So the program is started through `prlimit` of util-linux.
-//! macOS has no such program; there, a node does not start if a handler has limits.
+//! Limits must be set between fork and exec, which safe Rust cannot do, so we start the program through util-linux's
+//! `prlimit`. macOS has no equivalent, so there a node refuses to start if any handler has limits.
 //!
-//! Invariant: a program that cannot be confined as its handler says does not run.
+//! Invariant: a program is never run if it cannot be confined as configured.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use tokio::{
     task::block_in_place,
 };
 
-/// A user of the operating system.
+/// An operating system user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Account {
     pub(super) uid: u32,
@@ -24,7 +24,7 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Parses `UID:GID`, or asks the system for the user with this name.
+    /// Parses `UID:GID`, or looks up a user by name.
     pub(super) fn find(user: &str) -> Result<Account, String> {
         let found = Account::parse(user).or_else(|| Account::named(user));
         found.ok_or_else(|| format!("user {user:?}: expected a name of /etc/passwd, or UID:GID"))
@@ -37,7 +37,7 @@ impl Account {
 
     fn named(name: &str) -> Option<Account> {
         let look_up = || uzers::get_user_by_name(name);
-        // The system may ask a directory server. The other tasks of this thread must not wait for its answer.
+        // The lookup may go to a directory server, so avoid blocking this thread's other tasks.
         let user = match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
             Ok(RuntimeFlavor::MultiThread) => block_in_place(look_up),
             _ => look_up(),
@@ -46,13 +46,13 @@ impl Account {
     }
 }
 
-/// The name of a handler whose limits cannot be set on this system.
+/// Returns the name of a handler whose limits cannot be enforced on this system, if any.
 pub fn unenforceable(handlers: &BTreeMap<String, Handler>, has_prlimit: bool) -> Option<&str> {
     let mut limited = handlers.iter().filter(|(_, handler)| handler.limits != HandlerLimits::default());
     limited.next().filter(|_| !has_prlimit).map(|(name, _)| name.as_str())
 }
 
-/// The program and the arguments that run a handler within its limits.
+/// Returns the command line that runs a handler with its limits applied.
 pub(super) fn command_line(handler: &Handler) -> Vec<String> {
     let HandlerLimits { memory_mb, cpu_seconds, file_mb, open_files, processes } = handler.limits;
     let limits = [

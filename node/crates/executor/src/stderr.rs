@@ -1,31 +1,32 @@
-//! Turns a program's stderr into the error of its job: a summary line, then the start and the end of the output.
+//! Builds a job's error from its program's stderr: a summary line, followed by the start and end of the output.
 
 use raftdeck_shared::plain::plain;
 use raftdeck_types::limits::ERROR_BYTES_MAX;
 
 use crate::headline::Headline;
 
-/// The summary line leaves most of an error to the output.
+/// Limits the summary line, to leave most of the error for the output.
 const SUMMARY_BYTES_MAX: usize = ERROR_BYTES_MAX / 4;
 
-/// Room for the line that counts the dropped bytes.
+/// Space reserved for the "bytes dropped" line.
 const GAP_BYTES_MAX: usize = 40;
 
-/// Output is cut within a line if a cut between lines would lose more than this.
+/// We cut the output at a line break, unless that would lose more than this many extra bytes.
 const CUT_BYTES_MAX: usize = 200;
 
-/// Invariant: memory does not grow with the number of lines.
+/// Collects a program's stderr in bounded memory.
 #[derive(Debug, Default)]
 pub(super) struct Stderr {
     start: String,
-    /// It overlaps `start` while the output is short.
+    /// The end of the output. It overlaps `start` while the output is short.
     end: String,
     seen_bytes: usize,
     headline: Headline,
 }
 
 impl Stderr {
-    /// Adds a line as a terminal would show it. A progress bar redraws its line after a carriage return.
+    /// Adds a line as a terminal would show it, keeping only the text after the last carriage return (for progress
+    /// bars).
     pub(super) fn push(&mut self, line: &str) {
         let drawn = plain(&line.rsplit('\r').next().unwrap_or(line).replace('\t', "    "));
         let drawn = drawn.trim_end();
@@ -44,7 +45,7 @@ impl Stderr {
         self.headline.text()
     }
 
-    /// Returns the summary, followed by the output unless the summary has all of it.
+    /// Returns the summary followed by the output. The output is omitted if the summary already contains all of it.
     pub(super) fn error(&self, summary: &str) -> String {
         let summary = &summary[..summary.floor_char_boundary(SUMMARY_BYTES_MAX)];
         let output = self.excerpt(ERROR_BYTES_MAX - summary.len() - 1);

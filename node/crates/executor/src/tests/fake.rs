@@ -1,4 +1,4 @@
-//! A fake cluster with one node. It gives the jobs of the test to the executor, answers as scripted, and reports each request.
+//! A fake single-node cluster. It hands the test's jobs to the executor, answers as scripted, and reports each request.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -61,12 +61,13 @@ pub(super) enum Settling {
     Error(Code),
 }
 
-/// It chooses an answer before it reports the request, because the test may change the script as soon as it has the report.
+/// The scripted server. It picks an answer before reporting a request, since the test may then change the script.
 struct Script {
     request: mpsc::UnboundedSender<Request>,
     jobs: Mutex<VecDeque<wire::ClaimedJob>>,
     given: Notify,
-    /// The jobs of each claim, by its session and number. As on a node, a repeated call gets the same ones, and ends the first.
+    /// Each claim's jobs, by session and sequence number. As on a real node, a retry gets the same jobs and ends the
+    /// original call.
     claimed: Mutex<BTreeMap<(u64, u64), Vec<wire::ClaimedJob>>>,
     answers_claims: watch::Sender<bool>,
     sessions: AtomicU64,
@@ -347,7 +348,8 @@ impl Drop for Fixture {
     }
 }
 
-/// Watches a program and its children: each holds the writing end of a FIFO, so its end of file means that all have ended.
+/// Detects when a program and its children have all exited. Each holds a FIFO open for writing, so EOF means they are
+/// gone.
 pub(super) struct Watched {
     path: std::path::PathBuf,
     end: pipe::Receiver,

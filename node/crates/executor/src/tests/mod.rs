@@ -1,4 +1,4 @@
-//! The executor with a fake cluster, over gRPC.
+//! Tests the executor against a fake cluster, over gRPC.
 
 mod fake;
 mod starts;
@@ -279,7 +279,7 @@ async fn all_leases_are_renewed_together_until_their_jobs_end() {
     }
     results.sort();
     assert_eq!(results, ["slept 4000 ms", "slept 4001 ms"]);
-    // There is one every 400 ms. More than three show that the jobs ran longer than their first lease.
+    // A heartbeat is sent every 400 ms, so more than three show that the jobs outlived their first lease.
     assert!((4..=11).contains(&together), "{together}");
 }
 
@@ -312,7 +312,7 @@ async fn an_ack_is_repeated_with_the_same_token_until_it_is_answered() {
         }
     }
     assert!(!cluster.until_claim().await.iter().any(Request::is_settlement));
-    // A refusal is an answer.
+    // A refusal counts as an answer, so the ack is not retried.
     cluster.settle_with([Settling::Refuse]);
     cluster.give("echo", b"y", |_| {});
     assert_eq!(result(cluster.settled().await), "y");

@@ -12,7 +12,7 @@ fn script(path: &Path, text: &str) -> Handler {
     command(&[path.to_str().unwrap()])
 }
 
-/// A script whose interpreter is a script with a missing interpreter. No check looks that far.
+/// A script whose interpreter is another script, whose own interpreter is missing. The checks do not look that deep.
 fn unstartable(directory: &Path) -> Handler {
     script(&directory.join("inner"), &format!("#!{}/sh\necho ran", directory.display()));
     let handler = script(&directory.join("outer"), &format!("#!{}/inner\n", directory.display()));
