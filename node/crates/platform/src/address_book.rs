@@ -1,12 +1,13 @@
-//! The names and addresses of nodes.
+//! Maps node IDs to names and addresses.
 //!
-//! They come from three sources, in this order: the cluster file, the membership in the log (nodes that joined later), and
-//! the hello of a node that connected (a new leader must get answers before its log has arrived).
+//! Addresses come from three sources, in order of precedence: the cluster file, the membership in the log (for nodes
+//! that joined later), and a connecting node's hello. The hello is needed to answer a new leader before its log has
+//! reached us.
 //!
-//! Addresses that an administrator has changed in the log come before all three, unless the node's own hello confirms those
-//! that it had without the change. It has then not moved yet, or it has moved again and the files were edited.
+//! An address change made by an administrator overrides all three. The exception is when the node's hello matches its
+//! configured address. In that case it has either not moved yet, or has moved again and the files were updated.
 //!
-//! Invariant: the memory that unknown nodes can use is bounded.
+//! Invariant: unknown nodes can only use a bounded amount of memory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +18,7 @@ use raftdeck_raft::{Membership, NodeId};
 use raftdeck_replica::codec::membership;
 use raftdeck_shared::{cluster::ClusterFile, wire::MemberAddress};
 
-/// Most unknown nodes: those that connected, but are neither in the cluster file nor members.
+/// Maximum number of unknown nodes: those that have connected, but are neither members nor in the cluster file.
 const UNKNOWN_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -47,20 +48,20 @@ impl Learnt {
 pub struct TooManyUnknown;
 
 impl AddressBook {
-    /// The nodes of a cluster file.
+    /// Creates an address book from the nodes in a cluster file.
     #[must_use]
     pub fn of(cluster: &ClusterFile) -> AddressBook {
         let file = cluster.nodes.iter().map(|n| (n.id, MemberAddress::from(n))).collect::<BTreeMap<_, _>>();
         AddressBook { allow_remote: cluster.is_remote_allowed(), file, learnt: Mutex::default() }
     }
 
-    /// Whether nodes may have addresses other than loopback.
+    /// Returns whether nodes may have non-loopback addresses.
     #[must_use]
     pub fn is_remote_allowed(&self) -> bool {
         self.allow_remote
     }
 
-    /// Takes the addresses of a new membership.
+    /// Updates the members and their addresses from a new membership.
     pub fn follow(&self, membership: &Membership) {
         let mut learnt = self.learnt.lock().expect("no holder panics");
         learnt.members = membership.members();
@@ -68,10 +69,10 @@ impl AddressBook {
         learnt.from_log = addresses.filter_map(|(n, bytes)| Some((*n, membership::address(*n, bytes)?))).collect();
     }
 
-    /// Takes the address of a node that connected.
+    /// Records the address that a connecting node gave in its hello.
     ///
     /// # Errors
-    /// Too many unknown nodes have connected.
+    /// Fails if too many unknown nodes have connected.
     pub fn heard(&self, node: NodeId, says: Option<&MemberAddress>) -> Result<(), TooManyUnknown> {
         let mut learnt = self.learnt.lock().expect("no holder panics");
         let is_unknown = |n: &NodeId| !self.file.contains_key(n) && !learnt.members.contains(n);
@@ -84,7 +85,7 @@ impl AddressBook {
         Ok(())
     }
 
-    /// The address of a node.
+    /// Returns a node's address, if known.
     #[must_use]
     pub fn find(&self, node: NodeId) -> Option<MemberAddress> {
         self.choose(&self.learnt.lock().expect("no holder panics"), node).cloned()
@@ -97,8 +98,9 @@ impl AddressBook {
         if is_confirmed { configured } else { learnt.moved.get(&node).or(configured).or(said) }
     }
 
-    /// The addresses at which to call a peer, in order. One that has moved has two, so neither a typo nor an old file cuts it off.
-    /// The address in its hello comes last: a node that has missed the move must answer that peer to learn of it.
+    /// Returns the addresses to try for a peer, in order. A moved node has both its old and new address, so neither a
+    /// typo nor an outdated file cuts it off. The address from its hello comes last: if we missed the move, we must be
+    /// able to answer that peer in order to learn about it.
     #[must_use]
     pub fn peer_addresses(&self, node: NodeId) -> Vec<String> {
         let learnt = self.learnt.lock().expect("no holder panics");
@@ -114,32 +116,32 @@ impl AddressBook {
         addresses
     }
 
-    /// Takes the addresses that administrators have changed, as the log has them.
+    /// Updates the addresses that administrators have changed, as stored in the log.
     pub fn follow_moves(&self, stored: &BTreeMap<NodeId, Vec<u8>>) {
         let moved = stored.iter().filter_map(|(node, bytes)| Some((*node, membership::address(*node, bytes)?)));
         self.learnt.lock().expect("no holder panics").moved = moved.collect();
     }
 
-    /// The addresses that an administrator has given a node.
+    /// Returns the addresses that an administrator has assigned to a node, if any.
     #[must_use]
     pub fn moved(&self, node: NodeId) -> Option<MemberAddress> {
         self.learnt.lock().expect("no holder panics").moved.get(&node).cloned()
     }
 
-    /// Whether a node is a member, or the members are not known yet.
+    /// Returns true if the node is a member, or if we do not know the members yet.
     #[must_use]
     pub fn may_be_member(&self, node: NodeId) -> bool {
         let learnt = self.learnt.lock().expect("no holder panics");
         learnt.members.is_empty() || learnt.members.contains(&node)
     }
 
-    /// The name of a node, or its id if the name is unknown.
+    /// Returns a node's name, or its ID if the name is unknown.
     #[must_use]
     pub fn name_of(&self, node: NodeId) -> String {
         self.find(node).map_or_else(|| node.to_string(), |address| address.name)
     }
 
-    /// All nodes with a known address.
+    /// Returns all nodes with a known address.
     #[must_use]
     pub fn known(&self) -> Vec<MemberAddress> {
         let learnt = self.learnt.lock().expect("no holder panics");
@@ -148,7 +150,7 @@ impl AddressBook {
         nodes.into_iter().filter_map(|node| self.choose(&learnt, node)).cloned().collect()
     }
 
-    /// The members with a known address; without a membership, the nodes of the cluster file.
+    /// Returns the members with a known address. Until we have a membership, returns the nodes in the cluster file.
     #[must_use]
     pub fn members(&self) -> Vec<MemberAddress> {
         let members = self.learnt.lock().expect("no holder panics").members.clone();

@@ -1,8 +1,8 @@
-//! The wall clock of this process.
+//! The wall clock.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// The clock of this machine in Unix milliseconds.
+/// Returns the machine's wall-clock time in Unix milliseconds.
 #[must_use]
 pub fn wall_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

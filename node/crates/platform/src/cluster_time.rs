@@ -1,12 +1,13 @@
-//! The cluster's time: that of Raft's timers, messages in flight, leases, faults, and the time limits of requests.
+//! Cluster time, the clock behind Raft timers, messages in flight, leases, faults and request timeouts.
 //!
-//! It is the real time, unless the node runs in slow motion with faults enabled. Then a console may stop it or change its speed.
-//! Connections, observers and credentials always keep the real time. Like the wall clock, it belongs to the process.
+//! This is normally real time. If the node runs in slow motion with faults enabled, a console can pause it or change
+//! its speed. Connections, observers and credentials always use real time. Like the wall clock, it is global to the
+//! process.
 //!
 //! Invariants:
-//! - without [`allow_control`], each function costs one atomic load more than its counterpart in real time;
-//! - [`now`] never jumps. A setting changes only its speed, and only until the end of its lease;
-//! - [`unix_ms`] follows from the setting alone, so nodes do not drift apart however often time is stopped.
+//! - Without [`allow_control`], each function only adds one atomic load to its real-time equivalent.
+//! - [`now`] never jumps. A setting only changes its speed, and only until the setting's lease expires.
+//! - [`unix_ms`] is computed from the shared setting, so nodes do not drift apart however often time is paused.
 
 use std::{sync::OnceLock, time::Duration};
 
@@ -21,7 +22,7 @@ use crate::clock::wall_ms;
 
 const SPEED_PERCENT_MAX: u32 = 1000;
 
-/// The lease of a setting ends at most so far from now. This also limits how wrong the clock of a console can be.
+/// Maximum time from now until a setting's lease expires. This also bounds how far off a console's clock can be.
 const LEASE_MS_MAX: u64 = 15_000;
 
 static CONTROLLED: OnceLock<Controlled> = OnceLock::new();
@@ -37,7 +38,7 @@ pub enum ClockError {
     OutOfRange,
 }
 
-/// Lets consoles set the clock. Call it before anything waits.
+/// Allows consoles to control the clock. Call this before starting any timers.
 pub fn allow_control() {
     CONTROLLED.get_or_init(Controlled::new);
 }
@@ -47,13 +48,13 @@ pub fn is_controlled() -> bool {
     CONTROLLED.get().is_some()
 }
 
-/// The newest setting, if consoles may set the clock.
+/// Returns the latest setting, or `None` if clock control is not allowed.
 #[must_use]
 pub fn setting() -> Option<ClusterClock> {
     Some(CONTROLLED.get()?.0.borrow().setting)
 }
 
-/// Takes the setting of a console, unless there is a newer one.
+/// Applies a console's setting, unless we already have a newer one.
 ///
 /// # Errors
 /// See [`ClockError`].
@@ -65,20 +66,20 @@ pub fn set(setting: ClusterClock) -> Result<(), ClockError> {
     controlled.set(setting, wall_ms())
 }
 
-/// Takes the setting of a peer. One that has ended long ago still says how far the cluster's time is behind.
+/// Applies a peer's setting. Even a long-expired setting tells us how far cluster time lags behind real time.
 pub fn follow_peer(setting: Option<ClusterClock>) {
     if let (Some(controlled), Some(setting)) = (CONTROLLED.get(), setting) {
-        let _ = controlled.set(setting, wall_ms()); // A bad setting is no reason to refuse the peer.
+        let _ = controlled.set(setting, wall_ms()); // Do not refuse a peer over a bad setting.
     }
 }
 
-/// Compare the result only with other results of this function.
+/// Returns the current cluster time. Only compare the result with other results of this function.
 #[must_use]
 pub fn now() -> Instant {
     CONTROLLED.get().map_or_else(Instant::now, Controlled::now)
 }
 
-/// The time for the log, in Unix milliseconds. It is behind the wall clock by as much as time has stood.
+/// Returns the cluster time in Unix milliseconds, for log entries. It lags the wall clock by the time spent paused.
 #[must_use]
 pub fn unix_ms() -> u64 {
     setting().map_or_else(wall_ms, |setting| setting.time_at(wall_ms()))
@@ -86,7 +87,7 @@ pub fn unix_ms() -> u64 {
 
 pub async fn sleep_until(deadline: Instant) {
     match CONTROLLED.get() {
-        // The box keeps this future small for a node at normal speed.
+        // Boxing keeps this future small in the normal, uncontrolled case.
         Some(controlled) => Box::pin(controlled.sleep_until(deadline)).await,
         None => time::sleep_until(deadline).await,
     }
@@ -96,7 +97,7 @@ pub async fn sleep(duration: Duration) {
     sleep_until(now() + duration).await;
 }
 
-/// Returns `None` if the work has not ended in time.
+/// Runs `work`, or returns `None` if it takes longer than `limit` in cluster time.
 pub async fn timeout<T>(limit: Duration, work: impl Future<Output = T> + Unpin) -> Option<T> {
     tokio::select! {
         biased;
@@ -108,7 +109,7 @@ pub async fn timeout<T>(limit: Duration, work: impl Future<Output = T> + Unpin) 
 #[derive(Debug)]
 struct Controlled(watch::Sender<Course>);
 
-/// How the cluster's time has run since the last setting arrived.
+/// The mapping from real time to cluster time since the last setting arrived.
 #[derive(Clone, Copy, Debug)]
 struct Course {
     setting: ClusterClock,
@@ -124,7 +125,7 @@ impl Course {
         self.cluster_start + scaled + real.saturating_duration_since(self.lease_end)
     }
 
-    /// The real time at which the cluster's time reaches a deadline.
+    /// Returns the real time at which cluster time will reach `deadline`.
     fn real_time_of(&self, deadline: Instant) -> Instant {
         let at_lease_end = self.time_at(self.lease_end);
         if deadline > at_lease_end {
@@ -170,7 +171,7 @@ impl Controlled {
         let mut course = self.0.subscribe();
         while self.now() < deadline {
             let due = course.borrow_and_update().real_time_of(deadline);
-            let _ = time::timeout_at(due, course.changed()).await; // In both cases the loop reads the clock again.
+            let _ = time::timeout_at(due, course.changed()).await; // Either way, the loop checks the clock again.
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What programs written for release 0.1.0 expect of a node. They compare the texts below, so these never change.
+//! Compatibility with programs written for release 0.1.0. They match on the strings below, so these must never change.
 
 use std::ffi::OsStr;
 
@@ -14,13 +14,15 @@ use raftdeck_shared::{
     },
 };
 
-/// The variable with the name of this node, unless its value is a path: that names the program, for `raftdeck`.
+/// Returns the environment variable that holds the node's name. Returns `None` if its value is a path, because
+/// `raftdeck` uses the same variable to locate the node binary.
 pub fn name_variable(value: Option<&OsStr>) -> Option<&'static str> {
     value.is_none_or(|value| !value.as_encoded_bytes().contains(&b'/')).then_some("RAFTDECK_NODE")
 }
 
-/// Whether a caller knows `next_before`; otherwise it continues after the last job of a page. Searches and summaries came with
-/// `next_before`, and their callers of release 0.2.0 give up on a page after two seconds.
+/// Returns whether a caller can resume from `next_before`, and can thus handle an empty page. Other callers resume
+/// after a page's last job. Searches and summaries were added along with `next_before`, and their 0.2.0 callers time
+/// out on a page after two seconds.
 pub fn takes_empty_page(request: &ListRequest) -> bool {
     let ListRequest { allow_empty, summary, words, error, older_than_ms, newer_than_ms, batch, .. } = request;
     *allow_empty
@@ -32,7 +34,7 @@ pub fn takes_empty_page(request: &ListRequest) -> bool {
         || *newer_than_ms > 0
 }
 
-/// Applies the filter `kinds`, and adds the old fields unless the reader has declined them.
+/// Applies the request's `kinds` filter, and adds the legacy fields unless the reader has opted out of them.
 pub fn for_reader(observation: Observation, request: &ObserveRequest) -> Option<Observation> {
     if request.typed_only && request.kinds.is_empty() {
         return Some(observation);
@@ -120,7 +122,7 @@ fn fields(observation: &Observation) -> Option<Fields> {
             Fields { peer, fault: fault.id, effect, ..of(Kind::Fault, cause) }
         }
         What::Job(changed) => at(changed.index, Kind::Job, &job_text(changed).unwrap_or_default()),
-        // Newer kinds are sent too, because `seq` has no gaps.
+        // Newer kinds must be sent too, because readers expect no gaps in `seq`.
         _ => of(Kind::Unspecified, describe(observation, &|node| node.to_string()).unwrap_or_default()),
     })
 }

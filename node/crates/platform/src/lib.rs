@@ -1,9 +1,10 @@
-//! What a node knows of its machine and of itself. Each part imports only those before it:
+//! A node's clocks, addresses, telemetry, fault injection and resource monitoring. Each module only imports those
+//! listed before it:
 //!
-//! - [`clock`], [`cluster_time`], [`address_book`]: the time, and where the other nodes are;
-//! - [`telemetry`]: what a node records about itself; [`legacy`]: the texts that programs for release 0.1.0 compare;
-//! - [`faults`]: faults that are injected on purpose;
-//! - [`resources`]: memory and disk space.
+//! - [`clock`] and [`cluster_time`] tell the time, and [`address_book`] has the other nodes' addresses.
+//! - [`telemetry`] records what the node does, and [`legacy`] formats it for programs written for release 0.1.0.
+//! - [`faults`] injects faults on request.
+//! - [`resources`] tracks memory and disk space.
 
 pub mod address_book;
 pub mod clock;

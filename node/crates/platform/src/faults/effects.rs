@@ -1,6 +1,6 @@
-//! What active faults do to messages, log writes, the replica and its clock. Each function counts the effect that it has.
+//! Applies active faults to messages, log writes, the replica and the clock, and counts their effects.
 //!
-//! A node without faults enabled returns from all of them at once.
+//! If faults are not enabled, these functions return immediately.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tokio::{sync::watch, time::Instant};
 use super::{Active, Fate, Faults};
 use crate::cluster_time;
 
-/// A failed write ends the process, so it waits until the reply to the injection has had this time to leave.
+/// A failed write kills the process, so we delay it this long to let the reply to the fault injection go out first.
 const REPLY_TIME: Duration = Duration::from_millis(100);
 
 /// The direction of a message.
@@ -25,7 +25,7 @@ pub enum Way {
     In,
 }
 
-/// Whether a fault drops all messages to or from a peer.
+/// Returns whether a fault drops all messages to or from a peer.
 fn cuts(fault: &Fault, way: Way, peer: NodeId) -> bool {
     let is_cut = match fault {
         Fault::Cut(_) => true,
@@ -36,12 +36,12 @@ fn cuts(fault: &Fault, way: Way, peer: NodeId) -> bool {
 }
 
 impl Faults {
-    /// Changes when a fault starts or ends.
+    /// Returns a receiver that is notified whenever a fault starts or ends.
     pub fn changed(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
-    /// Whether the link to a peer is cut now.
+    /// Returns whether the link to a peer is currently cut.
     #[must_use]
     pub fn is_cut(&self, peer: NodeId) -> bool {
         let now = cluster_time::now();
@@ -50,7 +50,7 @@ impl Faults {
         self.enabled && self.state().active.values().any(cuts)
     }
 
-    /// Whether a cut drops these messages.
+    /// Returns whether a cut drops these messages, and if so counts them as dropped.
     pub fn stops(&self, way: Way, peer: NodeId, messages: usize) -> bool {
         let cut = self.with(|_, active| {
             let cut = cuts(&active.fault, way, peer);
@@ -60,7 +60,8 @@ impl Faults {
         cut.is_some()
     }
 
-    /// The fates of messages to a peer, and the fault that decides them; none without a fault on the link.
+    /// Decides the fate of each message to a peer. Returns the fault's ID and the fates, or `None` without a link
+    /// fault.
     pub fn fates(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Fate>)> {
         self.with(|id, active| {
             let Fault::Link(link) = active.fault else { return None };
@@ -85,13 +86,13 @@ impl Faults {
         })
     }
 
-    /// Whether the link to a peer has a fault other than a cut.
+    /// Returns whether the link to a peer has a fault other than a cut.
     pub fn has_link_fault(&self, peer: NodeId) -> bool {
         let is_on_link = |active: &mut Active| matches!(active.fault, Fault::Link(link) if link.peer == peer.0);
         self.with(|_, active| is_on_link(active).then_some(())).is_some()
     }
 
-    /// Counts an effect that is known only later: the fault may have ended meanwhile.
+    /// Counts an effect that only becomes known later, possibly after the fault has ended.
     pub fn count(&self, id: u64, count: impl FnOnce(&mut FaultEffect)) {
         let mut state = self.state();
         if let Some(active) = state.active.get_mut(&id) {
@@ -101,17 +102,17 @@ impl Faults {
         }
     }
 
-    /// Whether the replica is frozen. The first call begins the measured stall.
+    /// Returns whether a fault has paused the replica. The first call starts measuring the stall.
     pub fn holds_replica(&self) -> bool {
         let now = cluster_time::now();
         let paused = self.with(|_, active| matches!(active.fault, Fault::Pause(_)).then(|| active.begin_stall(now)));
         paused.is_some()
     }
 
-    /// Delays a log write.
+    /// Applies disk faults before a log write, by delaying or failing it.
     ///
     /// # Errors
-    /// The write fails as on a broken disk.
+    /// Returns the error that a full or broken disk would.
     pub async fn before_log_write(&self) -> Result<(), StorageError> {
         let began = cluster_time::now();
         let mut changed = self.changed();
@@ -131,7 +132,7 @@ impl Faults {
         Err(error)
     }
 
-    /// The time until which a write has to wait.
+    /// Returns the time until which a write must be delayed, if at all.
     fn holds_write(&self, began: Instant) -> Option<Instant> {
         let now = cluster_time::now();
         self.with(|_, active| {
@@ -146,7 +147,7 @@ impl Faults {
         })
     }
 
-    /// The wall clock that this node compares with those of its peers.
+    /// Returns the wall-clock time to compare with peers' clocks, offset by any clock fault.
     pub fn clock(&self, wall_ms: u64) -> u64 {
         let wrong = self.with(|_, active| {
             let Fault::Clock(clock) = active.fault else { return None };
@@ -156,14 +157,14 @@ impl Faults {
         wrong.unwrap_or(wall_ms)
     }
 
-    /// Whether the election timeout is to expire now. The fault is over with that.
+    /// Returns whether a fault forces the election timeout to expire now. If so, this also ends the fault.
     pub fn expires_election_timeout(&self) -> bool {
         let is_it = |active: &Active| matches!(active.fault, Fault::ElectionTimeout(_));
         let is_asked = self.with(|_, active| is_it(active).then_some(())).is_some();
         is_asked && !self.end(FaultEnd::Expired, |_, active| is_it(active)).is_empty()
     }
 
-    /// Whether the disk is reported as full.
+    /// Returns whether the disk should be reported as full.
     pub(crate) fn hides_free_space(&self) -> bool {
         let hidden = self.with(|_, active| {
             let Fault::LowDisk(_) = active.fault else { return None };
@@ -173,7 +174,7 @@ impl Faults {
         hidden.is_some()
     }
 
-    /// The first result of an active fault.
+    /// Calls `ask` on each active fault, and returns the first `Some`.
     fn with<T>(&self, mut ask: impl FnMut(u64, &mut Active) -> Option<T>) -> Option<T> {
         if !self.enabled {
             return None;

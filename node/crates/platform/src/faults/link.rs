@@ -1,10 +1,10 @@
-//! Decides what happens to each message on a faulty link. Each fault has a random number generator of its own.
+//! Decides what happens to each message on a faulty link. Each fault has its own random number generator.
 
 use std::time::Duration;
 
 use raftdeck_shared::{faults::WHOLE_PPM, wire::LinkFault};
 
-/// A message that is reordered is held back for at most so long.
+/// The maximum extra delay for a reordered message.
 pub(super) const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 
 /// What happens to a message.
@@ -12,17 +12,17 @@ pub(super) const HELD_BACK_MAX: Duration = Duration::from_millis(20);
 pub enum Fate {
     Lost,
     Passes {
-        /// Later messages are not sent before this one.
+        /// A delay that preserves order: later messages wait behind this one.
         delay: Duration,
-        /// An extra delay, in which later messages are sent first.
+        /// An extra delay, during which later messages can overtake this one.
         held_back: Duration,
-        /// It is sent twice.
+        /// Whether the message is sent twice.
         doubled: bool,
     },
 }
 
 impl Fate {
-    /// A message without a fault.
+    /// The fate of a message that no fault affects.
     pub const UNHARMED: Fate = Fate::Passes { delay: Duration::ZERO, held_back: Duration::ZERO, doubled: false };
 }
 
@@ -47,7 +47,7 @@ impl Random {
         Duration::from_micros(self.draw() % (max + 1))
     }
 
-    /// Draws the fate of a message.
+    /// Randomly picks a message's fate.
     pub(super) fn fate(&mut self, link: &LinkFault) -> Fate {
         if self.hits(link.loss_ppm) {
             return Fate::Lost;

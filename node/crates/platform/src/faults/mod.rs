@@ -1,14 +1,15 @@
-//! Injected faults: a closed set, each with an id, an end, and a measured effect.
+//! Fault injection. There is a fixed set of fault kinds, and each injected fault has an ID, an expiry time and a
+//! measured effect.
 //!
-//! This is the register of active faults. The transport, the driver and the log writer ask it what a fault does to them
-//! (`effects`); `link` decides what happens to each message on a faulty link.
+//! This module tracks the active faults. The transport, the driver and the log writer ask it how they are affected
+//! (`effects`), and `link` decides what happens to each message on a faulty link.
 //!
 //! Invariants:
-//! - nothing is injected unless the node was started with faults enabled;
-//! - the node itself ends a fault when its time is over, whether or not its client is still there;
-//! - healing a fault that does not exist is no error. Injecting the same fault again gives it a new end; another fault of
-//!   the same kind on the same link replaces it;
-//! - the effect is counted where it happens, and can still be read after the fault has ended.
+//! - Nothing can be injected unless the node was started with faults enabled.
+//! - The node ends expired faults by itself, even if the client that injected them is gone.
+//! - Healing a nonexistent fault is not an error. Injecting the same fault again resets its expiry. A different fault
+//!   of the same kind on the same link replaces it.
+//! - Effects are counted where they happen, and can still be read after the fault has ended.
 
 mod effects;
 mod link;
@@ -36,19 +37,19 @@ use crate::{address_book::AddressBook, clock::wall_ms, cluster_time, legacy, tel
 
 pub use self::{effects::Way, link::Fate};
 
-/// The duration of a fault if the request has none.
+/// How long a fault lasts if the request does not say.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(60);
 
-/// Most active faults.
+/// Maximum number of active faults.
 const ACTIVE_MAX: usize = 256;
 
-/// Ended faults that are still reported.
+/// The number of ended faults to keep for reporting.
 const ENDED_MAX: usize = 32;
 
 /// Why a fault was not injected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FaultError {
-    /// The node was started without faults.
+    /// The node was started without faults enabled.
     #[error("faults are not enabled on this node (start it with --enable-faults)")]
     NotEnabled,
     /// The request is invalid.
@@ -62,7 +63,7 @@ struct Active {
     since: Instant,
     until: Instant,
     label: String,
-    /// The effect, without the stall that lasts now.
+    /// The effect so far, excluding any ongoing stall.
     done: FaultEffect,
     stalled_since: Option<Instant>,
     random: Random,
@@ -79,14 +80,14 @@ impl Active {
         done
     }
 
-    /// Whether this is a link that goes down and up, and is down now: in the first half of each period.
+    /// Returns whether this is a flapping link that is currently down, which it is for the first half of each period.
     fn is_flapped_down(&self, now: Instant) -> bool {
         let Fault::Link(link) = self.fault else { return false };
         let phase_ms = millis(now - self.since).checked_rem(link.flap_ms.into());
         phase_ms.is_some_and(|phase_ms| phase_ms < u64::from(link.flap_ms).div_ceil(2))
     }
 
-    /// A stall begins, unless there is one already.
+    /// Starts measuring a stall, unless one is already in progress.
     fn begin_stall(&mut self, now: Instant) {
         if self.stalled_since.is_none() {
             self.stalled_since = Some(now);
@@ -94,7 +95,7 @@ impl Active {
         }
     }
 
-    /// The stall ends.
+    /// Ends the current stall and adds it to the effect.
     fn end_stall(&mut self, now: Instant) {
         self.done = self.effect(now);
         self.stalled_since = None;
@@ -117,13 +118,13 @@ impl Active {
 struct State {
     last_id: u64,
     active: BTreeMap<u64, Active>,
-    /// Oldest first.
+    /// Recently ended faults, oldest first.
     ended: VecDeque<wire::Fault>,
-    /// A task runs that ends expired faults.
+    /// Whether the task that ends expired faults is running.
     has_keeper: bool,
 }
 
-/// The faults of this node.
+/// This node's injected faults.
 #[derive(Debug)]
 pub struct Faults {
     enabled: bool,
@@ -131,24 +132,24 @@ pub struct Faults {
     book: Arc<AddressBook>,
     observer: Arc<Observer>,
     state: Mutex<State>,
-    /// Changes when a fault starts or ends.
+    /// Notified whenever a fault starts or ends.
     changed: watch::Sender<()>,
 }
 
 impl Faults {
-    /// Creates the register of a node. Links to the nodes in the address book can have faults.
+    /// Creates a node's fault registry. Link faults can target any other node in the address book.
     #[must_use]
     pub fn new(enabled: bool, node: NodeId, book: Arc<AddressBook>, observer: Arc<Observer>) -> Faults {
         Faults { enabled, node, book, observer, state: Mutex::default(), changed: watch::Sender::new(()) }
     }
 
-    /// Whether faults may be injected.
+    /// Returns whether faults may be injected.
     #[must_use]
     pub fn enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Injects a fault. A kill does not return.
+    /// Injects a fault. A kill fault never returns.
     ///
     /// # Errors
     /// See [`FaultError`].
@@ -178,7 +179,7 @@ impl Faults {
         if let Fault::Kill(_) = fault {
             warn!("killed by a fault: {label}");
             let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
-            std::process::abort() // The first process of a container ignores its own SIGKILL.
+            std::process::abort() // PID 1 in a container ignores its own SIGKILL.
         }
         self.add(fault, cluster_time::now() + ttl, label)
     }
@@ -186,6 +187,7 @@ impl Faults {
     fn add(self: &Arc<Self>, fault: Fault, until: Instant, label: String) -> Result<wire::Fault, FaultError> {
         let now = cluster_time::now();
         let mut state = self.state();
+        // Find the conflicting faults. An identical one is renewed, and the others are replaced.
         let (same, others): (Vec<u64>, Vec<u64>) = state
             .active
             .iter()
@@ -223,7 +225,7 @@ impl Faults {
         Ok(told)
     }
 
-    /// Ends faults when they expire. Runs while there are any.
+    /// Ends faults as they expire. Runs until no faults are active.
     async fn keep(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         loop {
@@ -244,7 +246,7 @@ impl Faults {
         }
     }
 
-    /// Ends faults by id, by link, or all of them.
+    /// Ends the faults with the given IDs or peers, or all faults if neither is given.
     pub fn heal(&self, request: &wire::HealFaultsRequest) -> Vec<wire::Fault> {
         let all = request.ids.is_empty() && request.peers.is_empty();
         self.end(FaultEnd::Healed, |id, active| {
@@ -261,14 +263,14 @@ impl Faults {
         ended
     }
 
-    /// The active faults.
+    /// Returns the active faults.
     #[must_use]
     pub fn active(&self) -> Vec<wire::Fault> {
         let now = cluster_time::now();
         self.state().active.iter().map(|(id, active)| active.to_wire(*id, now)).collect()
     }
 
-    /// The last faults that ended, oldest first.
+    /// Returns the most recently ended faults, oldest first.
     #[must_use]
     pub fn ended(&self) -> Vec<wire::Fault> {
         self.state().ended.iter().cloned().collect()
@@ -310,7 +312,7 @@ impl State {
     }
 }
 
-/// Whether two faults exclude each other: they are of one kind, on one link.
+/// Returns whether two faults are mutually exclusive, because they are of the same kind and on the same link.
 fn excludes(one: &Fault, other: &Fault) -> bool {
     std::mem::discriminant(one) == std::mem::discriminant(other) && peer(one) == peer(other)
 }

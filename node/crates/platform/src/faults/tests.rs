@@ -43,7 +43,7 @@ fn stall(write_ms: u32) -> Fault {
     Fault::DiskStall(DiskStallFault { write_ms })
 }
 
-/// The effect of a fault, in force or over.
+/// Returns the effect of an active or ended fault.
 fn effect_of(faults: &Faults, id: u64) -> FaultEffect {
     let all = [faults.active(), faults.ended()].concat();
     all.into_iter().find(|fault| fault.id == id).unwrap().effect.unwrap()
@@ -95,7 +95,7 @@ async fn a_fault_expires_and_is_still_listed() {
     assert_eq!((short.ended.as_str(), ended[0].ended.as_str()), ("", "ran out"));
     let (active, expired) = (FaultEnd::Unspecified, FaultEnd::Expired);
     assert_eq!(observed(&faults), [(long, Some(3), active), (short.id, Some(2), active), (short.id, Some(2), expired)]);
-    // The last fault ends as well, and a later one ends by itself again.
+    // The last fault expires too. A fault injected after that must still expire by itself.
     changed.changed().await.unwrap();
     assert_eq!((start.elapsed(), faults.active()), (600_000 * MS, vec![]));
     inject(&faults, cut(2));
@@ -159,7 +159,7 @@ async fn the_fate_of_each_message_is_drawn_and_counted() {
     assert_eq!(done.duplicated, count(|fate| matches!(fate, Fate::Passes { doubled: true, .. })));
     assert_eq!(done.reordered, count(|f| matches!(f, Fate::Passes { held_back, .. } if !held_back.is_zero())));
     assert!(done.dropped > 0 && done.duplicated > 0 && done.reordered > 0, "{done:?}");
-    // Effects that are known later are counted after the end of the fault, too.
+    // Delayed effects are still counted after the fault has ended.
     faults.heal(&HealFaultsRequest::default());
     faults.count(id, |done| done.delayed += 4);
     assert_eq!(effect_of(&faults, id).delayed, 4);
@@ -193,7 +193,7 @@ async fn a_stalled_write_ends_with_its_delay_or_with_the_fault() {
     let done = effect_of(&faults, id);
     assert_eq!((done.stalls, done.stalled_ms, done.longest_stall_ms), (2, 80, 40));
 
-    // A longer stall replaces it. It is measured while it lasts, and ends with the fault.
+    // A longer stall replaces the first. It is measured while in progress, and ends when the fault does.
     let long = inject(&faults, stall(600_000));
     let writing = tokio::spawn({
         let faults = Arc::clone(&faults);

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// An observation in T2, from its typed part as a recording has it.
+/// Builds an observation in term 2 from its typed part, in the JSON form used by recordings.
 fn observation(what: &Value) -> Observation {
     Observation { node: 1, term: 2, what: Some(serde_json::from_value(what.clone()).unwrap()), ..Default::default() }
 }
 
-/// The old fields that are set, as a program reads them that was generated from `proto/`.
+/// Returns the legacy fields that are set, as seen by a program generated from `proto/`.
 fn old_fields(observation: &Observation) -> Value {
     let pool = DescriptorPool::decode(wire::DESCRIPTORS.as_slice()).unwrap();
     let descriptor = pool.get_message_by_name("raftdeck.v1.Observation").unwrap();

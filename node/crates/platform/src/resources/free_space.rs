@@ -1,12 +1,13 @@
-//! The free space of the disk with a node's data, and a reserve for a start without any.
+//! Monitors the free space on the node's data disk, and keeps a reserve so that the node can start on a full disk.
 //!
-//! Each node measures its free space once a second, and after each write of a state database or a snapshot. With less than a limit it is *low on disk space*: it says so to the
-//! leader, which may then refuse submits (`group::disk_space`), in its status, and in its own log. It also returns the space
-//! of deleted jobs sooner.
+//! We measure free space once a second, and after every state database or snapshot write. Below a limit, the node is
+//! *low on disk space*. It reports this in its status, its log and to the leader, which may then refuse submits
+//! (`group::disk_space`). It also reclaims the space of deleted jobs sooner.
 //!
-//! Another program may fill the disk all the same. Then a write fails, the process ends, and the next one could not open its
-//! databases. So the file `reserve` in the data directory occupies some space, and a start without free space removes it: the
-//! node can join its cluster, and a purge frees more. The file is made again when there is room.
+//! Another program can still fill the disk. A write then fails, the process exits, and the next one would be unable to
+//! open its databases. To prevent this, the `reserve` file in the data directory holds some space, and is deleted when
+//! starting on a full disk. The node can then rejoin its cluster, where a purge can free more space. The file is
+//! recreated once there is room.
 
 use std::{
     fs::{self, File},
@@ -31,18 +32,18 @@ use crate::{faults::Faults, telemetry::observer::Observer};
 
 const RESERVE: &str = "reserve";
 
-/// Enough to open both databases, to follow the log, and to delete jobs in steps.
+/// The reserve's size: enough to open both databases, follow the log, and delete jobs in batches.
 const RESERVE_BYTES: u64 = 32 * MB;
 
 const MEASURED_EVERY: Duration = Duration::from_secs(1);
 
-/// The limit if the cluster file has none: a part of the disk, within these bounds. A node writes more than that only for
-/// new jobs and for snapshots.
+/// The default low-space limit is this percentage of the disk, within the bounds below. Only new jobs and snapshots
+/// make a node write more than that.
 const LIMIT_PERCENT: u64 = 2;
 const LIMIT_BYTES_MIN: u64 = 200 * MB;
 const LIMIT_BYTES_MAX: u64 = 1000 * MB;
 
-/// The free space of a node's disk.
+/// Tracks the free space on a node's disk.
 #[derive(Debug)]
 pub struct FreeSpace {
     directory: PathBuf,
@@ -50,12 +51,12 @@ pub struct FreeSpace {
     faults: Arc<Faults>,
     observer: Arc<Observer>,
     measured: Mutex<DiskSpace>,
-    /// The file system does not let this process make the reserve.
+    /// Set if creating the reserve failed, so that we do not keep trying.
     has_no_reserve: AtomicBool,
 }
 
 impl FreeSpace {
-    /// Measures the disk that has this data directory.
+    /// Creates a monitor for the disk that holds `directory`, and takes a first measurement.
     #[must_use]
     pub fn new(directory: &Path, settings: DiskSettings, faults: Arc<Faults>, observer: Arc<Observer>) -> FreeSpace {
         let (directory, measured, has_no_reserve) = (directory.to_owned(), Mutex::default(), AtomicBool::new(false));
@@ -64,19 +65,19 @@ impl FreeSpace {
         space
     }
 
-    /// The space as it was measured last.
+    /// Returns the last measurement.
     #[must_use]
     pub fn now(&self) -> DiskSpace {
         *self.measured.lock().expect("no holder panics")
     }
 
-    /// As [`FreeSpace::now`], if this node is low on disk space.
+    /// Returns the last measurement if this node is low on disk space.
     #[must_use]
     pub fn low(&self) -> Option<DiskSpace> {
         Some(self.now()).filter(DiskSpace::is_low)
     }
 
-    /// Measures the space and keeps the reserve, until the process ends.
+    /// Periodically measures the free space and maintains the reserve, until the process exits.
     pub async fn watch(self: Arc<FreeSpace>) {
         let (mut clock, mut faults) = (interval(MEASURED_EVERY), self.faults.changed());
         loop {
@@ -90,14 +91,14 @@ impl FreeSpace {
                 space.keep_reserve();
             });
             if measuring.await.is_err() {
-                return; // The process ends.
+                return; // The process is exiting.
             }
         }
     }
 
-    /// May block.
+    /// Measures the free space now. This may block.
     pub fn measure(&self) {
-        // The node ends for another reason if its directory is gone.
+        // If the directory is gone, a separate check stops the node.
         let Ok(disk) = statvfs(&self.directory) else { return };
         let limit_bytes = limit_bytes(&self.settings, disk.f_blocks * disk.f_frsize);
         let free_bytes = if self.faults.hides_free_space() { 0 } else { disk.f_bavail * disk.f_frsize };
@@ -133,7 +134,7 @@ fn limit_bytes(settings: &DiskSettings, disk_bytes: u64) -> u64 {
     settings.free_min_mb.map_or(default, |mb| mb.saturating_mul(MB))
 }
 
-/// The size of the disk with this directory, less the limit and the reserve. `None` if it is unknown or leaves nothing.
+/// Returns the disk's size minus the limit and the reserve. Returns `None` if the size is unknown or below the limit.
 #[must_use]
 pub fn usable_bytes(directory: &Path, settings: &DiskSettings) -> Option<u64> {
     let disk = statvfs(directory).ok()?;
@@ -144,20 +145,20 @@ pub fn usable_bytes(directory: &Path, settings: &DiskSettings) -> Option<u64> {
 fn make_reserve(path: &Path) -> io::Result<()> {
     let mut file = File::create(path)?;
     if fallocate(&file, FallocateFlags::empty(), 0, RESERVE_BYTES).is_err() {
-        // Not every file system can do that.
+        // Not all file systems support fallocate, so write zeros instead.
         io::copy(&mut io::Read::take(io::repeat(0), RESERVE_BYTES), &mut file)?;
     }
     file.sync_all()
 }
 
-/// Whether the disk is full and the reserve would free some of it.
+/// Returns whether the disk is full and there is a reserve to delete.
 #[must_use]
 pub fn can_release_reserve(directory: &Path) -> bool {
     let is_full = statvfs(directory).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < RESERVE_BYTES);
     is_full && directory.join(RESERVE).exists()
 }
 
-/// Removes the reserve if the disk is full, before any other file is opened.
+/// Deletes the reserve if the disk is full. Call this before opening the databases.
 pub fn release_reserve(directory: &Path) {
     if can_release_reserve(directory) && fs::remove_file(directory.join(RESERVE)).is_ok() {
         warn!("the disk is full: released the reserve of {} MB", RESERVE_BYTES / MB);

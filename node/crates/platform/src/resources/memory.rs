@@ -1,4 +1,4 @@
-//! The memory of this process: its budget, and what its replicas take.
+//! The process's memory budget, and how much of it the replicas use.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -6,16 +6,16 @@ use raftdeck_raft::GroupId;
 use raftdeck_replica::scheduler::Budget;
 use raftdeck_shared::{cluster::ClusterFile, system, wire::MB};
 
-/// The budget if neither the system nor a setting names one.
+/// The budget to use if neither the system nor the settings give a limit.
 const DEFAULT_BYTES: u64 = 8_000 * MB;
 
-/// The setting, or what the system allows if that is less.
+/// Returns the memory budget: the configured one or the system's limit, whichever is lower.
 pub fn budget(cluster: &ClusterFile) -> Budget {
     let set = cluster.memory.budget_mb.map(|mb| mb.saturating_mul(MB));
     Budget::new(set.into_iter().chain(system::memory_limit_bytes()).min().unwrap_or(DEFAULT_BYTES), cluster)
 }
 
-/// What the replicas of this node take.
+/// The memory used by each of this node's replicas.
 #[derive(Debug)]
 pub struct Taken(Vec<AtomicU64>);
 
@@ -28,7 +28,7 @@ impl Taken {
         self.0[group.position()].store(bytes, Relaxed);
     }
 
-    /// The groups with queues other than this one.
+    /// Returns the memory use of all groups except `own` and group 1, which has no queues.
     pub fn beside(&self, own: GroupId) -> impl Iterator<Item = (GroupId, u64)> {
         let others = GroupId::all(self.0.len()).skip(1).filter(move |group| *group != own);
         others.map(|group| (group, self.0[group.position()].load(Relaxed)))

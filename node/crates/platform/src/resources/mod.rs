@@ -1,4 +1,4 @@
-//! How much memory and disk space a node has.
+//! Tracks a node's memory and disk space.
 
 pub mod free_space;
 pub mod memory;

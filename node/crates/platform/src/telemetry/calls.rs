@@ -1,4 +1,4 @@
-//! The calls of clients of etcd, by their method.
+//! Per-method statistics for calls from etcd clients.
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
@@ -8,19 +8,19 @@ use super::latency::{Histogram, Latency};
 
 pub const UNARY: &str = "unary";
 
-/// Tools look for the counts of this call before there was one.
+/// Some tools expect metrics for this call to exist before it has ever been made.
 const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 
-/// What has become of the calls of one method.
+/// The call statistics for one method.
 #[derive(Debug, Default)]
 pub struct Method<Times> {
     pub began: u64,
-    /// By the name that Go gives to their code.
+    /// The number of completed calls, by status code (as named in Go).
     pub ended: BTreeMap<&'static str, u64>,
     pub times: Times,
 }
 
-/// By their paths.
+/// The call statistics, by method path.
 #[derive(Debug)]
 pub struct Calls(Mutex<BTreeMap<String, Method<Latency>>>);
 
@@ -31,7 +31,7 @@ impl Default for Calls {
     }
 }
 
-/// Returns whether the call with this path has streams, in the words of gRPC's metrics.
+/// Returns the `grpc_type` label for the call with this path: unary, or the kind of stream.
 #[must_use]
 pub fn kind(path: &str) -> &'static str {
     match path.rsplit('/').next() {

@@ -1,4 +1,4 @@
-//! Counters for metrics that cannot be derived from the status of a node.
+//! Counters for metrics that cannot be derived from the node's status.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,7 +12,7 @@ use raftdeck_replica::{
     scheduler::{Answer, Response},
 };
 
-/// How often something has happened since the start of the process.
+/// Event counts since the process started.
 #[derive(Debug, Default)]
 pub struct Counts {
     leader_changes: AtomicU64,
@@ -26,13 +26,13 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Another node leads.
+    /// Counts a leader change in a group.
     pub fn leader_changed(&self, group: GroupId) {
         self.leader_changes.fetch_add(1, Ordering::Relaxed);
         self.first_leader_changes.fetch_add((group == GroupId::FIRST).into(), Ordering::Relaxed);
     }
 
-    /// Those of group 1 alone.
+    /// Returns the number of leader changes in group 1.
     pub fn first_leader_changes(&self) -> u64 {
         self.first_leader_changes.load(Ordering::Relaxed)
     }
@@ -46,7 +46,7 @@ impl Counts {
         count.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A request has ended.
+    /// Updates the counters from a request's outcome.
     pub fn ended(&self, outcome: &Response) {
         fn stale<T>(leases: &[Result<T, LeaseRefusal>]) -> usize {
             leases.iter().filter(|lease| matches!(lease, Err(LeaseRefusal::StaleLease { .. }))).count()
@@ -68,7 +68,7 @@ impl Counts {
         }
     }
 
-    /// The name of each count, what it is, and its value.
+    /// Returns each counter's metric name, help text and value.
     pub fn all(&self) -> [(&'static str, &'static str, u64); 5] {
         [
             ("raftdeck_server_leader_changes_seen", "Changes to another leader", &self.leader_changes),

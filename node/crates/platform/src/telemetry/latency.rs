@@ -1,4 +1,4 @@
-//! How long commits and writes of the log take: the statistics of the last seconds, for the status.
+//! Latency statistics for commits and disk writes: recent percentiles for the status, and histograms for metrics.
 
 use std::{
     collections::VecDeque,
@@ -11,46 +11,46 @@ use raftdeck_shared::wire;
 
 use crate::cluster_time;
 
-/// The statistics are those of the current window and of the one before.
+/// Percentiles cover the current window and the previous one.
 const WINDOW: Duration = Duration::from_secs(5);
 
-/// Microseconds, with eight buckets for each doubling. Those of more than an hour share the last.
+/// A histogram in microseconds, with eight buckets per doubling. Times over an hour share the last bucket.
 type Times = raftdeck_types::histogram::Histogram<3, 240>;
 
-/// The limits of a [`Histogram`] are the powers of two from 128 µs to 8 s.
+/// The bucket bounds of a [`Histogram`], as powers of two in microseconds: from 128 µs to 8 s.
 const LIMITS: std::ops::Range<u32> = 7..24;
 
-/// Most commits that are waited for. Later ones are not measured.
+/// Maximum number of pending commits to time. Further ones are not measured.
 const WAITING_MAX: usize = 1024;
 
 /// The latencies that this node measures.
 #[derive(Debug, Default)]
 pub struct Latencies {
-    /// From the proposal of an entry to its commit, on the leader.
+    /// The time from proposing an entry to committing it, on the leader.
     pub commit: Latency,
-    /// Of a write of the log, with its fsync.
+    /// The duration of a log write, including its fsync.
     pub fsync: Latency,
-    /// Of a write of the state database.
+    /// The duration of a state database write.
     pub state_write: Latency,
 }
 
-/// The times of one kind.
+/// The latency measurements for one kind of operation.
 #[derive(Debug)]
 pub struct Latency(Mutex<Windows>);
 
-/// All times since the start of the process.
+/// All measurements since the process started.
 #[derive(Debug)]
 pub struct Histogram {
-    /// Their sum.
+    /// The sum of all measurements.
     pub seconds: f64,
-    /// The number of times up to each limit, in seconds, and above the one before.
+    /// Each bucket's upper bound in seconds, and its count. The counts are not cumulative.
     pub buckets: Vec<(f64, u64)>,
 }
 
 #[derive(Debug)]
 struct Windows {
     begun: Instant,
-    /// Since the start of the process: the times below each limit, and the rest.
+    /// The count for each bucket since the process started, plus one overflow bucket.
     ever: [u64; LIMITS.end as usize - LIMITS.start as usize + 1],
     sum: Duration,
     now: Times,
@@ -66,7 +66,7 @@ impl Default for Latency {
 }
 
 impl Latency {
-    /// Counts times that have ended. `in_flight` is the beginning of the oldest one that has not.
+    /// Records completed operations. `in_flight` is the start time of the oldest one still in progress.
     pub fn record(&self, ended: impl IntoIterator<Item = Duration>, in_flight: Option<Instant>) {
         let mut windows = self.0.lock().expect("no holder panics");
         windows.turn();
@@ -80,14 +80,14 @@ impl Latency {
         windows.in_flight = in_flight;
     }
 
-    /// Records that a time has begun, unless an older one is in flight.
+    /// Records that an operation has started, unless an older one is still in flight.
     pub fn begin(&self, at: Instant) {
         let in_flight = &mut self.0.lock().expect("no holder panics").in_flight;
         *in_flight = Some(in_flight.map_or(at, |older| older.min(at)));
     }
 
-    /// The statistics; none if nothing was measured lately. A time in flight counts as if it ended now, so that a disk that hangs is
-    /// visible at once.
+    /// Returns recent percentiles, or `None` without recent measurements. An operation in flight counts as if it ended
+    /// now, so that a hung disk shows up immediately.
     #[must_use]
     pub fn statistics(&self) -> Option<wire::Latency> {
         let mut windows = self.0.lock().expect("no holder panics");
@@ -103,7 +103,7 @@ impl Latency {
         Histogram { seconds: windows.sum.as_secs_f64(), buckets: limits.zip(windows.ever).collect() }
     }
 
-    /// How long the oldest one in flight has taken so far.
+    /// Returns how long the oldest operation in flight has taken so far.
     pub fn in_flight(&self) -> Option<Duration> {
         self.0.lock().expect("no holder panics").in_flight.map(|since| since.elapsed())
     }
@@ -124,16 +124,16 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// The entries of this leader that are not committed yet.
+/// Tracks the leader's uncommitted entries, to measure commit latency.
 #[derive(Debug, Default)]
 pub struct Commits {
-    /// The end of the log after each proposal, and when that was.
+    /// The last log index after each proposal, and the time of that proposal.
     waiting: VecDeque<(Index, Instant)>,
     last: Index,
 }
 
 impl Commits {
-    /// Takes the present ends of the log and of its committed part.
+    /// Updates the measurements from the current last index and commit index.
     pub fn follow(&mut self, leads: bool, last: Index, commit: Index, latency: &Latency) {
         let has_grown = std::mem::replace(&mut self.last, last) < last;
         let is_committed = self.waiting.front().is_some_and(|(index, _)| *index <= commit);
@@ -149,7 +149,7 @@ impl Commits {
             }
             let count = self.waiting.partition_point(|(index, _)| *index <= commit);
             let ended: Vec<Duration> = self.waiting.drain(..count).map(|(_, at)| now - at).collect();
-            // A time in flight is measured by the real clock, which would make a standstill look like a slow commit.
+            // Time in flight is measured in real time, so a paused cluster clock would look like a slow commit.
             let oldest = if cluster_time::is_controlled() { None } else { self.waiting.front() };
             latency.record(ended, oldest.map(|(_, at)| *at));
         }

@@ -1,4 +1,4 @@
-//! What a node records about itself as it runs: observations, counters, latencies, problems and traces.
+//! What a running node records about itself: observations, counters, latencies, problems and traces.
 
 pub mod calls;
 pub(crate) mod counters;

@@ -1,9 +1,11 @@
-//! The observations of this process, kept for readers.
+//! Stores this process's observations (events such as elections and commits) for readers such as the console.
 //!
-//! Observations get a sequence number without gaps and a hybrid time (Kulkarni et al. 2014): this node's clock, but never
-//! behind a message it has received, so that an effect on one node is always after its cause on another. Only a peer
-//! whose clock is far ahead is not followed. They stay in a ring of fixed size. A reader that falls behind loses what has left the ring, and learns how many. A slow reader never
-//! slows the node.
+//! Each observation gets a gapless sequence number and a hybrid logical timestamp (Kulkarni et al. 2014). The timestamp
+//! follows our clock but never falls behind a received message, so an effect on one node always sorts after its cause
+//! on another. The exception is a peer whose clock is far ahead, which we ignore.
+//!
+//! Observations are kept in a fixed-size ring buffer, so a slow reader never slows down the node. A reader that falls
+//! behind loses the overwritten observations, and is told how many.
 
 use std::{
     collections::VecDeque,
@@ -26,46 +28,46 @@ use crate::clock::wall_ms;
 /// The number of observations kept for readers that connect later or resume.
 const RING_MAX: usize = 65_536;
 
-/// Shortest time between two warnings in the node's own log, and between two with the same text.
+/// Minimum interval between warnings in the process log. `REPEAT_EVERY` applies to identical warnings.
 const WARN_EVERY: Duration = Duration::from_secs(1);
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
-/// A peer whose clock is further ahead is not followed: its times would stay with this node for as long as the clock was
-/// wrong.
+/// We ignore timestamps further ahead than this. Adopting one would skew our own until our clock caught up with it.
 const AHEAD_MAX_MS: u64 = 60_000;
 
-/// A moment of the hybrid clock.
+/// A hybrid logical timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment {
-    /// Unix milliseconds, never falling.
+    /// Unix milliseconds. Never decreases.
     pub at_ms: u64,
-    /// The order of moments in the same millisecond.
+    /// Orders timestamps within the same millisecond.
     pub logical: u32,
 }
 
-/// The last observations, and the hybrid clock that numbers them.
+/// The most recent observations, and the hybrid clock that timestamps them.
 #[derive(Debug, Default)]
 struct Ring {
     clock: Moment,
-    /// The number of the next observation; the first is 1.
+    /// The sequence number of the next observation, starting at 1.
     next_seq: u64,
     kept: VecDeque<(Moment, Kept)>,
 }
 
-/// An observation as it was made. Most are never read, so the wire message is built by the reader.
+/// A raw observation. Most are never read, so we only build the wire message on demand.
 #[derive(Clone, Debug)]
 enum Kept {
-    /// By a replica whose core counts in ticks of this length.
+    /// An event from a group's replica, along with the length of its ticks.
     Replica(GroupId, Duration, Event),
-    /// By another part of the process.
+    /// An event from another part of the process.
     Process(Box<What>),
 }
 
 impl Kept {
-    /// Whether it is worth keeping for a day. Entries and jobs are too many, and so are the pre-votes of a node that is cut off.
+    /// Returns whether this belongs in the journal. Log entries, job events and a cut-off node's pre-votes are too
+    /// frequent.
     fn is_notable(&self) -> bool {
         match self {
-            // The audit log has the requests of operators.
+            // Operator requests are already in the audit log.
             Kept::Process(what) => !matches!(**what, What::Operator(_) | What::MessageRefused(_)),
             Kept::Replica(_, _, Event::Applied { .. }) => false,
             Kept::Replica(_, _, Event::Corrupt { .. } | Event::Repaired { .. }) => true,
@@ -89,7 +91,7 @@ impl Kept {
     }
 }
 
-/// Gets each notable observation, such as an election or a lost link, on the thread that made it.
+/// Receives each notable observation, such as an election or a lost link, on the thread that recorded it.
 pub trait Listener: std::fmt::Debug + Send + Sync {
     fn notable(&self, observation: wire::Observation);
 }
@@ -105,29 +107,29 @@ impl Ring {
     }
 }
 
-/// The observations of one run of this process.
+/// The observations from one run of this process.
 #[derive(Debug)]
 pub struct Observer {
     node: NodeId,
     boot_id: String,
     ring: Mutex<Ring>,
     newest: watch::Sender<u64>,
-    /// The last warning in the node's own log.
+    /// The time and text of the last warning that we logged.
     warned: Mutex<Option<(Instant, String)>>,
     listener: Option<Box<dyn Listener>>,
     pub counts: Counts,
 }
 
-/// Observations for a reader.
+/// A batch of observations for a reader.
 #[derive(Debug)]
 pub struct Page {
-    /// Observations that left the ring before this reader came to them.
+    /// The number of observations that were overwritten before this reader got to them.
     pub dropped: u64,
     pub observations: Vec<wire::Observation>,
 }
 
 impl Observer {
-    /// For a process that starts now.
+    /// Creates an empty observer with a new boot ID.
     #[must_use]
     pub fn new(node: NodeId) -> Observer {
         let ring = Ring { next_seq: 1, ..Ring::default() };
@@ -141,24 +143,24 @@ impl Observer {
         Observer { listener: Some(Box::new(listener)), ..self }
     }
 
-    /// Identifies this run of the process.
+    /// Returns the ID of this run of the process.
     #[must_use]
     pub fn boot_id(&self) -> &str {
         &self.boot_id
     }
 
-    /// The sequence number of the newest observation; changes when there is a newer one.
+    /// Returns a receiver for the sequence number of the newest observation.
     #[must_use]
     pub fn newest(&self) -> watch::Receiver<u64> {
         self.newest.subscribe()
     }
 
-    /// The hybrid time, to be sent with a message.
+    /// Returns the current hybrid timestamp, for sending with a message.
     pub fn now(&self) -> Moment {
         self.ring.lock().expect("no holder panics").now(wall_ms())
     }
 
-    /// A message of this hybrid time came: what is observed from now on comes after it.
+    /// Advances the clock to a received message's timestamp, so that later observations sort after the message.
     pub fn merge(&self, sent: Moment) {
         if sent.at_ms > wall_ms().saturating_add(AHEAD_MAX_MS) {
             return;
@@ -167,7 +169,7 @@ impl Observer {
         ring.clock = ring.clock.max(sent);
     }
 
-    /// Records an observation of this process.
+    /// Records an observation about the process as a whole.
     pub fn record(&self, what: What) {
         if let What::MessageRefused(_) = &what {
             self.warn(wire::Observation { what: Some(what.clone()), ..Default::default() });
@@ -195,7 +197,7 @@ impl Observer {
         }
     }
 
-    /// Writes an observation that needs the operator to the node's own log, unless it would flood it.
+    /// Logs a warning for an observation that needs an operator's attention, subject to a rate limit.
     fn warn(&self, observation: wire::Observation) {
         let text = describe(&wire::Observation { node: self.node.0, ..observation }, &|node| node.to_string());
         let text = text.unwrap_or_default();
@@ -222,7 +224,7 @@ impl Observer {
             }
             ring.kept.push_back((at, observation));
         }
-        // Under the lock: or of two that record at once, the later might be published before the earlier.
+        // Publish while holding the lock, or two concurrent callers could publish out of order.
         let newest = ring.next_seq - 1;
         self.newest.send_if_modified(|known| std::mem::replace(known, newest) != newest);
         drop(ring);
@@ -231,7 +233,7 @@ impl Observer {
         }
     }
 
-    /// From `seq` on, at most `max` of them.
+    /// Returns up to `max` observations, starting at `seq`.
     #[must_use]
     pub fn page(&self, seq: u64, max: usize) -> Page {
         let ring = self.ring.lock().expect("no holder panics");
@@ -239,7 +241,7 @@ impl Observer {
         let dropped = oldest.saturating_sub(seq);
         let skip = usize::try_from(seq.saturating_sub(oldest)).unwrap_or(usize::MAX);
         let kept: Vec<(Moment, Kept)> = ring.kept.iter().skip(skip).take(max).cloned().collect();
-        drop(ring); // Building the messages takes time, and must not hold up the node.
+        drop(ring); // Building the messages is slow, so release the lock first.
         let message = |(seq, (at, kept))| self.message(seq, at, kept);
         Page { dropped, observations: (seq.max(oldest)..).zip(kept).map(message).collect() }
     }

@@ -1,4 +1,4 @@
-//! The problems that a node has found, and that an operator should mend.
+//! The problems that a node has detected and that an operator should fix.
 
 use std::{
     collections::BTreeMap,
@@ -19,19 +19,19 @@ use crate::{address_book::AddressBook, clock::wall_ms};
 #[derive(Debug, Default)]
 pub struct Problems {
     tracker: Mutex<Tracker>,
-    /// Those that only a restart can end.
+    /// Problems that last until the node restarts.
     permanent: Mutex<Vec<Problem>>,
     leaders: Mutex<FromLeaders>,
     capacities: Mutex<Vec<Capacity>>,
     pub first_scrape: OnceLock<Instant>,
 }
 
-/// What the leaders of all groups have told this node.
+/// What the groups' leaders have reported to this node.
 #[derive(Debug, Default)]
 pub struct FromLeaders {
-    /// Their problems, until the next round of the diagnosis takes them.
+    /// Each leader's problems, held until the next diagnosis round consumes them.
     pub problems: BTreeMap<GroupId, Vec<Problem>>,
-    /// They are asked for their workers only while the diagnosis needs that.
+    /// Whether the diagnosis currently needs the leaders' busy workers. We only ask for them if so.
     pub wants_workers: bool,
     pub workers: BTreeMap<GroupId, BusyWorkers>,
 }
@@ -41,7 +41,7 @@ impl Problems {
         self.tracker.lock().expect("no holder panics")
     }
 
-    /// The table of the last round.
+    /// Returns the capacity table from the last diagnosis round.
     pub fn capacities(&self) -> MutexGuard<'_, Vec<Capacity>> {
         self.capacities.lock().expect("no holder panics")
     }
@@ -50,7 +50,7 @@ impl Problems {
         self.leaders.lock().expect("no holder panics")
     }
 
-    /// The workers that are busy in other groups, each with its newest job.
+    /// Returns the workers that are busy in groups other than `group`, each with its newest job.
     pub fn workers_outside(&self, group: GroupId) -> BusyWorkers {
         let mut all = BusyWorkers::new();
         for (name, work) in
@@ -63,7 +63,8 @@ impl Problems {
         all
     }
 
-    /// `of_links` are newer than the last round.
+    /// Returns all current problems. `of_links` replaces the link problems from the last round, since it is more
+    /// recent.
     pub fn all(&self, of_links: Vec<Problem>) -> Vec<Problem> {
         let tracker = self.tracker();
         let mut all = tracker.problems();
@@ -80,13 +81,13 @@ impl Problems {
         self.permanent.lock().expect("no holder panics").push(problem);
     }
 
-    /// As [`Tracker::update`], and logs what has begun and ended.
+    /// Calls [`Tracker::update`], and logs the problems that have started or ended.
     pub fn update(&self, mut found: Vec<Problem>, copied: Vec<Problem>, book: &AddressBook) -> Vec<JournalRecord> {
         found.extend_from_slice(&self.permanent.lock().expect("no holder panics"));
         let records = self.tracker().update(found, copied, wall_ms());
         let changes = records.iter().filter_map(|record| record.problem.as_ref());
         let mut changes = Vec::from_iter(changes.filter_map(|change| Some((change.problem.as_ref()?, change.ended))));
-        // Faults and links are logged where they change, and a node's problem in many groups needs only one line.
+        // Skip faults and links, which are logged elsewhere. Log a problem that affects many groups only once.
         changes.retain(|(problem, _)| Kind::of(problem) != Kind::FaultInjected && !Kind::of(problem).is_of_link());
         changes.dedup_by_key(|(problem, ended)| (Problem { group: 0, since_ms: 0, ..problem.clone() }, *ended));
         for (problem, has_ended) in changes {

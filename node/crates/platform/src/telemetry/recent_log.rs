@@ -1,4 +1,4 @@
-//! The last lines of the log of this process, for a console on another machine.
+//! Keeps the last lines of the process log in memory, so that a remote console can show them.
 
 use std::{collections::VecDeque, io, sync::Mutex};
 
@@ -7,7 +7,7 @@ const LINE_BYTES_MAX: usize = 2000;
 
 static LINES: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
 
-/// Keeps what is written to it. Each write must consist of whole lines.
+/// A writer that stores recent log lines. Each write must consist of whole lines.
 #[derive(Debug, Default)]
 pub struct RecentLog;
 
@@ -28,7 +28,7 @@ impl io::Write for RecentLog {
     }
 }
 
-/// Oldest first.
+/// Returns the stored lines, oldest first.
 #[must_use]
 pub fn lines() -> Vec<String> {
     LINES.lock().expect("no holder panics").iter().cloned().collect()

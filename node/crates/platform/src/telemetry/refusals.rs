@@ -1,4 +1,4 @@
-//! Records the requests that are refused for a reason that an operator can remove, and the credentials that are in use.
+//! Records requests that were refused for a reason that an operator can fix, and tracks the credentials in use.
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -23,7 +23,7 @@ impl RecentRefusals {
         self.credentials.lock().expect("no holder panics")
     }
 
-    /// A request could not be passed on to a leader whose heartbeats arrive.
+    /// Records that we could not forward a request to the leader, even though we receive its heartbeats.
     pub fn forward_failed(&self, leader: u64, api: &str) {
         self.add(
             Kind::ForwardsFail.problem(leader, format!("requests cannot be forwarded to it: {api} does not answer")),
@@ -48,14 +48,14 @@ impl RecentRefusals {
                     Kind::OlderRelease.problem(node.0, "requests are refused: it runs an older release, or is down"),
                 );
             }
-            // A long poll ends like this when its client has sent it again.
+            // This is normal on a leader: a long poll ends this way when its client retries it.
             Refused::Unknown if leads => {}
             Refused::Superseded | Refused::Unknown => {
                 self.add(Kind::UnknownOutcomes.problem(0, "requests keep losing their leader before they commit"));
             }
-            // The rules find these in the state of the replica, also while nobody sends requests.
+            // The diagnosis detects these from the replica's state, even when there are no requests.
             Refused::LowDisks(_) | Refused::NoMajority | Refused::NotLeader { .. } => {}
-            // These pass by themselves, or are mistakes of the caller.
+            // These are either transient or the caller's mistake.
             Refused::Transferring { .. }
             | Refused::AskAgain(_)
             | Refused::NotNow(_)

@@ -1,7 +1,8 @@
-//! Sends a span for each call to an OpenTelemetry collector. Compiled only with the feature `otel`.
+//! Sends a span for each call to an OpenTelemetry collector. Only compiled with the `otel` feature.
 //!
-//! A span continues the trace in the header `traceparent`, and ends when the reply begins. So a stream is one short span.
-//! Spans are sent in batches from a bounded queue: a slow collector loses spans and never slows the node.
+//! A span continues the trace from the `traceparent` header. It ends when the response starts, so a stream shows up as
+//! one short span. Spans are batched through a bounded queue, so a slow collector loses spans instead of slowing the
+//! node.
 
 use std::{collections::HashMap, env, sync::OnceLock};
 
@@ -21,7 +22,7 @@ use tonic::{Code, codegen::http};
 
 static TRACER: OnceLock<SdkTracer> = OnceLock::new();
 
-/// Starts to send spans, if an `OTEL_EXPORTER_OTLP_*ENDPOINT` names a collector.
+/// Starts exporting spans, if an `OTEL_EXPORTER_OTLP_*ENDPOINT` variable names a collector.
 ///
 /// # Errors
 /// An `OTEL_*` environment variable has an invalid value.
@@ -36,7 +37,7 @@ pub fn start(node: &str) -> Result<(), ExporterBuildError> {
             ("service.instance.id", node),
             ("service.version", env!("CARGO_PKG_VERSION")),
         ];
-        // Later attributes replace earlier ones, and the environment has the last word.
+        // Later attributes override earlier ones, so the environment takes precedence over our defaults.
         let resource = Resource::builder()
             .with_attributes(defaults.map(|(name, value)| KeyValue::new(name, value.to_owned())))
             .with_detector(Box::new(EnvResourceDetector::new()))
@@ -48,7 +49,7 @@ pub fn start(node: &str) -> Result<(), ExporterBuildError> {
     Ok(())
 }
 
-/// Begins the span of a call; `None` without a collector.
+/// Starts a call's span. Returns `None` if no collector is configured.
 pub fn begin<T>(request: &http::Request<T>) -> Option<Span> {
     let tracer = TRACER.get()?;
     let propagator = TraceContextPropagator::new();
@@ -56,7 +57,7 @@ pub fn begin<T>(request: &http::Request<T>) -> Option<Span> {
     let parent = propagator.extract(&propagator.fields().filter_map(header).collect::<HashMap<_, _>>());
     let name = request.uri().path().trim_start_matches('/').to_owned();
     let (service, method) = name.split_once('/').unwrap_or_default();
-    // The first is the name in newer versions of the conventions.
+    // `rpc.system.name` replaces `rpc.system` in newer versions of the semantic conventions, so we set both.
     let attributes =
         [("rpc.system.name", "grpc"), ("rpc.system", "grpc"), ("rpc.service", service), ("rpc.method", method)];
     let attributes = attributes.map(|(name, value)| KeyValue::new(name, value.to_owned()));
@@ -69,12 +70,12 @@ pub fn begin<T>(request: &http::Request<T>) -> Option<Span> {
     )
 }
 
-/// Ends the span of a call with its outcome.
+/// Ends a call's span and records its outcome.
 pub fn end<T>(span: Option<Span>, reply: &http::Response<T>) {
     let Some(mut span) = span else { return };
     let code = tonic::Status::from_header_map(reply.headers()).map_or(Code::Ok, |status| status.code());
     span.set_attribute(KeyValue::new("rpc.grpc.status_code", code as i64));
-    // The other codes are answers, such as a redirect or a mistake of the caller.
+    // Only server failures count as errors. Other codes are normal answers, such as a redirect or a caller's mistake.
     use Code::{DataLoss, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown};
     if matches!(code, Unknown | DeadlineExceeded | Unimplemented | Internal | Unavailable | DataLoss) {
         span.set_status(Status::error(code.description()));
