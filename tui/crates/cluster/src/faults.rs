@@ -11,22 +11,22 @@ pub fn kind(fault: &Fault) -> Option<&fault_spec::Fault> {
     fault.spec.as_ref()?.fault.as_ref()
 }
 
-/// The other end of the link, if it is a fault of a link.
+/// Returns the other end of the link, for a link fault or a cut.
 pub fn peer(fault: &Fault) -> Option<NodeId> {
     kind(fault).and_then(faults::peer).map(NodeId)
 }
 
-/// The other end of the link, if it is cut.
+/// Returns the other end of the link, if the fault is a two-way cut.
 pub fn cut(fault: &Fault) -> Option<NodeId> {
     peer(fault).filter(|_| matches!(kind(fault), Some(fault_spec::Fault::Cut(_))))
 }
 
-/// Whether the node takes no messages.
+/// Returns true if the fault stops the node from processing messages.
 pub fn freezes(fault: &Fault) -> bool {
     matches!(kind(fault), Some(fault_spec::Fault::Pause(_)))
 }
 
-/// Describes a fault. If it has no text of its own, because it is simulated or of a newer release, its label describes it.
+/// Describes a fault. Uses its label if we have no text for it, as for simulated faults or those of newer releases.
 pub fn describe(fault: &Fault) -> String {
     let words = kind(fault).map(faults::words).filter(|words| !words.is_empty());
     words.unwrap_or_else(|| if fault.label.is_empty() { format!("fault {}", fault.id) } else { clean(&fault.label) })
@@ -36,7 +36,7 @@ pub fn effect(fault: &Fault) -> String {
     kind(fault).map(|kind| faults::effect(kind, &fault.effect.unwrap_or_default())).unwrap_or_default()
 }
 
-/// Describes a fault with the node or the link that has it.
+/// Describes a fault, prefixed with the node or link that it affects.
 pub fn name(node: &str, fault: &Fault, names: &dyn Fn(NodeId) -> String) -> String {
     let peer = peer(fault).map(|peer| format!(" -> {}", names(peer))).unwrap_or_default();
     format!("{node}{peer}: {}", describe(fault))

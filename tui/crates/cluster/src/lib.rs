@@ -1,4 +1,4 @@
-//! A cluster as its nodes report it. This crate knows neither the terminal nor the network.
+//! A model of a cluster, built from what its nodes report. This crate uses neither the terminal nor the network.
 //!
 //! - [`snapshot`] is the cluster at one moment;
 //! - [`health`] says who leads each group, and whether the group can commit;

@@ -1,4 +1,4 @@
-//! Which problem follows from which, and the order in which they are listed.
+//! Works out which problems cause which, and the order in which to list them.
 
 use std::cmp::Reverse;
 
@@ -8,7 +8,7 @@ use raftdeck_shared::wire::ProblemCause;
 
 use super::Finding;
 
-/// Puts each effect under its root cause, and the worst problems first.
+/// Drops redundant findings, nests each effect under its root cause, and sorts the worst problems first.
 pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool) -> Vec<Finding> {
     let is_repeated = |finding: &Finding| all.iter().any(|other| repeats(finding, other));
     let repeated: Vec<bool> = all.iter().map(is_repeated).collect();
@@ -23,13 +23,13 @@ pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool)
     let roots: Vec<usize> = (0..all.len()).map(|at| root(&causes, at)).collect();
     let mut arranged = Vec::new();
     for (at, finding) in all.iter().enumerate() {
-        // A missing vote without a known cause is a node that is connecting.
+        // List only root causes. A missing vote with no known cause is just a node that is still connecting.
         if roots[at] != at || finding.kind == Kind::QuorumAtRisk {
             continue;
         }
         let effects = (0..all.len()).filter(|other| *other != at && roots[*other] == at);
         let effects: Vec<Finding> = effects.map(|other| all[other].clone()).collect();
-        // An effect may be noticed first: a node misses its leader before connections to it time out.
+        // An effect may be noticed before its cause: a node misses its leader before connections to that node time out.
         let early = effects.iter().filter(|effect| effect.kind == Kind::CutOff);
         let since_ms = early.chain([finding]).filter_map(|finding| finding.since_ms).min();
         arranged.push(Finding { effects, since_ms, ..finding.clone() });
@@ -38,13 +38,14 @@ pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool)
     arranged
 }
 
-/// Problems that explain each other, such as those of two isolated nodes, are each their own root.
+/// Follows the chain of causes from `start` to its root. If the chain is a cycle, as with two isolated nodes that
+/// explain each other, `start` is its own root.
 pub(super) fn root(causes: &[Option<usize>], start: usize) -> usize {
     let mut chain = std::iter::successors(Some(start), |at| causes[*at]).take(causes.len());
     chain.find(|at| causes[*at].is_none()).unwrap_or(start)
 }
 
-/// Whether a finding only says less precisely what another one says.
+/// Returns true if `finding` only says what `other` says, but less precisely.
 pub(super) fn repeats(finding: &Finding, other: &Finding) -> bool {
     finding.object == other.object
         && match finding.kind {

@@ -1,7 +1,8 @@
-//! An incident is a problem with a start and an end. This merges them from the journals of whichever nodes answer.
+//! Builds incidents from the journals of whichever nodes answer. An incident is a problem with a start and an end.
 //!
-//! Two problems have nobody to record them: that a node is down, and that a group has no leader. For these, each node records its own
-//! downtimes and the times in which it had no leader. All times are those of the nodes' clocks.
+//! Two problems cannot be recorded directly by anyone: a node being down, and a group having no leader. We derive these
+//! from each node's records of its own downtimes and of the periods when it had no leader. All times come from the
+//! nodes' clocks.
 
 use std::{
     cmp::Reverse,
@@ -18,14 +19,14 @@ use serde_json::Value;
 use super::{effects, finding::Finding};
 use crate::{health::Health, snapshot::Snapshot};
 
-/// The maximum of problems, of downtimes and of leader gaps that are kept.
+/// Maximum number of problems that we keep, and likewise of downtimes and of leader gaps.
 const KEPT_MAX: usize = 5_000;
 
-/// A shorter time without a leader is a transfer of leadership, and a shorter planned stop is a restart.
+/// A shorter leader gap is just a transfer, and a shorter planned stop is just a restart. Neither is an incident.
 const TRANSFER_MS_MAX: u64 = 250;
 const RESTART_MS_MAX: u64 = 3_000;
 
-/// A cause and its effect are noticed at most so far apart.
+/// Maximum time between a cause and its effect being noticed.
 const RELATED_MS: u64 = 30_000;
 
 const ONGOING: u64 = u64::MAX;
@@ -34,7 +35,7 @@ const ONGOING: u64 = u64::MAX;
 pub struct Incident {
     pub finding: Finding,
     until_ms: u64,
-    /// The node has recorded it itself, so it did not only seem down to an isolated peer.
+    /// True if the node recorded the downtime itself. It really was down, and did not just seem so to an isolated peer.
     is_downtime: bool,
 }
 
@@ -43,7 +44,7 @@ impl Incident {
         self.finding.since_ms.unwrap_or(0)
     }
 
-    /// `None` while it lasts.
+    /// Returns when the incident ended, or `None` if it is ongoing.
     pub fn until_ms(&self) -> Option<u64> {
         (self.until_ms != ONGOING).then_some(self.until_ms)
     }
@@ -55,12 +56,13 @@ impl Incident {
         json
     }
 
-    /// Late or lost work is one incident, whatever explains it. A problem without a handler is one of all handlers of its queue.
+    /// Returns true if `next` belongs to the same incident. Late or lost work in a queue is one incident, even if its
+    /// explanation changes. A problem that names no handler applies to all handlers of its queue.
     fn is_continued_by(&self, next: &Incident) -> bool {
         let own = &self.finding;
         let other = &next.finding;
         let are_schedules = own.kind == Kind::ScheduleFailing && other.kind == Kind::ScheduleFailing;
-        // Jobs that wait behind their keys are an effect of late work, and no explanation of it.
+        // Jobs waiting behind their keys are an effect of late work, not an explanation for it.
         let is_explanation = |kind: Kind| kind.is_of_work() && kind != Kind::HeldByKeys;
         if is_explanation(own.kind) && is_explanation(other.kind) && !are_schedules {
             return own.queue == other.queue
@@ -70,7 +72,7 @@ impl Incident {
     }
 
     fn accounts_for(&self, other: &Incident) -> bool {
-        // An outage keeps its own times, whatever has caused it.
+        // An outage remains a separate incident with its own times, whatever caused it.
         if other.finding.kind == Kind::NoLeader || other.is_downtime {
             return false;
         }
@@ -90,9 +92,9 @@ impl Incident {
 
 #[derive(Clone, Debug)]
 struct Recorded {
-    /// Its worst explanation, in the words of the first record that had it.
+    /// The problem's worst explanation, as worded by the first record that gave it.
     problem: Problem,
-    /// The rank and the time of that record. `None` while only the end is known, which may describe the recovery.
+    /// That record's rank and time. `None` if we only have the ending record, which may describe the recovery.
     explained: Option<(Rank, Reverse<u64>)>,
     severity: Severity,
     reporters: BTreeMap<u64, Account>,
@@ -107,7 +109,8 @@ struct Account {
 }
 
 impl Recorded {
-    /// A follower learns of the end later than its leader, so the first end counts, unless another node has found the problem since.
+    /// Returns when the problem ended. Followers learn of the end after the leader, so we take the earliest end. But we
+    /// skip an end if another node found the problem again afterwards.
     fn until_ms(&self) -> u64 {
         let is_found_after = |node: u64, ms: u64| {
             self.reporters.iter().any(|(other, account)| *other != node && !account.is_copy && account.begun_ms > ms)
@@ -127,7 +130,7 @@ struct GapId {
     group: u64,
 }
 
-/// A time in which a node has counted toward no majority.
+/// A period during which a node could not count towards a majority.
 #[derive(Clone, Copy)]
 struct Absence {
     node: u64,
@@ -135,19 +138,19 @@ struct Absence {
     until_ms: u64,
 }
 
-/// The cluster now.
+/// The current state of the cluster.
 #[derive(Clone, Copy, Debug)]
 struct Present<'a> {
     snapshot: &'a Snapshot,
     findings: &'a [Finding],
 }
 
-/// The records from which incidents follow. A record may be added more than once.
+/// The journal records that incidents are built from. It is safe to add a record more than once.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// By their start.
+    /// Keyed by start time.
     problems: BTreeMap<(u64, Identity), Recorded>,
-    /// By their end and their node.
+    /// Keyed by end time and node.
     downtimes: BTreeMap<(u64, u64), Downtime>,
     gaps: BTreeMap<GapId, Option<u64>>,
 }
@@ -156,7 +159,7 @@ impl History {
     pub fn add(&mut self, node: u64, record: &JournalRecord) {
         if let Some(change) = &record.problem
             && let Some(problem) = &change.problem
-            // The absence of the voter is the incident.
+            // Skip this one, since the missing voter is already an incident.
             && Kind::of(problem) != Kind::QuorumAtRisk
         {
             let new = || Recorded {
@@ -191,7 +194,7 @@ impl History {
         evict_oldest(&mut self.gaps);
     }
 
-    /// The newest first.
+    /// Returns the incidents, newest first.
     pub fn incidents(&self, snapshot: &Snapshot, findings: &[Finding]) -> Vec<Incident> {
         let present = Present { snapshot, findings };
         let mut all = Vec::from_iter(self.problems.values().map(|recorded| self.of_problem(recorded, present)));
@@ -233,11 +236,11 @@ impl History {
             .statuses()
             .flat_map(|status| &status.problems)
             .any(|problem| problem.since_ms == recorded.problem.since_ms && problem.kind == recorded.problem.kind);
-        // Without a leader, nobody reports the problems of queues, and nobody knows that they have ended.
+        // Without a leader nobody reports a queue's problems, so we cannot tell whether this one has ended.
         let is_unknown = !finding.queue.is_empty() && recorded.problem.critical.is_some();
         let is_current = current.any(|now| now.is_same(finding) && now.since_ms <= finding.since_ms);
         if !is_current && !is_reported && !is_unknown {
-            // Its reporters have ended without recording its end.
+            // The reporters stopped without recording the end. Assume that it ended when the last of them stopped.
             let ends = recorded
                 .reporters
                 .iter()
@@ -252,14 +255,14 @@ impl History {
         later.find(|((_, of), _)| *of == node).map(|(_, downtime)| downtime.since_ms)
     }
 
-    /// A group has no leader while no majority of its voters has one.
+    /// Returns the periods in which a group had no leader, meaning that no majority of its voters had one.
     fn leaderless(&self, present: Present<'_>) -> Vec<Incident> {
         let mut down = Vec::from_iter(self.downtimes.iter().map(|((_, node), downtime)| Absence {
             node: *node,
             since_ms: downtime.since_ms,
             until_ms: downtime.until_ms,
         }));
-        // A node that is still down has not recorded that.
+        // A node that is still down has not recorded its downtime yet, so use its peers' reports.
         let answers = |node: u64| present.snapshot.statuses().any(|status| status.node == node);
         let reported = present.snapshot.statuses().flat_map(|status| &status.problems);
         for problem in reported.filter(|problem| Kind::of(problem).is_connection_failure() && !answers(problem.node)) {
@@ -295,7 +298,7 @@ fn own_incident(problem: &Problem, until_ms: u64, present: Present<'_>) -> Incid
     Incident { finding: Finding::of(problem, node.clone(), &node), until_ms, is_downtime: false }
 }
 
-/// The only group of a cluster has the number 0, as in its problems.
+/// Returns each group's voters. If there is only one group, it gets the number 0, as it does in problems.
 fn voters_by_group(health: &Health) -> BTreeMap<u64, BTreeSet<u64>> {
     let mut voters = BTreeMap::new();
     for group in health.groups() {
@@ -329,7 +332,7 @@ fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absen
     spans
 }
 
-/// Joins the reports of one problem that overlap. Takes and returns them in the order of their starts.
+/// Merges overlapping reports of the same problem. The input and the output are sorted by start time.
 fn joined(all: Vec<Incident>) -> Vec<Incident> {
     let mut joined: Vec<Incident> = Vec::new();
     let mut open: Vec<usize> = Vec::new();
@@ -352,7 +355,7 @@ fn joined(all: Vec<Incident>) -> Vec<Incident> {
     joined
 }
 
-/// Puts each incident under one that accounts for it. They must be in the order of their starts.
+/// Nests each incident under the incident that caused it, if any. The input must be sorted by start time.
 fn without_effects(mut all: Vec<Incident>) -> Vec<Incident> {
     let starts = Vec::from_iter(all.iter().map(Incident::since_ms));
     let causes = Vec::from_iter(all.iter().map(|effect| {
@@ -364,7 +367,7 @@ fn without_effects(mut all: Vec<Incident>) -> Vec<Incident> {
     for (position, root) in roots.iter().enumerate().filter(|(position, root)| position != *root) {
         let effect = all[position].finding.clone();
         let cause = &mut all[*root].finding;
-        // A node misses its heartbeats before connections to it time out.
+        // The effect may be noticed first: a node misses heartbeats before connections to it time out.
         if effect.object == cause.object {
             cause.since_ms = cause.since_ms.min(effect.since_ms);
         }
@@ -424,7 +427,7 @@ mod tests {
             (4_000, Kind::NoWorker, true, "as a follower has copied it"),
             (5_000, Kind::Backlog, true, "catching up"),
         ];
-        // With a start for each, they are separate problems that overlap.
+        // If each has its own start time, they are separate, overlapping problems.
         for has_own_starts in [false, true] {
             let mut records = explanations.map(|(at_ms, kind, is_critical, detail)| {
                 let since_ms = if has_own_starts { at_ms } else { 1_000 };

@@ -1,6 +1,7 @@
-//! The faults that an operator has injected: one line that names them, and the problems that they explain.
+//! Summarises the faults that an operator has injected, and decides which problems they explain.
 //!
-//! A partition is a fault at each end of each link. To the operator it is one, and its remedy is not to check the network.
+//! Internally, a partition is a fault at each end of each link. The operator should see it as a single fault, and
+//! should not be advised to check the network.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +59,7 @@ pub fn describe(statuses: &[&Status], name_of: &dyn Fn(u64) -> String) -> String
     parts.join("; ")
 }
 
-/// Joins the nodes that have the same peers. The smallest set comes first.
+/// Groups the nodes that have the same peers into (nodes, peers) pairs, smallest group first.
 fn bundles(links: &Links) -> Vec<(Nodes, Nodes)> {
     let mut by_peers: BTreeMap<&Nodes, Nodes> = BTreeMap::new();
     for (node, peers) in links {
@@ -69,8 +70,8 @@ fn bundles(links: &Links) -> Vec<(Nodes, Nodes)> {
     bundles
 }
 
-/// Whether an active fault can have caused a finding. Healing starts no process, so with a node missing it may not bring
-/// the quorum back.
+/// Returns true if an active fault may have caused `finding`. A cluster-wide finding is only blamed on a fault if all
+/// nodes answer: healing does not start a missing node, so it might not restore the quorum.
 pub(super) fn explains(
     statuses: &[&Status],
     name_of: &dyn Fn(u64) -> String,

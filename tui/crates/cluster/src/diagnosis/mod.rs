@@ -1,7 +1,8 @@
-//! The problems of a cluster, for `status`, `doctor` and the console: a pure function of the statuses of whichever nodes answer.
+//! Diagnoses a cluster's problems for `status`, `doctor` and the console. The diagnosis is a pure function of the
+//! statuses of whichever nodes answer.
 //!
-//! The nodes report what they have measured (`raftdeck_diagnosis`). This merges their reports, adds what only several statuses show
-//! (`quorum`), and puts effects under their causes (`effects`).
+//! Each node reports the problems it has measured (`raftdeck_diagnosis`). We merge those reports, add the problems that
+//! only show across several statuses (`quorum`), and nest effects under their causes (`effects`).
 
 mod effects;
 mod finding;
@@ -18,13 +19,13 @@ use crate::snapshot::{Node, Reach, Snapshot};
 
 pub use self::finding::{Finding, Object, to_json};
 
-/// How this program appears among those that have seen a problem.
+/// The name for this program in the list of who has seen a problem.
 const HERE: &str = "here";
 
 /// Returns the problems, the worst first.
 pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
-    // A node that has fallen silent a moment ago has no problem yet, and its last status still counts. Nothing is known about a
-    // node until the first attempt to connect has ended.
+    // A node that only just fell silent has no problem yet, and its last status still counts. We know nothing about a
+    // node until the first connection attempt has finished.
     let has_report = |node: &&Node| node.problem.is_some() || matches!(node.reach, Reach::Up | Reach::Silent);
     let nodes = Vec::from_iter(snapshot.present().filter(has_report));
     let usable = nodes.iter().filter(|node| node.problem.is_none());
@@ -48,7 +49,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
             (None, Some(status)) => {
                 // Nodes of earlier releases do not apply these rules themselves.
                 let evident = NodeSample::of_status(status).problems();
-                // A leader's view of its quorum is for the alerts. All statuses together tell more, and sooner.
+                // A leader's view of its quorum is for alerts. The combined statuses tell us more, and sooner.
                 let reported = status.problems.iter().filter(|problem| Kind::of(problem) != Kind::QuorumAtRisk);
                 for problem in reported.chain(&evident) {
                     merge(&mut findings, Finding::of(problem, name_of(problem.node), &node.name));
@@ -57,7 +58,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
         }
     }
     quorum::add(&mut findings, &statuses, snapshot.group, &name_of);
-    // A node's own report of its faults lags behind its list of them.
+    // A node's fault problem lags behind its list of active faults, so trust the list.
     let faults = injected::describe(&statuses, &name_of);
     findings.retain(|finding| finding.kind != Kind::FaultInjected || !faults.is_empty());
     if let Some(finding) = findings.iter_mut().find(|finding| finding.kind == Kind::FaultInjected) {
@@ -67,7 +68,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
     effects::arrange(findings, |finding| injected::explains(&statuses, &name_of, all_answer, finding))
 }
 
-/// Keeps one finding for each object and kind, however many nodes and groups have it.
+/// Adds a finding, merging it with any that has the same object and kind, even if from another node or group.
 fn merge(findings: &mut Vec<Finding>, new: Finding) {
     match findings.iter_mut().find(|known| known.is_same(&new)) {
         Some(known) => known.absorb(new),

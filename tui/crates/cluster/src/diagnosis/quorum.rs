@@ -86,7 +86,8 @@ pub(super) fn add(
 
 fn all_answer(statuses: &[&Status]) -> bool {
     let mut known = statuses.iter().flat_map(|status| &status.known).peekable();
-    // The console keeps no addresses in its statuses, and a single empty node may only be waiting to join.
+    // An empty member list proves little: the console strips addresses from its statuses, and a single empty node may
+    // just be waiting to join.
     (known.peek().is_some() || statuses.len() > 1)
         && known.all(|known| statuses.iter().any(|status| status.node == known.node))
 }
@@ -95,7 +96,8 @@ fn is_cut_off_in(finding: &Finding, groups: &BTreeSet<u64>) -> bool {
     finding.kind == Kind::CutOff && (groups.is_empty() || !finding.groups.is_disjoint(groups))
 }
 
-/// Where nobody has a leader, no single node is cut off. Removes those reports, and returns when the last node lost its leader.
+/// If a whole group has no leader, no individual node is cut off. Removes those findings for `groups`, and returns when
+/// the last node lost its leader.
 fn absorb_cut_offs(findings: &mut Vec<Finding>, groups: &BTreeSet<u64>) -> Option<u64> {
     let mut since_ms = None;
     findings.retain_mut(|finding| {
@@ -117,7 +119,7 @@ fn in_groups(groups: &BTreeSet<u64>) -> String {
     }
 }
 
-/// The first members that no node reaches.
+/// Returns the initial members that no node can reach.
 fn awaited_founders(statuses: &[&Status], newest: &Status) -> Vec<u64> {
     let links = || statuses.iter().flat_map(|status| &status.peers);
     let is_reached = |node: &u64| links().any(|peer| peer.node == *node && peer.link() == LinkState::Up);

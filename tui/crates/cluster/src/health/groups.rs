@@ -1,6 +1,6 @@
 //! One Raft group, as the nodes describe it: its replicas, which of them work, and whether it can commit.
 //!
-//! The placement comes from the newest copy of the table, and the voters from the newest log.
+//! We take the placement from the newest copy of the placement table, and the voters from the newest log.
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ pub enum State {
     /// The group has a leader, but a replica is missing.
     Degraded,
     Electing,
-    /// The group has a leader and seems to have a quorum, but its commit index stands still.
+    /// The group has a leader and seems to have a quorum, but its commit index is not advancing.
     Stalled,
     NoQuorum,
     /// All its replicas have lost their data. It serves nothing until an operator recovers it.
@@ -55,28 +55,28 @@ impl fmt::Display for State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub id: GroupId,
-    /// It reaches a majority, but this program may not reach it.
+    /// The leader, which reaches a majority. This program may not be able to reach it.
     pub leader: Option<NodeId>,
     /// The leader that the placement table names; none until there is a table.
     pub wanted_leader: Option<NodeId>,
     /// The term of the leader, or else the highest.
     pub term: u64,
     pub commit: u64,
-    /// The committed entries that the slowest voter lacks, of the voters that answer.
+    /// How many committed entries the slowest voter lacks. Only voters that answer count.
     pub behind: Option<u64>,
     pub live_jobs: u64,
-    /// Of the nodes that answer, the one with the newest log.
+    /// The node with the newest log, among those that answer.
     pub newest: Option<NodeId>,
-    /// The voters, the learners, and the nodes that the placement table lists. Unknown if no node that answers names them.
+    /// The voters, the learners, and the nodes in the placement table. `None` if no answering node lists them all.
     pub members: Option<Nodes>,
-    /// During a move, those before it.
+    /// The nodes that hold a replica. During a move, these are the nodes from before the move.
     pub replicas: Nodes,
     /// The replicas that are down, empty, damaged, or cut off from the leader.
     pub missing: Nodes,
-    /// From which node to which.
+    /// The source and destination of the replica move in progress.
     pub moving: Option<(NodeId, NodeId)>,
     pub state: State,
-    /// For how long it has committed nothing although it should have.
+    /// How long the group has failed to commit anything, if it should have.
     pub stalled_ms: Option<u64>,
     /// The voters of this group, and which of them reach each other.
     pub network: Network,
@@ -92,14 +92,15 @@ impl Group {
         self.state < State::NoQuorum
     }
 
-    /// How many voters the leader reaches, or else the node that is closest to a quorum.
+    /// Returns how many voters the leader reaches. Without a leader, uses the node that is closest to a quorum.
     pub fn votes(&self) -> VoteCount {
         let best = self.leader.or_else(|| self.network.best_of(&self.network.voters.all()));
         best.map(|node| self.network.share_of(node)).unwrap_or_default()
     }
 
-    /// `network` has the nodes and links, which all groups share.
+    /// Derives a group's health from the reports. `network` describes the nodes and links, which all groups share.
     pub(crate) fn of(id: GroupId, reports: &Reports<'_>, mut network: Network) -> Group {
+        // Find the newest log and the newest placement table. Use an outdated log only if no current report has one.
         let all = Replica::all(&reports.current, id);
         let outdated = Replica::all(&reports.outdated, id);
         let unknown = GroupStatus::default();
@@ -112,7 +113,7 @@ impl Group {
         let knows_members = newest.is_some_and(Replica::names_all_members);
         let members = knows_members.then(|| nodes(&[&log.voters[..], &log.learners, &table.replicas].concat()));
         let moving = table.moving.map(|moving| (NodeId(moving.from), NodeId(moving.to)));
-        // A group completes a move before the table shows that.
+        // The group's log completes a move before the placement table shows it.
         let has_moved = moving.is_some_and(|(_, to)| log.voters.contains(&to.0));
         let expected = if has_moved { nodes(&log.voters) } else { replicas.clone() };
 
@@ -122,13 +123,14 @@ impl Group {
             network.stalled.extend(stalled(replica.report.status, &replica.own.stalled_nodes));
         }
 
-        // A former member keeps its last term, which says nothing about the group. Learners, and a leader that is
-        // removing itself, are in touch.
+        // Ignore former members, whose last term says nothing about the group. Learners and a leader that is removing
+        // itself still count, because they are in touch with the group.
         let takes_part = |replica: &&Replica<'_>| expected.contains(&replica.node) || replica.own.in_touch;
         let running = Vec::from_iter(all.iter().filter(|replica| !replica.is_frozen).filter(takes_part));
         let leader = leader::find(reports, &running, &network);
         let highest_term = running.iter().map(|replica| replica.own.term).max().unwrap_or(log.term);
 
+        // A replica is missing unless it answers, stores entries, and follows the leader if there is one.
         let mut missing = expected.clone();
         let mut answering = Vec::new();
         for Replica { node, own, .. } in running.into_iter().filter(|replica| expected.contains(&replica.node)) {
@@ -161,7 +163,7 @@ impl Group {
         group
     }
 
-    /// Draws the conclusions from a predicted change of the network.
+    /// Updates the leader, the missing replicas and the state after a predicted change to the network.
     pub(crate) fn follow_network(&mut self) {
         self.leader.take_if(|leader| !self.network.can_lead(*leader));
         self.missing.extend(self.network.down());
@@ -185,13 +187,14 @@ fn nodes(ids: &[u64]) -> Nodes {
     ids.iter().copied().map(NodeId).collect()
 }
 
-/// The replica that knows most about the members: a membership holds from the moment it is in the log.
+/// Returns the replica with the newest log, which knows the members best: a membership applies once it is logged.
 fn newest_log<'a, 'b>(replicas: &'a [Replica<'b>]) -> Option<&'a Replica<'b>> {
     let with_voters = replicas.iter().filter(|replica| !replica.own.voters.is_empty());
     with_voters.max_by_key(|Replica { own, .. }| (!own.second_copy, own.commit, own.last_term, own.last))
 }
 
-/// The log says who votes, unless it is empty. A replica that the table lists may be a learner, after the loss of its disk.
+/// Returns the voters according to the log, or `expected` if the log is empty. The table alone is not enough: a replica
+/// that it lists may be a learner after losing its disk.
 fn voters(log: &GroupStatus, expected: &Nodes) -> Voters {
     let all = if log.last == 0 { expected.clone() } else { nodes(&log.voters) };
     if log.joining.is_empty() && log.leaving.is_empty() {
@@ -200,14 +203,14 @@ fn voters(log: &GroupStatus, expected: &Nodes) -> Voters {
     Voters { current: &all - &nodes(&log.leaving), outgoing: &all - &nodes(&log.joining) }
 }
 
-/// The replicas whose vote does not count.
+/// Returns the replicas whose votes do not count at present.
 fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes {
-    // Empty replicas elect a leader only if all of them take part.
+    // Empty replicas can only elect a leader if all of them take part.
     let awaits_bootstrap =
         log.last == 0 && all.iter().all(|replica| replica.own.leader == 0) && !network.down().is_empty();
     let mut resyncing = Nodes::new();
     for Replica { node, own, .. } in all {
-        // A new data directory stays empty until the group has taken its vote away and admitted it as a learner.
+        // A new data directory stays empty until the group has removed its vote and readmitted it as a learner.
         let knows_no_members = own.voters.is_empty() && own.replicas.is_empty();
         let has_lost_log = own.last == 0 && (log.commit > 0 || knows_no_members);
         if awaits_bootstrap || own.damaged || has_lost_log {
@@ -217,7 +220,7 @@ fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes
     resyncing
 }
 
-/// Silence proves nothing, so every replica has to answer that it is empty.
+/// Returns true if every replica reports that it is empty. A replica that does not answer may still have its data.
 fn is_lost(all: &[Replica<'_>], replicas: &Nodes) -> bool {
     all.iter().all(|replica| replica.own.last == 0)
         && all.iter().any(|replica| replica.own.emptied && replicas.contains(&replica.node))

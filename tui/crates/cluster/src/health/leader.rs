@@ -1,9 +1,10 @@
-//! Who leads a group.
+//! Determines who leads a group.
 //!
-//! Reports are from slightly different times, and some are wrong: a leader that is cut off takes itself for the leader for a while,
-//! and followers name a dead leader until they start an election. So a node leads only if:
-//! - it says so itself or, if it does not answer, a majority still hears it;
-//! - its term is the effective one;
+//! The reports are from slightly different times, and some are wrong. A leader that is cut off believes for a while
+//! that it still leads, and followers name a dead leader until they start an election. So we only accept a node as
+//! leader if:
+//! - it claims to lead or, if it does not answer, a majority still hears it;
+//! - it is in the effective term (see `effective_term`);
 //! - it reaches a majority that can store its entries.
 
 use raftdeck_shared::ids::NodeId;
@@ -13,7 +14,8 @@ use super::{
     reports::{Replica, Reports},
 };
 
-/// A report that arrives sooner after the last one of another node may be from before that node's end.
+/// A follower only vouches for a silent leader if it reported more than this long after the leader did. An earlier
+/// report may predate the leader's failure.
 const REPORTS_APART_MS: u64 = 2_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +24,7 @@ pub(crate) struct Leader {
     pub term: u64,
 }
 
-/// `replicas` are those that take part in the group.
+/// Returns the group's leader, if any. `replicas` are the replicas that take part in the group.
 pub(crate) fn find(reports: &Reports<'_>, replicas: &[&Replica<'_>], network: &Network) -> Option<Leader> {
     let term = effective_term(&network.voters, replicas)?;
     let in_term = || replicas.iter().filter(|replica| replica.own.term == term);
@@ -30,7 +32,7 @@ pub(crate) fn find(reports: &Reports<'_>, replicas: &[&Replica<'_>], network: &N
         return Some(Leader { node: replica.node, term });
     }
 
-    // The leader may be out of reach only for this program.
+    // No node claims to lead, but perhaps only this program cannot reach the leader. Ask the followers.
     let node = NodeId(in_term().find(|replica| replica.own.leader != 0)?.own.leader);
     if reports.statuses().any(|status| status.node == node.0) || !network.can_lead(node) {
         return None;
@@ -48,10 +50,10 @@ pub(crate) fn find(reports: &Reports<'_>, replicas: &[&Replica<'_>], network: &N
     (has_majority && !followers.is_empty()).then_some(Leader { node, term })
 }
 
-/// The term in which the group may have a working leader.
+/// Returns the term in which the group may have a working leader.
 ///
-/// That is usually the highest one. But a candidate whose requests never leave it, because its disk hangs or its links have just
-/// broken, stays alone in its term while the others go on committing.
+/// This is usually the highest term. But if a candidate's requests never get out, because its disk hangs or its links
+/// have just broken, it stays alone in its term while the others keep committing.
 fn effective_term(voters: &Voters, replicas: &[&Replica<'_>]) -> Option<u64> {
     let all = || replicas.iter().map(|replica| &*replica.own);
     let newest = all().filter(|own| own.leader != 0).max_by_key(|own| own.term)?;

@@ -1,7 +1,7 @@
-//! The health of a cluster: who leads each group, whether it can commit, and what a disruption would change about that.
+//! The health of a cluster: who leads each group, whether the group can commit, and what a disruption would change.
 //!
-//! It is a pure function of the nodes' [`Reports`]. `status`, the console, the diagnosis, previews and restarts all read it, so they
-//! agree. A cluster with one group has a list of one group.
+//! Health is a pure function of the nodes' [`Reports`]. `status`, the console, the diagnosis, previews and restarts all
+//! use it, so they always agree. A cluster with one group is not a special case: it just has a list of one group.
 
 pub mod groups;
 mod leader;
@@ -17,16 +17,16 @@ use raftdeck_shared::{
 
 use self::{groups::Group, quorum::Network, reports::Reports};
 
-/// The election timeout that is assumed if no node states its own.
+/// The election timeout to assume if no node reports its own.
 const ELECTION_TIMEOUT_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Health {
     /// Sorted by id, and never empty.
     groups: Vec<Group>,
-    /// The injected faults that have not ended. Some of them have had no effect yet.
+    /// The active injected faults. Some may not have had any effect yet.
     faults: Vec<(NodeId, Fault)>,
-    /// The longest of all nodes.
+    /// The longest election timeout of any node.
     election_timeout_ms: Option<u64>,
 }
 
@@ -43,7 +43,7 @@ pub enum Disruption {
 }
 
 impl Default for Health {
-    /// The health of a cluster of which nothing is known: it has no quorum.
+    /// Returns the health of a cluster that we know nothing about. It has no quorum.
     fn default() -> Health {
         Health::of(&Reports::default())
     }
@@ -57,7 +57,7 @@ impl Health {
         for status in reports.statuses() {
             faults.extend(active_faults(status).map(|fault| (NodeId(status.node), *fault)));
         }
-        // A leader states no timeout, and it may be the only node that answers.
+        // Leaders report no timeout, and the leader may be the only node that answers. So use outdated reports too.
         let timeouts = reports.current.iter().chain(&reports.outdated).map(|report| report.status.election_timeout_ms);
         Health { groups: groups.collect(), faults, election_timeout_ms: timeouts.filter(|ms| *ms > 0).max() }
     }
@@ -76,7 +76,7 @@ impl Health {
         self.groups.iter().find(|group| group.id == id)
     }
 
-    /// The group that an operator names.
+    /// Looks up a group that an operator has named. The error says which groups exist.
     pub fn find_group(&self, id: GroupId) -> Result<&Group, String> {
         self.group(id).ok_or_else(|| match self.groups.len() {
             1 => format!("no group {}: the cluster has one group", id.0),
@@ -84,7 +84,7 @@ impl Health {
         })
     }
 
-    /// Whether texts name groups, and whether there is a placement table. No verdict depends on it.
+    /// Returns true if there are several groups. Texts then name groups, but no verdict depends on this.
     pub fn has_several_groups(&self) -> bool {
         self.groups.len() > 1
     }
@@ -99,7 +99,7 @@ impl Health {
         self.groups.iter().all(|group| group.state.can_commit())
     }
 
-    /// Whether a node runs, even if only its peers reach it.
+    /// Returns true if a node is running, even if only its peers can reach it.
     pub fn is_up(&self, node: NodeId) -> bool {
         self.first().network.up.contains(&node)
     }
@@ -108,12 +108,12 @@ impl Health {
         !self.faults.is_empty()
     }
 
-    /// A fault that lasts longer than this costs a leader its followers.
+    /// Returns the longest election timeout. A fault that lasts longer than this costs a leader its followers.
     pub fn election_timeout_ms(&self) -> u64 {
         self.election_timeout_ms.unwrap_or(ELECTION_TIMEOUT_MS)
     }
 
-    /// The health if the disruptions and the active faults do their worst, before any election.
+    /// Predicts the worst-case health after `disruptions` and the active faults take effect, before any new election.
     pub fn after(&self, disruptions: &[Disruption]) -> Health {
         let timeout_ms = self.election_timeout_ms();
         let mut after = self.clone();
@@ -156,16 +156,16 @@ impl Group {
     }
 }
 
-/// Changes a network as a fault can at its worst.
+/// Applies a fault's worst possible effect to a network.
 fn assume_worst(network: &mut Network, at: NodeId, fault: &Fault, timeout_ms: u64) {
     match fault {
         Fault::Kill(_) | Fault::Pause(_) | Fault::DiskFull(_) | Fault::FailedFsync(_) => *network = network.without(at),
         Fault::DiskStall(stall) if u64::from(stall.write_ms) >= timeout_ms => *network = network.without(at),
         Fault::Cut(cut) => network.cut(at, NodeId(cut.peer)),
-        // A leader needs the answers: a link in one direction is none.
+        // A leader needs replies, so a link that works in only one direction is as good as cut.
         Fault::OneWayCut(cut) => network.cut(at, NodeId(cut.peer)),
         Fault::Link(link) if link.loss_ppm >= WHOLE_PPM || link.flap_ms > 0 => network.cut(at, NodeId(link.peer)),
-        // No vote returns in time.
+        // The round trip is too slow for a vote to arrive in time.
         Fault::Link(link) if 2 * u64::from(link.delay_ms) + u64::from(link.jitter_ms) >= timeout_ms => {
             network.cut(at, NodeId(link.peer));
         }

@@ -1,10 +1,10 @@
-//! Whether the cluster has a quorum: now, and after a fault or a change of members.
+//! Decides whether the cluster has a quorum, either now or after a fault or a membership change.
 //!
-//! A leader needs a *direct* link to a majority of the voters, itself included: nodes do not forward messages. So the question
-//! is not whether the largest connected group is a majority, but whether one node reaches a majority. In a chain of seven
-//! nodes all are connected, and none can lead.
+//! A leader needs a *direct* link to a majority of the voters, itself included, because nodes do not forward messages.
+//! So it is not enough that a majority is connected: a single node must reach a majority. In a chain of seven nodes,
+//! all are connected, but none can lead.
 //!
-//! While members change, a leader needs two majorities: one of the old voters and one of the new ones.
+//! During a membership change, a leader needs a majority of both the old voters and the new voters.
 //!
 //! Invariants, for every network:
 //! - removing a node or a link never creates a quorum;
@@ -18,10 +18,10 @@ use raftdeck_shared::{
     wire::{LinkState, NodeStatus, fault_spec::Fault},
 };
 
-/// No client waits for so slow a write.
+/// A disk write this slow counts as hanging, since no client would wait for it.
 const HANGING_WRITE_MS: u32 = 10_000;
 
-/// A leader states no election timeout, so this stands for it.
+/// The minimum time for which a contact counts as recent. We need this because a leader reports no election timeout.
 const CONTACT_TIMEOUT_MS: u64 = 1_000;
 
 pub type Nodes = BTreeSet<NodeId>;
@@ -51,14 +51,14 @@ impl VoteCount {
         self.have >= self.needed()
     }
 
-    /// How far it is above what is needed, or below.
+    /// Returns the number of votes above a majority, or a negative number if there are too few.
     fn margin(self) -> isize {
         self.have.cast_signed() - self.needed().cast_signed()
     }
 }
 
 impl Voters {
-    /// The voters that a node names. Nodes of an early release name no membership, only its voters.
+    /// Returns the voters in a node's status. Early releases report only a list of voters, not the full membership.
     pub fn of_status(status: &NodeStatus) -> Voters {
         let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         match &status.membership {
@@ -76,7 +76,8 @@ impl Voters {
         self.current.contains(&node) || self.outgoing.contains(&node)
     }
 
-    /// How many voters are of a kind. During a change: of the old or of the new ones, whichever is further from a majority.
+    /// Counts the voters that match `is`. During a membership change, returns the count of the old or new voters,
+    /// whichever has the smaller margin.
     pub fn share(&self, is: impl Fn(NodeId) -> bool) -> VoteCount {
         let share = |set: &Nodes| VoteCount { have: set.iter().filter(|node| is(**node)).count(), of: set.len() };
         let current = share(&self.current);
@@ -86,12 +87,12 @@ impl Voters {
         }
     }
 
-    /// Whether a majority is of a kind; during a change, a majority of the old voters and one of the new ones.
+    /// Returns true if a majority matches `is`. During a change, both the old and the new voters need a majority.
     pub fn majority(&self, is: impl Fn(NodeId) -> bool) -> bool {
         self.share(is).is_majority()
     }
 
-    /// What a candidate needs: `3 of 5 votes`.
+    /// Describes what a candidate needs, such as `3 of 5 votes`.
     pub fn needed(&self) -> String {
         let needed = |set: &Nodes| format!("{} of {}", set.len() / 2 + 1, set.len());
         match self.outgoing.is_empty() {
@@ -104,48 +105,48 @@ impl Voters {
     }
 }
 
-/// Whether a fault keeps a node from processing messages. It still answers an operator.
+/// Returns true if a fault stops the node from processing messages. A frozen node still answers operators.
 pub fn is_frozen(status: &NodeStatus) -> bool {
     active_faults(status).any(|fault| matches!(fault, Fault::Pause(_)))
 }
 
-/// Whether a node has just heard a peer. That peer runs, even if this client cannot reach it.
+/// Returns true if the reporting node has just heard from `node`, which is then up even if we cannot reach it.
 pub fn hears(status: &NodeStatus, node: u64) -> bool {
     let peer = status.peers.iter().find(|peer| peer.node == node && peer.link() == LinkState::Up);
     peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(CONTACT_TIMEOUT_MS))
 }
 
-/// Of the nodes that one reports as stalled, those that no broken link explains. `reported` belongs to one group of that status.
+/// Filters the nodes that one group of `status` reports as stalled, keeping those that no broken link explains.
 pub(crate) fn stalled(status: &NodeStatus, reported: &[u64]) -> impl Iterator<Item = NodeId> {
     let is_connected = |node: u64| status.peers.iter().any(|peer| peer.node == node && peer.link() == LinkState::Up);
     reported.iter().copied().filter(move |node| *node == status.node || is_connected(*node)).map(NodeId)
 }
 
-/// Whether a node can store the entries of no group.
+/// Returns true if the node's disk hangs, so that it cannot store entries for any group.
 fn has_hanging_disk(status: &NodeStatus) -> bool {
-    // All groups of a node share one log, so an idle group would find it hanging too.
+    // All groups on a node share one log, so if it hangs for one group, it would hang for an idle group too.
     let hangs = status.groups.iter().any(|own| own.stalled_nodes.contains(&status.node));
-    // An idle node has not noticed such a fault yet.
+    // An idle node may not have noticed an injected stall yet.
     let will_hang = |fault: &Fault| matches!(fault, Fault::DiskStall(stall) if stall.write_ms >= HANGING_WRITE_MS);
     hangs || active_faults(status).any(will_hang)
 }
 
-/// Which nodes run and which links work, as far as the nodes tell.
+/// Which nodes are running and which links work, according to the nodes' reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Network {
     pub voters: Voters,
     pub up: Nodes,
     /// Nodes that run, but whose replica has no vote until a leader has resynced it.
     pub resyncing: Nodes,
-    /// Nodes that are connected, but store no entries. A leader among them can still commit with the others.
+    /// Nodes that are connected but do not store entries. A stalled leader can still commit with the other nodes.
     pub stalled: Nodes,
     /// Broken links, the smaller id first.
     cuts: BTreeSet<(NodeId, NodeId)>,
 }
 
 impl Network {
-    /// The network as nodes describe it. A node runs if it answers or if another node has a link to it, unless it is frozen; a link
-    /// is broken if either end says so. It has no voters yet, because those belong to a group.
+    /// Builds the network from the nodes' statuses. A node is up if it answers or another node has a link to it, unless
+    /// it is frozen. A link is broken if either end says so. The voters are left empty, because they belong to a group.
     pub(crate) fn of<'a>(statuses: impl Iterator<Item = &'a NodeStatus>) -> Network {
         let mut network = Network::default();
         let mut frozen = Nodes::new();
@@ -166,7 +167,8 @@ impl Network {
         self.cuts.insert((a.min(b), a.max(b)));
     }
 
-    /// Whether two nodes run, can vote and have a link, and the second stores entries. Such a node reaches itself.
+    /// Returns true if `from` can count on `to`: both are up and can vote, they have a link, and `to` stores entries. A
+    /// node reaches itself under the same conditions.
     fn reaches(&self, from: NodeId, to: NodeId) -> bool {
         let is_linked = from == to || !self.cuts.contains(&(from.min(to), from.max(to)));
         [from, to].iter().all(|node| self.up.contains(node) && !self.resyncing.contains(node))
@@ -184,12 +186,12 @@ impl Network {
         self.share_of(node).is_majority()
     }
 
-    /// Of some nodes the one that is closest to a quorum; of equals, the one with the lowest id.
+    /// Returns the node among `nodes` that is closest to a quorum. Ties go to the lowest id.
     pub fn best_of(&self, nodes: &Nodes) -> Option<NodeId> {
         nodes.iter().copied().min_by_key(|node| std::cmp::Reverse(self.share_of(*node).margin()))
     }
 
-    /// The voters that the node reaches which is closest to a quorum.
+    /// Finds the voter that is closest to a quorum, and returns the voters it reaches.
     pub fn strongest(&self) -> Nodes {
         let voters = self.voters.all();
         let best = self.best_of(&voters);
@@ -200,7 +202,8 @@ impl Network {
         self.voters.all().into_iter().any(|node| self.can_lead(node))
     }
 
-    /// The sets of running nodes between which no link works, the largest first. Empty unless there are several.
+    /// Returns the sides of a partition, largest first: sets of running nodes with no working link between them. Empty
+    /// if there is no partition.
     pub fn sides(&self) -> Vec<Nodes> {
         let mut sides: Vec<Nodes> = Vec::new();
         if self.cuts.is_empty() {
@@ -217,24 +220,24 @@ impl Network {
         if sides.len() > 1 { sides } else { Vec::new() }
     }
 
-    /// Whether the quorum would outlast the loss of any one more node.
+    /// Returns true if the quorum would survive the loss of any one more node.
     pub fn has_spare_vote(&self) -> bool {
         self.has_quorum() && self.voters.all().into_iter().all(|node| self.without(node).has_quorum())
     }
 
-    /// The voters that do not run.
+    /// Returns the voters that are not running.
     pub fn down(&self) -> Nodes {
         &self.voters.all() - &self.up
     }
 
-    /// The same after a node has ended.
+    /// Returns the network as it would be if `node` stopped.
     pub fn without(&self, node: NodeId) -> Network {
         let mut after = self.clone();
         after.up.remove(&node);
         after
     }
 
-    /// The same after a node has become a voter.
+    /// Returns the network as it would be if `node` became a voter.
     pub fn with_member(&self, node: NodeId) -> Network {
         let mut after = self.clone();
         after.voters.current.insert(node);
@@ -242,7 +245,7 @@ impl Network {
         after
     }
 
-    /// The same after a node has left.
+    /// Returns the network as it would be if `node` left the cluster.
     pub fn without_member(&self, node: NodeId) -> Network {
         let mut after = self.without(node);
         after.voters.current.remove(&node);

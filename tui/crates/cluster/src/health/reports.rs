@@ -1,6 +1,7 @@
-//! The statuses from which the health of a cluster is judged, in one shape for any number of groups.
+//! The statuses from which we judge a cluster's health, in the same shape for any number of groups.
 //!
-//! A status describes one group in detail, and has a summary of each group only if there are several. [`replica`] hides that.
+//! A status describes one group in detail, and has per-group summaries only if there are several groups. [`replica`]
+//! hides that difference.
 
 use std::borrow::Cow;
 
@@ -14,7 +15,7 @@ use super::{
     quorum::{Nodes, Voters, is_frozen},
 };
 
-/// A status, and when it arrived by the clock of this program.
+/// A status and the time it arrived, by this program's clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Report<'a> {
     pub status: &'a NodeStatus,
@@ -28,12 +29,12 @@ pub struct Reports<'a> {
     pub current: Vec<Report<'a>>,
     /// The last reports of the nodes that no longer answer.
     pub outdated: Vec<Report<'a>>,
-    /// The nodes that this program was told of. They count as the voters while no report names any.
+    /// The nodes that this program was configured with. We assume they are the voters until a report names some.
     pub listed: Nodes,
 }
 
 impl Health {
-    /// Judges the answers of nodes that were asked at the same time.
+    /// Computes the health from statuses that were all requested at the same time.
     pub fn of_statuses<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Health {
         let current = statuses.into_iter().map(|status| Report { status, received_ms: 0 }).collect();
         Health::of(&Reports { current, ..Reports::default() })
@@ -88,7 +89,7 @@ pub fn replica(status: &NodeStatus, group: GroupId) -> Option<Cow<'_, GroupStatu
     }
     let mut summary = Cow::Borrowed(status.groups.get(group.position())?);
     let leader = named_leader(status);
-    // The console applies observations to the selected group, so it knows of an election before the next summary.
+    // The console applies observations to the selected group, so it may see an election before the summary does.
     if status.group == group.0 && (status.term, leader) != (summary.term, summary.leader) {
         let newer = summary.to_mut();
         newer.term = status.term;
@@ -127,7 +128,8 @@ pub fn selected_replica(status: &NodeStatus) -> GroupStatus {
     }
 }
 
-/// The role decides whether a node names itself, because an observation that it has stepped down changes only its role.
+/// Returns the leader according to a status. Whether a node leads is decided by its role, not its `leader` field,
+/// because observing a step-down only updates the role.
 fn named_leader(status: &NodeStatus) -> u64 {
     match status.role() {
         Role::Leader => status.node,

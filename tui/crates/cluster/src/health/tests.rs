@@ -9,7 +9,7 @@ use super::{
     *,
 };
 
-/// Gives the nodes two groups that are both like their only one.
+/// Gives each node two groups, both copies of its only group.
 fn with_two_groups(mut statuses: Vec<NodeStatus>) -> Vec<NodeStatus> {
     for status in &mut statuses {
         status.groups = (1..=2).map(|id| GroupStatus { id, ..selected_replica(status) }).collect();
@@ -21,7 +21,7 @@ fn inject(status: &mut NodeStatus, fault: Fault) {
     status.faults.push(wire::Fault { spec: Some(FaultSpec { fault: Some(fault) }), ..wire::Fault::default() });
 }
 
-/// Returns the state and the leader of three changed nodes.
+/// Applies `change` to three healthy nodes, and returns the group's state and leader.
 #[track_caller]
 fn verdict(change: impl FnOnce(&mut Vec<NodeStatus>)) -> (State, Option<u64>) {
     let mut statuses = healthy(3);

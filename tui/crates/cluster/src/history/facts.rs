@@ -1,17 +1,18 @@
-//! The history: every fact that the world took, and now and then the world itself, so that any moment can be shown again.
+//! The history: every fact applied to the world, plus periodic checkpoints, so that we can show any moment again.
 //!
-//! Facts are kept in the order of hybrid time, not in that in which they came, because one stream is always a little ahead of
-//! another. Each fact has a [`Moment`]: an observation that of its stamp, any other fact the one right after all that was known
-//! when it came. A moment of the past is the facts that are not after it, and nothing else.
+//! Facts are ordered by hybrid time rather than by arrival, because one node's stream is always a little ahead of
+//! another's. Each fact has a [`Moment`]. An observation's moment comes from its stamp. Other facts are placed right
+//! after everything that was known when they arrived. The world at a past moment is the result of exactly the facts up
+//! to that moment.
 //!
-//! To go to a moment, the last checkpoint before it is taken, and the facts from there. The history of a running cluster is
-//! bounded: when it is full it is thinned, and old facts go in whole stretches from checkpoint to checkpoint.
-//! That of a recording is whole.
+//! To show a moment, we take the last checkpoint before it and replay the facts from there. A running cluster's history
+//! is bounded: when it is full we thin it out, and old facts are dropped in whole stretches from checkpoint to
+//! checkpoint. A recording's history is kept in full.
 //!
 //! Invariants:
-//! - a world of the past is made by the same function as the live one. A fact that comes late is also given to the checkpoints
-//!   after it;
-//! - there is always a checkpoint at or before the first record, so every position that is kept can be shown.
+//! - past worlds are built by the same function as the live world. A fact that arrives late is also applied to the
+//!   checkpoints after it;
+//! - there is always a checkpoint at or before the first record, so every retained position can be shown.
 
 use std::collections::VecDeque;
 
@@ -32,29 +33,29 @@ use crate::world::{
 /// How far back the history of a running cluster goes.
 pub const KEPT_MS: u64 = 600_000;
 
-/// Bytes of facts kept of a running cluster, as estimated by [`weight`].
+/// Maximum size of a running cluster's history, as estimated by [`weight`].
 const KEPT_BYTES: usize = 24 << 20;
 
-/// The same of a simulation, in which more happens.
+/// Maximum size of a simulation's history. This is larger, because more happens in a simulation.
 const KEPT_SIMULATED_BYTES: usize = 96 << 20;
 
-/// A checkpoint is made after so many facts: the most that one step back has to take again.
+/// The number of facts between checkpoints. This bounds how many facts a step back has to replay.
 const CHECKPOINT_EVERY: u64 = 8192;
 
-/// Most checkpoints in the thinned part of a history.
+/// Maximum number of checkpoints in the thinned part of a history.
 const THINNED_CHECKPOINTS: u64 = 6;
 
-/// Most checkpoints of a recording. In a long one they are further apart.
+/// Maximum number of checkpoints for a recording. A long recording has them further apart.
 const CHECKPOINTS_MAX: u64 = 48;
 
-/// Both ends of a link report a fault, and so does the command that sets it: within this time they are one turn.
+/// A fault is reported by its command and by both ends of its link. Reports within this time count as one.
 const SAME_FAULT_MS: u64 = 250;
 
-/// A place in hybrid time. Facts with the same stamp are in the order in which they came.
+/// A position in hybrid time. Facts with the same stamp are ordered by arrival.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment {
     stamp: Stamp,
-    /// The number of facts that had come, this one included.
+    /// The number of facts that had arrived, including this one.
     arrivals: u64,
 }
 
@@ -64,7 +65,7 @@ impl Moment {
         self.stamp.at_ms
     }
 
-    /// The moment as a time of the run and as unix time, for a fact that came at `came`.
+    /// Converts the moment to run time and Unix time, using `came`, the time at which its fact arrived.
     fn time(self, came: Time) -> Time {
         let at_ms = self.at_ms();
         Time { run_ms: came.run_ms.saturating_add(at_ms).saturating_sub(came.unix_ms), unix_ms: at_ms }
@@ -74,7 +75,7 @@ impl Moment {
 #[derive(Clone, Debug)]
 struct Kept {
     moment: Moment,
-    /// The time at which a world of the past takes it: not later than that of the next record.
+    /// The time at which a past world applies this record. Never later than the next record's.
     applied_at: Time,
     record: Record,
     mark: Significance,
@@ -91,25 +92,25 @@ pub struct History {
     /// Position of the oldest record.
     pub(super) first: u64,
     records: VecDeque<Kept>,
-    /// Worlds as they were before the record at a position; the first is at or before `first`.
+    /// Each checkpoint is the world just before the record at that position. The first is at or before `first`.
     checkpoints: VecDeque<(u64, World)>,
     checkpoint_every: u64,
     bytes: usize,
     bytes_since_checkpoint: usize,
-    /// The moment that is on the screen, as unix time. It does not expire, and is thinned last.
+    /// The Unix time of the moment on screen. The facts around it do not expire, and are thinned last.
     pub shown_ms: Option<u64>,
-    /// Older records are dropped, and the oldest if there are more bytes.
+    /// The age and size limits, beyond which the oldest records are dropped.
     max_ms: u64,
     max_bytes: usize,
-    /// Invariants known to be broken.
+    /// The number of broken invariants seen so far.
     broken: usize,
     /// When a fault last began or ended.
     fault_run_ms: Option<u64>,
     pub(super) arrivals: u64,
     newest: Stamp,
-    /// Since when each node is known. Its older observations are shown at that moment, because it has no row before.
+    /// When each node became known. We place its older observations at that moment, because it has no row before then.
     members: Vec<Stamp>,
-    /// Nodes report a setting of the clock a little late, so the past is shown with all that are known by now.
+    /// The latest known clock settings. Nodes report a setting slightly late, so we use these for past worlds too.
     pub(super) clock: Clock,
 }
 
@@ -120,17 +121,17 @@ impl Default for History {
 }
 
 impl History {
-    /// The history of a cluster that is watched from now on.
+    /// Creates the history of a running cluster.
     pub fn of_live(world: World) -> History {
         History::new(world, KEPT_MS, KEPT_BYTES)
     }
 
-    /// The history of a simulation that is to begin.
+    /// Creates the history of a simulation that is about to begin.
     pub fn of_simulation(world: World) -> History {
         History::new(world, u64::MAX, KEPT_SIMULATED_BYTES)
     }
 
-    /// The history of a recording, and the world at its end.
+    /// Builds a recording's history. Also returns the world at the end of the recording.
     pub fn of_records(records: impl ExactSizeIterator<Item = Record>) -> (History, World) {
         let mut world = World::default();
         let mut history = History::new(world.clone(), u64::MAX, usize::MAX);
@@ -162,17 +163,17 @@ impl History {
         }
     }
 
-    /// Position behind the newest record.
+    /// Returns the position after the newest record.
     pub fn end(&self) -> u64 {
         self.first + self.records.len() as u64
     }
 
-    /// Time of the oldest record and of the newest.
+    /// Returns the times of the oldest and the newest record.
     pub fn span(&self) -> Option<(Time, Time)> {
         Some((self.records.front()?.time(), self.records.back()?.time()))
     }
 
-    /// Adds a record, and returns its moment. `after` is the live world, which has taken it.
+    /// Adds a record and returns its moment. `after` is the live world, with the record already applied.
     pub fn push(&mut self, record: Record, after: &World) -> Moment {
         let bytes = weight(&record.fact);
         self.bytes += bytes;
@@ -187,7 +188,8 @@ impl History {
         self.broken = broken;
         self.clock.clone_from(&after.clock);
         let moment = self.moment(&record);
-        // A node that was not heard for a minute reports all of it at once, and each fact is behind some ten thousand others.
+        // Use a binary search: a node that was unreachable for a minute reports that whole minute at once, and each of
+        // those facts belongs some ten thousand records back.
         let place = self.records.partition_point(|kept| kept.moment <= moment);
         let position = self.first + place as u64;
         let next = self.records.get(place).map(|next| next.applied_at);
@@ -198,7 +200,7 @@ impl History {
             world.apply(applied_at, &record.fact);
         }
         self.records.insert(place, Kept { moment, applied_at, record, mark });
-        // Large facts fill the history before a checkpoint is due, and it is cut only at checkpoints.
+        // We can only drop records up to a checkpoint. Add one early if large facts are filling up the history.
         let is_filling = self.bytes_since_checkpoint > self.max_bytes / 6;
         if is_filling || self.end() >= self.checkpoints.back().map_or(0, |(at, _)| *at) + self.checkpoint_every {
             self.checkpoints.push_back((self.end(), after.clone()));
@@ -217,8 +219,8 @@ impl History {
         self.max_bytes / 4 * 3
     }
 
-    /// Drops the facts of least worth. The newest stretches stay whole and keep their positions: a recording or the search of a
-    /// simulation may not have come to them yet.
+    /// Drops the least valuable facts. The newest stretches stay whole and keep their positions, because a recording or
+    /// a simulation's search may not have processed them yet.
     fn thin(&mut self) {
         let Some(&(whole_from, _)) = self.checkpoints.iter().nth_back(1) else { return };
         let older = self.records.range(..(whole_from - self.first) as usize);
@@ -240,7 +242,7 @@ impl History {
         self.records.retain(|_| is_dropped.next() != Some(true));
         self.bytes = self.records.iter().map(|kept| weight(&kept.record.fact)).sum();
 
-        // A checkpoint takes as much memory as thousands of facts, so stretches that have become short are joined.
+        // A checkpoint takes as much memory as thousands of facts, so merge stretches that have become short.
         let stretch_min = self.records.len() as u64 / THINNED_CHECKPOINTS;
         let mut next_from = 0;
         self.checkpoints.retain(|(position, _)| {
@@ -252,7 +254,7 @@ impl History {
         });
     }
 
-    /// Whether a record is about a fault that another record has just told of.
+    /// Returns true if the record reports a fault that another record has just reported.
     fn repeats_fault(&mut self, record: &Record) -> bool {
         let is_observed = match &record.fact {
             Fact::Did { .. } => false,
@@ -267,7 +269,7 @@ impl History {
         is_observed && before.is_some_and(|before| record.at.run_ms.saturating_sub(before) <= SAME_FAULT_MS)
     }
 
-    /// Drops the oldest stretches up to a checkpoint, while there is too much, or the newest record of a stretch is too old.
+    /// Drops the oldest stretch between checkpoints, until the history fits and has no expired stretch at its start.
     fn drop_old(&mut self, now_ms: u64, max_bytes: usize) {
         while let Some(upto) = self.checkpoints.get(1).map(|(at, _)| *at) {
             let has_expired = self.at(upto.saturating_sub(1)).is_none_or(|newest| {
@@ -286,7 +288,7 @@ impl History {
         }
     }
 
-    /// The moment of a fact that comes now.
+    /// Assigns a moment to a fact that has just arrived.
     fn moment(&mut self, record: &Record) -> Moment {
         let Stamp { at_ms, logical, .. } = self.newest;
         let now = match record.at.unix_ms {
@@ -306,14 +308,14 @@ impl History {
             self.members.push(now);
         }
         if matches!(record.fact, Fact::Group(_)) {
-            self.members.fill(now); // Before this moment, a world would ignore the observations of the group.
+            self.members.fill(now); // Before this moment, a world would ignore the group's observations.
         }
         self.newest = self.newest.max(stamp);
         self.arrivals += 1;
         Moment { stamp, arrivals: self.arrivals }
     }
 
-    /// The world as it was when it had taken the records before a position.
+    /// Rebuilds the world as it was after applying the records before `position`.
     pub fn world_at(&self, position: u64) -> World {
         let position = position.clamp(self.first, self.end());
         let checkpoint = self.checkpoints.iter().rev().find(|(at, _)| *at <= position).unwrap_or(&self.checkpoints[0]);
@@ -322,7 +324,7 @@ impl History {
         world
     }
 
-    /// Takes a world on from one position to a later one.
+    /// Advances a world by applying the records between two positions.
     pub fn forward(&self, world: &mut World, from: u64, to: u64) {
         for position in from.max(self.first)..to.min(self.end()) {
             let Kept { applied_at, record, .. } = &self.records[(position - self.first) as usize];
@@ -330,14 +332,14 @@ impl History {
         }
     }
 
-    /// The position behind all records up to a moment.
+    /// Returns the position after all records up to a moment.
     pub fn position(&self, upto: Moment) -> u64 {
         self.first + self.records.partition_point(|kept| kept.moment <= upto) as u64
     }
 
-    /// The end of a millisecond of the run, in hybrid time.
+    /// Returns the hybrid time at the end of the millisecond `run_ms`.
     pub fn moment_at(&self, run_ms: u64) -> Moment {
-        // The record before it gives the difference between the two clocks.
+        // Use the preceding record to convert from run time to Unix time.
         let at = self.records.partition_point(|kept| kept.time().run_ms <= run_ms);
         let Some(near) = self.records.get(at.saturating_sub(1)) else { return Moment::default() };
         let Time { run_ms: near_ms, unix_ms } = near.time();
@@ -345,7 +347,7 @@ impl History {
         Moment { stamp: Stamp { at_ms, logical: u32::MAX, node: u64::MAX, seq: u64::MAX }, arrivals: u64::MAX }
     }
 
-    /// The next record at or after a position that fits, or the last one before it.
+    /// Finds the first matching record at or after `position`. With `back`, finds the last one before `position`.
     pub fn find(&self, position: u64, back: bool, fits: impl Fn(&Fact, Significance) -> bool) -> Option<u64> {
         let at = usize::try_from(position.clamp(self.first, self.end()) - self.first).ok()?;
         let fits = |at: &usize| fits(&self.records[*at].record.fact, self.records[*at].mark);
@@ -368,7 +370,7 @@ impl History {
         self.at(position).map(|kept| (kept.time(), kept.moment))
     }
 
-    /// The facts that came after so many others, in the order in which they came.
+    /// Returns the records that arrived after the first `arrivals` records, in order of arrival.
     pub fn since(&self, arrivals: u64) -> Vec<&Record> {
         let new = usize::try_from(self.arrivals - arrivals).unwrap_or(usize::MAX);
         // New facts are near the end of the history, so this ends early.
@@ -378,7 +380,7 @@ impl History {
         found.into_iter().map(|kept| &kept.record).collect()
     }
 
-    /// The newest time of the run at this time of the day, in milliseconds since midnight.
+    /// Converts a time of day, in milliseconds since midnight, to the run time of its latest occurrence in the history.
     pub fn run_ms_of_day(&self, of_day_ms: u64) -> Option<u64> {
         const DAY_MS: u64 = 86_400_000;
         let (first, last) = self.span()?;
@@ -388,13 +390,13 @@ impl History {
     }
 }
 
-/// Roughly the memory that a fact takes.
+/// Estimates a fact's memory use in bytes.
 fn weight(fact: &Fact) -> usize {
-    // The ring of records doubles when it grows, so it may be half empty.
+    // The ring buffer doubles when it grows, so it may be half empty.
     2 * size_of::<Kept>()
         + match fact {
             Fact::Node(_, NodeMsg::Snapshot(status) | NodeMsg::Status(status)) => status.weight(),
-            // With its counts of references, its boot id and a short list.
+            // Add an allowance for the reference counts, the boot id and a short list.
             Fact::Node(_, NodeMsg::Observed(o) | NodeMsg::Earlier(o)) => size_of_val(&**o) + 96,
             Fact::Journal(page) => {
                 let groups = page.records.iter().flat_map(|record| &record.figures).flat_map(|sample| &sample.groups);

@@ -1,7 +1,7 @@
-//! The past: `facts` keeps what came from outside, so that the console can show any earlier moment (`past`).
+//! The console's history. `facts` stores everything that came from outside, so that `past` can show any earlier moment.
 //!
-//! `recording` writes the facts to a file and reads them again (`old_recording` those of release 0.1). `simulation` is a past that
-//! continues on demand.
+//! `recording` writes the facts to a file and reads them back, and `old_recording` converts recordings from release
+//! 0.1. `simulation` is a history that is extended on demand.
 
 pub mod facts;
 mod old_recording;

@@ -1,5 +1,5 @@
-//! Reads recordings of release 0.1. In them an observation is a kind with shared fields and a sentence, and a command of the
-//! operator is a sentence. Nothing else reads facts out of text.
+//! Reads recordings from release 0.1. They store an observation as a kind, some generic fields and a sentence, and an
+//! operator's command as just a sentence. This is the only place where we parse facts out of text.
 
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire::{
@@ -13,8 +13,8 @@ use serde_json::{Map, Value, json};
 /// Tones of the console's own events, by their number.
 const TONES: [Tone; 4] = [Tone::Plain, Tone::Good, Tone::Warn, Tone::Bad];
 
-/// Converts a line from version 1 to version 2. An old line has two times, the slot of a node, and one more field whose
-/// name is the kind of fact.
+/// Converts a line from version 1 to version 2. An old line has two timestamps, a node's slot, and one more field that
+/// is named after the kind of fact.
 pub(super) fn upgrade(line: Value) -> serde_json::Result<Value> {
     let mut line: Map<String, Value> = serde_json::from_value(line)?;
     let mut take = |name: &str| line.remove(name).unwrap_or_default();
@@ -65,7 +65,7 @@ fn renamed(value: Value, names: &[(&str, &str)]) -> Value {
                 let name = names.iter().find(|(old, _)| *old == name).map_or(name.as_str(), |(_, new)| *new);
                 match (name, renamed(value, names)) {
                     (_, Value::Null) => {}
-                    // The jobs of a queue by state.
+                    // Flatten a queue's job counts by state into the parent object.
                     ("jobs", Value::Object(jobs)) => new.extend(jobs),
                     (name, Value::String(text)) => {
                         let prefix = match name {
@@ -232,7 +232,7 @@ impl Observed {
     }
 }
 
-/// Reads `job 7 completed`, `3 jobs (7..9) claimed by n1` and the like; other text stays as it is.
+/// Parses texts such as `job 7 completed` or `3 jobs (7..9) claimed by n1`. Any other text is kept as it is.
 fn job_event(text: &str) -> Event {
     let plain = || Event::Refused(clean(text));
     let numbers: Vec<u64> = text.split([' ', '(', ')', '.']).filter_map(|word| word.parse().ok()).collect();

@@ -1,4 +1,4 @@
-//! A moment of the past, shown instead of the present.
+//! Playback: shows a moment of the past instead of the present.
 
 use super::{
     facts::{History, Moment},
@@ -6,25 +6,25 @@ use super::{
 };
 use crate::world::{World, fact::Time, messages::traffic::Stretched};
 
-/// Speeds of playing, in hundredths.
+/// The playback speeds, in percent.
 const SPEEDS: [u64; 7] = [1, 10, 50, 100, 200, 500, 1000];
 const SPEED_NORMAL: usize = 3;
 
-/// The world is that of the history as of `upto`, and nothing else, so all panes show the same moment.
+/// The playback state. `world` reflects exactly the history up to `upto`, so all panes show the same moment.
 #[derive(Clone, Debug)]
 pub struct Playback {
     pub world: World,
-    /// In hybrid time.
+    /// The moment shown, in hybrid time.
     upto: Moment,
-    /// The position behind all records up to `upto`.
+    /// The position after all records up to `upto`.
     pub position: u64,
-    /// The same moment as a time of the run, in hundredths of a millisecond, so that the slowest speed moves too.
+    /// The same moment as run time, in hundredths of a millisecond so that even the slowest speed makes progress.
     at_cms: u64,
     pub playing: bool,
     speed: usize,
-    /// Any move by hand ends it.
+    /// The slow replay in progress. Any manual seek ends it.
     replay: Option<Replay>,
-    /// When it was last moved by playing.
+    /// When playback last advanced.
     pub moved_run_ms: u64,
 }
 
@@ -50,7 +50,7 @@ impl Playback {
         self.at_cms / 100
     }
 
-    /// The moment as unix time.
+    /// Returns the moment shown, as Unix time.
     pub fn shown_ms(&self) -> u64 {
         self.upto.at_ms()
     }
@@ -64,23 +64,23 @@ impl Playback {
         self.speed = self.speed.saturating_add_signed(by).min(SPEEDS.len() - 1);
     }
 
-    /// Sets the least speed, but not slow motion, that reaches a time within so many milliseconds.
+    /// Picks the lowest speed, at least normal speed, that reaches `run_ms` within `within_ms`.
     pub fn reach(&mut self, run_ms: u64, within_ms: u64) {
         let left_ms = run_ms.saturating_sub(self.at_ms());
         let is_enough = |speed: &usize| within_ms.saturating_mul(SPEEDS[*speed]) >= left_ms.saturating_mul(100);
         self.speed = (SPEED_NORMAL..SPEEDS.len()).find(is_enough).unwrap_or(SPEEDS.len() - 1);
     }
 
-    /// Whether playing will soon need more than has been simulated: within 50 ms at normal speed, which is more than a frame.
+    /// Returns true if playback will soon pass `upto_ms`. At normal speed we look about 50 ms (over a frame) ahead.
     pub fn is_near(&self, upto_ms: u64) -> bool {
         self.playing && upto_ms < self.at_ms() + 10 + SPEEDS[self.speed] / 2
     }
 
-    /// Moves as far as playing does until `now`, but not beyond the end.
+    /// Advances playback by the time that has passed until `now`, but not beyond `end_ms`.
     pub fn play(&mut self, history: &History, now: Time, end_ms: u64) {
         let by = now.run_ms.saturating_sub(self.moved_run_ms).saturating_mul(SPEEDS[self.speed]);
         self.moved_run_ms = now.run_ms;
-        // Where the cluster's time stood, there is nothing to play.
+        // Skip periods in which the cluster's clock was stopped, since there is nothing to play.
         let skipped = history.clock.standstill_left_ms(self.world.now.unix_ms).saturating_mul(100);
         let at_cms = self.at_cms.saturating_add(by).saturating_add(skipped).min(end_ms.saturating_mul(100));
         let upto = history.moment_at(at_cms / 100);
@@ -97,7 +97,7 @@ impl Playback {
         self.replay = self.playing.then_some(replay);
     }
 
-    /// Plays slowly, and pauses at the end.
+    /// Starts a slow replay, which pauses when it ends.
     pub fn start_replay(&mut self, history: &History, replay: Replay) {
         self.show(history, replay.from_ms);
         self.replay = Some(replay);
@@ -118,7 +118,7 @@ impl Playback {
         self.go(history, run_ms.saturating_mul(100), history.moment_at(run_ms));
     }
 
-    /// Goes to a record, as the newest that is shown.
+    /// Seeks so that the record at `position` is the newest one shown.
     pub fn show_record(&mut self, history: &History, position: u64) {
         if let Some((time, moment)) = history.place(position) {
             self.go(history, time.run_ms.saturating_mul(100), moment);
@@ -135,13 +135,14 @@ impl Playback {
         }
         (self.upto, self.position, self.at_cms) = (upto, position, at_cms);
         self.world.clock.clone_from(&history.clock);
-        // Ages are those of the moment, not of the fact before it.
+        // Advance the world's clock, so that ages are relative to the moment shown rather than to the last fact.
         let passed = self.at_ms().saturating_sub(self.world.now.run_ms);
         self.world.now.run_ms += passed;
         self.world.now.unix_ms += passed;
     }
 
-    /// The history has a new record, and may have dropped others. Applies the new one if it belongs to the moment that is shown.
+    /// Call this after the history has added a record, and possibly dropped others. Applies the new record if it is not
+    /// later than the moment shown.
     pub fn add_record(&mut self, history: &History, new: Moment) {
         if new <= self.upto
             && let Some(position) = history.position(new).checked_sub(1)

@@ -1,4 +1,4 @@
-//! Recordings: the facts of a session, one JSON value a line, after a head line.
+//! Reads and writes recordings. A recording is a header line followed by a session's facts, one JSON value per line.
 //!
 //! ```json
 //! {"raftdeck":"recording","version":3}
@@ -6,10 +6,11 @@
 //! {"at":{"run_ms":15,"unix_ms":1790000000015},"fact":{"node":[0,{"observed":{"seq":7,"node":1,"what":{..},..}}]}}
 //! ```
 //!
-//! A recording has no keys and no screens, only what came from outside. The same facts make the same worlds again, so a recording
-//! is a demo, a bug report and a test at once. Because it is passed on, it leaves out the data of users.
+//! A recording holds no key presses or screens, only what came from outside. The same facts always rebuild the same
+//! worlds, so a recording can serve as a demo, a bug report or a test. Since recordings get shared, they omit user
+//! data.
 //!
-//! A file whose last line is incomplete, because the machine died, is read up to there.
+//! If the last line is incomplete, for example because the machine died, we read up to that line.
 
 use std::{
     fs::File,
@@ -30,13 +31,13 @@ use crate::world::{
     node::Conn,
 };
 
-/// Largest recording that is read.
+/// Maximum size of a recording that we read.
 const BYTES_MAX: u64 = 512 << 20;
 
-/// Longest line of one.
+/// Maximum length of a line.
 const LINE_MAX: usize = 1 << 20;
 
-/// Most items that are read of a list.
+/// Maximum number of items that we read from a list.
 const LIST_MAX: usize = 4096;
 
 /// Version 1 was written by release 0.1: see [`old_recording`]. Version 2 lacks sent messages and the steps of submits.
@@ -53,13 +54,13 @@ struct Head {
 pub struct Writer {
     out: BufWriter<File>,
     pub path: PathBuf,
-    /// The number of facts of the history that are in the file, or came before it.
+    /// How many of the history's facts have been written, or predate the recording.
     arrivals: u64,
     pub written: u64,
 }
 
 impl Writer {
-    /// Begins with what is known now: the members, and the last status of each.
+    /// Creates the file and writes the current state: the members and the last status of each.
     pub fn begin(path: &Path, world: &World, history: &History) -> io::Result<Writer> {
         let out = BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(path)?);
         let mut writer = Writer { out, path: path.to_owned(), arrivals: history.arrivals, written: 0 };
@@ -169,7 +170,7 @@ fn parse(mut input: impl io::BufRead) -> Result<Vec<Record>, (usize, String)> {
         }
         match record(&text, version) {
             Ok(mut record) => {
-                // Time does not run back.
+                // Never let time run backwards.
                 record.at.run_ms = record.at.run_ms.max(records.last().map_or(0, |before| before.at.run_ms));
                 records.push(record);
             }
@@ -189,7 +190,7 @@ fn record(line: &str, version: u32) -> serde_json::Result<Record> {
     serde_json::from_value(value)
 }
 
-/// Makes a value as safe as what comes from the network: texts can be drawn, and lists are short.
+/// Sanitises a value as we do for network input, by making its texts safe to draw and truncating its lists.
 fn make_safe(value: &mut Value) {
     match value {
         Value::String(text) => *text = clean(text),

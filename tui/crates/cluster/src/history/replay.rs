@@ -1,7 +1,8 @@
 //! The slow replay of an election or a fault.
 //!
-//! At normal speed, nodes wait for a third of a second and then elect a leader in three milliseconds, so no single speed shows
-//! both. A replay plays the waits as they were, and holds time still at each new kind of message while that travels.
+//! At normal speed, nodes wait for a third of a second and then elect a leader in three milliseconds, so no single
+//! speed can show both. A replay therefore plays the waits in real time, but stops at each new kind of message and
+//! animates its journey.
 
 use std::collections::BTreeSet;
 
@@ -13,21 +14,21 @@ use crate::world::{
     messages::traffic::{self, Stretched},
 };
 
-/// Time stands still for so long at each stop.
+/// How long time stands still at each stop.
 const HOLD_MS: u64 = 900;
 
-/// Messages arrive before the end of a stop, so that they can be read.
+/// How long a message takes to travel. This is shorter than a stop, to leave time to read the message.
 const TRAVEL_MS: u64 = 600;
 
-/// The reports of all nodes about one fault come within this time.
+/// All nodes' reports of one fault arrive within this time.
 const SAME_FAULT_MS: u64 = 500;
 
 #[derive(Clone, Debug)]
 pub struct Replay {
-    /// Times of the run.
+    /// The start and end of the replay, as run time.
     pub from_ms: u64,
     pub(super) until_ms: u64,
-    /// Each of these makes a stop only once, or a load would make hundreds.
+    /// The kinds of message that have already caused a stop. Otherwise a busy cluster would stop hundreds of times.
     seen: BTreeSet<Novelty>,
     hold: Option<Hold>,
 }
@@ -49,13 +50,13 @@ struct Hold {
 }
 
 impl Replay {
-    /// Finds the last election or fault before a position. An election begins with the fault that has caused it.
+    /// Finds the last election or fault before a position. An election's replay begins with the fault that caused it.
     pub fn of_last(history: &History, before: u64, election_timeout_ms: u64) -> Option<Replay> {
         let time = |position: u64| history.place(position).map_or(0, |(time, _)| time.run_ms);
         let wall_ms = |position: u64| history.place(position).map_or(0, |(time, _)| time.unix_ms);
         let between_ms = |from: u64, until: u64| history.clock.span_ms(wall_ms(from), wall_ms(until));
         let is_part = |fact: &Fact, _| is_fault(fact) || matches!(new_role(fact), Some(Role::Candidate | Role::Leader));
-        // The timeout is drawn at random, and a leader that hears nobody waits as long again before it steps down.
+        // Allow a generous gap: the timeout is random, and an isolated leader waits as long again before it steps down.
         let gap_max_ms = 5 * election_timeout_ms;
 
         let mut first = history.find(before, true, is_part)?;
@@ -78,7 +79,7 @@ impl Replay {
         {
             last = later;
         }
-        // Without a fault, the pre-vote is the beginning.
+        // If no fault started it, begin early enough to include the pre-vote.
         let lead_in_ms = if is_fault(history.fact(first)?.0) { 1 } else { election_timeout_ms / 2 };
         let aftermath_ms = if last == first { 2 * election_timeout_ms } else { election_timeout_ms / 2 };
         Some(Replay {
@@ -94,7 +95,7 @@ impl Replay {
         Some(Stretched { first: traffic::stamp(&first?), progress: (passed_ms as f32 / TRAVEL_MS as f32).min(1.0) })
     }
 
-    /// Lets time pass at a stop. Returns whether it still stands there.
+    /// Lets `ms` pass at the current stop. Returns true if the stop is not over yet.
     pub(super) fn holds(&mut self, ms: u64) -> bool {
         self.hold = self
             .hold
@@ -103,8 +104,8 @@ impl Replay {
         self.hold.is_some()
     }
 
-    /// Begins the next stop among these positions, and returns the last record that belongs to it. Messages of one kind that follow
-    /// each other travel together. Older nodes report no messages, so without any, each vote is a stop.
+    /// Begins the next stop within `positions`, and returns the position of its last record. Consecutive messages of
+    /// one kind travel together. Older nodes report no messages, so if there are none we stop at each vote instead.
     pub(super) fn stop(
         &mut self,
         history: &History,
@@ -133,7 +134,7 @@ impl Replay {
     }
 
     fn is_new(&self, message: &SentMessage) -> bool {
-        // What an old leader sends is news only if it is lost.
+        // An old leader's messages are only of interest if they are lost.
         let is_of_new_leader =
             || self.seen.iter().any(|seen| seen.kind == MessageKind::Vote && seen.term == message.term);
         let matters =

@@ -1,4 +1,4 @@
-//! Which facts an operator stops at.
+//! Ranks facts by significance, which decides where playback stops when stepping through time.
 
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire::{Role, observation::What};
@@ -8,7 +8,7 @@ use crate::world::{
     fact::{Fact, NodeMsg},
 };
 
-/// How much a record matters to an operator who goes through time.
+/// How much a record matters to an operator who is stepping through time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Significance {
     Nothing,

@@ -1,6 +1,6 @@
-//! A simulation that the console shows: how far it has got, and what it runs to.
+//! The state of a simulation that the console shows: how far it has run, and the goal it is running towards.
 //!
-//! What has been simulated is in the history. The simulation advances only while it has a goal, or is played.
+//! Everything simulated so far is in the history. The simulation only advances while it has a goal or is being played.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Stop {
     pub const CAMPAIGN: Stop =
         Stop { name: "campaign", fits: |fact, _| becomes(fact, Role::PreCandidate) || becomes(fact, Role::Candidate) };
 
-    /// Those that the command `until` knows.
+    /// The stops that the `until` command accepts.
     pub const NAMED: [Stop; 6] = [
         Stop { name: "election", fits: |fact, _| becomes(fact, Role::Candidate) },
         Stop { name: "leader", fits: |fact, _| becomes(fact, Role::Leader) },
@@ -56,11 +56,11 @@ fn is_fault(fact: &Fact) -> bool {
     }
 }
 
-/// Where a simulation runs to.
+/// The point at which a running simulation should stop.
 #[derive(Clone, Copy, Debug)]
 pub enum Goal {
     Time(u64),
-    /// The first record that fits, at this position or later.
+    /// The first record that matches `stop`, at position `from` or later.
     Stop {
         stop: Stop,
         from: u64,
@@ -81,7 +81,7 @@ impl Goal {
 #[derive(Clone, Debug)]
 pub struct SimulationProgress {
     pub of: Simulation,
-    /// It has been simulated up to this time.
+    /// The time up to which the simulation has run.
     pub upto_ms: u64,
     pub goal: Option<Goal>,
     /// How it ended.
@@ -99,13 +99,13 @@ impl SimulationProgress {
     }
 }
 
-/// A piece of simulated time.
+/// The simulator's output for one stretch of time.
 #[derive(Clone, Debug)]
 pub struct Stretch {
     pub records: Vec<Record>,
     /// All records before this time are known.
     pub upto_ms: u64,
-    /// Set in the last one.
+    /// Set only in the last stretch.
     pub ending: Option<Ending>,
 }
 
@@ -116,7 +116,7 @@ pub type Simulate = Arc<dyn Fn(&Observer) -> Option<Ending> + Send + Sync>;
 #[derive(Clone)]
 pub struct Simulation {
     pub run: Simulate,
-    /// What decides its faults: `scenario` or `seed`.
+    /// Where its faults come from: `scenario` or `seed`.
     pub source: &'static str,
     pub seed: u64,
     /// The command that runs it again, without a screen.

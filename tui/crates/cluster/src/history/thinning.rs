@@ -1,6 +1,6 @@
-//! Chooses the facts that a full history drops: routine traffic first, and last what surrounds the moment that is shown.
+//! Chooses the facts to drop from a full history: routine traffic first, and facts near the moment shown last.
 //!
-//! A status has the whole state of its node, so a stretch stays viewable with one status of each node every few seconds.
+//! A status holds its node's whole state, so a stretch stays viewable with just one status per node every few seconds.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,16 @@ use raftdeck_shared::wire::observation::What;
 use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Slot};
 
-/// What is so close to a fault or an election belongs to it.
+/// Facts within this time of a fault or an election count as part of it.
 const AROUND_TURN_MS: u64 = 2_000;
 
-/// What is so close to the moment that is shown belongs to it.
+/// Facts within this time of the moment shown count as part of it.
 pub(super) const AROUND_SHOWN_MS: u64 = 15_000;
 
-/// A thinned stretch keeps one status of each node in this time.
+/// A thinned stretch keeps one status per node in each period of this length.
 const SPARSE_STATUS_MS: u64 = 5_000;
 
-/// In the order in which facts are dropped.
+/// How much a fact is worth keeping. Facts are dropped in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Worth {
     Routine,
@@ -38,7 +38,8 @@ pub(super) struct Candidate<'a> {
     pub(super) bytes: usize,
 }
 
-/// Says of each fact whether it is dropped to free so many bytes. Faults, elections, members and changes of a connection never are.
+/// Chooses facts to drop in order to free `excess_bytes`, and returns a flag for each fact. Faults, elections, members
+/// and connection changes are never dropped.
 pub(super) fn choose(facts: &[Candidate<'_>], shown_ms: Option<u64>, mut excess_bytes: usize) -> Vec<bool> {
     let mut ranking = Ranking {
         turns_ms: facts.iter().filter(|fact| fact.mark >= Significance::Turn).map(|fact| fact.at_ms).collect(),
@@ -66,7 +67,7 @@ struct Ranking {
 }
 
 impl Ranking {
-    /// Takes the facts in their order. Returns `None` for one that has to stay.
+    /// Ranks a fact, or returns `None` if it must be kept. Must be called on the facts in order.
     fn worth(&mut self, candidate: &Candidate<'_>) -> Option<Worth> {
         let Candidate { at_ms, fact, mark, .. } = *candidate;
         let period = Some(at_ms / SPARSE_STATUS_MS);
@@ -104,7 +105,7 @@ impl Ranking {
     }
 }
 
-/// Whether a fact is one of the thousands that a load causes in a second.
+/// Returns true for appends, commits and job changes, of which a busy cluster has thousands per second.
 fn is_work(fact: &Fact) -> bool {
     matches!(fact, Fact::Node(_, NodeMsg::Observed(o)) if matches!(o.what, Some(What::Appended(_) | What::Committed(_) | What::Job(_))))
 }

@@ -1,17 +1,17 @@
 //! The end of a node's log, as ranges of entries with the same term.
 //!
-//! A status shows some dozens of entries and comes ten times a second from each node, but a log rarely changes its term. Ranges
-//! need so little memory that the history of minutes fits.
+//! Each node sends ten statuses a second, each with a few dozen entries, but the term rarely changes within a log.
+//! Storing ranges makes the tails small enough to keep minutes of history.
 //!
 //! Invariant: ranges are ascending and do not overlap.
 
 use raftdeck_shared::ids::{Index, Term};
 use serde::{Deserialize, Serialize};
 
-/// Most entries of a log that are kept.
+/// Maximum number of entries that we keep of a log.
 const CELLS_MAX: u64 = 4096;
 
-/// Most ranges that are kept of a whole log.
+/// Maximum number of ranges that we keep of a log.
 const RANGES_MAX: usize = 64;
 
 /// First index, last index, term.
@@ -22,7 +22,7 @@ type Range = (Index, Index, Term);
 pub struct Tail(Vec<Range>);
 
 impl Tail {
-    /// From entries in any order; of two at one index the lower term is taken.
+    /// Builds a tail from entries in any order. If two have the same index, the lower term wins.
     pub fn of(mut cells: Vec<(Index, Term)>) -> Tail {
         cells.sort_unstable();
         cells.dedup_by_key(|cell| cell.0);
@@ -38,8 +38,9 @@ impl Tail {
         }
     }
 
-    /// Takes the end of the same log as it was read later. What is before that stays, as far as the log must still have it: all
-    /// if both have the entry at which the new end begins, else up to the commit index that was known.
+    /// Merges in a newer tail of the same log. We keep the older entries that the log must still have. If both tails
+    /// agree on the newer tail's first entry, that is all of them. Otherwise, it is only those up to the `committed`
+    /// index.
     pub fn follow(&mut self, newer: &Tail, last: Index, committed: Index) {
         self.cut(Index(last.0.saturating_add(1)));
         let Some((first, _, term)) = newer.0.first().copied() else { return };
@@ -49,12 +50,12 @@ impl Tail {
         self.0.drain(..self.0.len().saturating_sub(RANGES_MAX));
     }
 
-    /// Where the entries of another term begin, or unknown ones.
+    /// Returns the indexes at which the term changes or unknown entries begin.
     pub fn changes(&self) -> impl Iterator<Item = u64> {
         self.0.iter().flat_map(|(first, last, _)| [first.0, last.0.saturating_add(1)])
     }
 
-    /// The first entry of the last term, if one of another term before it is known.
+    /// Returns the first index of the last term, if we know of an earlier entry with a different term.
     pub fn newest_term(&self) -> Option<Index> {
         let (_, _, newest) = self.0.last()?;
         let before = self.0.iter().rposition(|(_, _, term)| term != newest)?;
@@ -72,7 +73,7 @@ impl Tail {
         self.0.get(at).filter(|(first, _, _)| *first <= index).map(|(_, _, term)| *term)
     }
 
-    /// Adds an entry. It replaces all from its index on.
+    /// Adds an entry, replacing any entries at or after its index.
     pub fn append(&mut self, index: Index, term: Term) {
         self.cut(index);
         self.push((index, index, term));

@@ -1,7 +1,7 @@
 //! The cluster at one moment, derived from the nodes' reports by one pure function, [`Snapshot::new`].
 //!
-//! The command line polls the nodes for their reports, and the console streams them. Plans, lists and the diagnosis then read a
-//! snapshot, so they agree on who leads, who is a member, and which node to ask.
+//! The command line polls the nodes for their reports, while the console streams them. Plans, lists and the diagnosis
+//! all read a snapshot, so they agree on who leads, who is a member and which node to ask.
 
 pub mod log_tail;
 mod node;
@@ -61,7 +61,7 @@ impl Snapshot {
         Snapshot { nodes, health, group, is_local: false }
     }
 
-    /// Returns the selected group and its replicas as a cluster of their own.
+    /// Returns a snapshot of just the selected group and its replicas, as if they were a cluster of their own.
     pub fn of_selected_group(&self) -> Snapshot {
         let mut nodes = self.nodes.clone();
         nodes.retain(|node| self.is_in(self.group, node.id) != Some(false));
@@ -131,7 +131,7 @@ impl Snapshot {
         self.status_of(self.selected_group().leader?)
     }
 
-    /// A leader of any group that does not answer. Other nodes only redirect to it, so requests may fail.
+    /// Returns a leader that does not answer, if any. Other nodes only redirect to it, so requests may fail.
     pub fn unreachable_leader(&self) -> Option<&Node> {
         let leads = |id: NodeId| self.health.groups().iter().any(|group| group.leader == Some(id));
         self.nodes.iter().find(|node| !node.answers() && node.id.is_some_and(leads))
@@ -147,12 +147,12 @@ impl Snapshot {
         self.leader().or_else(|| self.statuses().max_by_key(|status| status.applied))
     }
 
-    /// The nodes that an operator wants empty, according to the newest placement table.
+    /// Returns the nodes that are being drained, according to the newest placement table.
     pub fn draining(&self) -> &[u64] {
         self.statuses().max_by_key(|status| status.applied).map_or(&[], |status| &status.draining)
     }
 
-    /// The number of groups to read from. It is 1 while no node answers, so that such a read fails as a whole.
+    /// Returns the number of groups to read from. If no node answers, returns 1 so that the read fails as a whole.
     pub fn group_count(&self) -> usize {
         if self.statuses().next().is_some() { self.health.groups().len() } else { 1 }
     }

@@ -10,16 +10,16 @@ pub const FAULTS_OFF: &str = "fault injection is off; set enable_faults = true i
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Node {
-    /// Unknown if the node has never answered, and no cluster file names it.
+    /// `None` if the node has never answered and no cluster file lists it.
     pub id: Option<NodeId>,
-    /// The node's address stands in for a name that is unknown.
+    /// The node's name, or its address if the name is unknown.
     pub name: String,
     pub api: String,
     pub peer: Option<String>,
     pub reach: Reach,
-    /// What keeps this program from using the node, for the diagnosis.
+    /// The problem that stops this program from using the node, for the diagnosis.
     pub problem: Option<Problem>,
-    /// The node is known to have no process.
+    /// True if we know that the node has no process.
     pub is_stopped: bool,
     /// The last status that arrived. Use [`Node::status`] to get it only if it is current.
     pub last_status: Option<Arc<Status>>,

@@ -1,6 +1,6 @@
 //! Finds the node that an operator names.
 
-/// Finds a node by its name, else by its number.
+/// Finds a node by its name, or else by its number.
 pub fn find_node<'a, T>(
     nodes: &'a [T],
     wanted: &str,

@@ -11,7 +11,7 @@ use crate::health::{
 const GROUPS_NAMED_MAX: usize = 12;
 
 impl Snapshot {
-    /// Names the groups of a kind, if there are any.
+    /// Lists the names of the groups that match `is_meant`, if any.
     pub fn group_names(&self, is_meant: impl Fn(&Group) -> bool) -> Option<String> {
         group_names(&self.health, is_meant)
     }
@@ -35,7 +35,7 @@ impl Snapshot {
         }
     }
 
-    /// The warning of a plan that takes a quorum away. `cause` is the subject of its sentence.
+    /// Returns a warning if a plan would cost any group its quorum. `cause` is the subject of the sentence.
     pub fn quorum_warning(&self, cause: &str, after: &Health) -> Option<String> {
         let groups = self.group_names(|group| group.loses_quorum(after))?;
         let affected = if after.has_several_groups() { &groups } else { "the cluster" };

@@ -1,4 +1,4 @@
-//! The status of a node: its message, made safe to draw, and updated by what the node observed later.
+//! A node's status: its status message, made safe to draw and updated with the node's later observations.
 
 use std::ops::Deref;
 
@@ -16,20 +16,20 @@ use serde::{Deserialize, Serialize};
 use super::log_tail::Tail;
 use crate::health::quorum::Voters;
 
-/// Most log entries kept of one node: more than the widest screen shows.
+/// Maximum number of log entries that we keep per node. This is more than the widest screen shows.
 const TAIL_MAX: usize = 4096;
 
-/// Most entries taken from one append observation; the next status has the rest.
+/// Maximum number of entries that we take from one append observation. The next status has the rest.
 const APPENDED_MAX: u64 = 256;
 
-/// Most items kept of each list.
+/// Maximum number of items that we keep of each list.
 const LIST_MAX: usize = 256;
 
-/// A node that was heard longer ago is slow on a link of the leader, which sends several times a second. Two followers send each
-/// other nothing until an election.
+/// A link to or from the leader is slow if nothing was heard for this long, since the leader sends several times a
+/// second. This does not apply between followers, which only talk during an election.
 pub const SLOW_MS: u64 = 1000;
 
-/// Dereferences to the message, except that the end of the log is in `tail`.
+/// A node's status. Dereferences to the status message, except that the end of the log is in `tail`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
     message: NodeStatus,
@@ -66,7 +66,7 @@ impl Status {
         message.entries.truncate(LIST_MAX);
         message.known.truncate(LIST_MAX);
         message.groups.truncate(GROUPS_MAX);
-        // The history keeps thousands of statuses, so they lose what is never shown.
+        // The history keeps thousands of statuses, so drop the fields that we never show.
         message.peers.shrink_to_fit();
         message.ended_faults = Vec::new();
         message.storage_id = String::new();
@@ -86,7 +86,7 @@ impl Status {
         Status { message, tail }
     }
 
-    /// The status of the same node in another group, as far as its summary of that group goes.
+    /// Returns this node's status for another group, filled in as far as that group's summary allows.
     pub fn in_group(&self, group: GroupId) -> Status {
         let GroupStatus { term, leader, commit, last, voters, damaged, .. } =
             self.groups.get(group.position()).cloned().unwrap_or_default();
@@ -124,19 +124,19 @@ impl Status {
         Voters::of_status(self)
     }
 
-    /// Takes the addresses that the node knows out of the status. The first status of a stream keeps the node's own.
+    /// Removes and returns the member addresses. A stream's first status keeps the node's own address.
     pub fn take_known(&mut self, is_first: bool) -> Vec<MemberAddress> {
         let known = std::mem::take(&mut self.message.known);
         self.message.known.extend(known.iter().find(|known| is_first && known.node == self.message.node).cloned());
         known
     }
 
-    /// Takes out who this console is to the node, which is no part of a recording.
+    /// Removes and returns the console's identity as the node sees it, which must not end up in a recording.
     pub fn take_caller(&mut self) -> Option<Origin> {
         self.message.caller.take()
     }
 
-    /// Roughly the memory that it takes.
+    /// Estimates the status's memory use in bytes.
     pub fn weight(&self) -> usize {
         let figures: usize = self.queues.iter().map(|queue| size_of_val(&queue.handlers[..])).sum();
         size_of_val(self)
@@ -151,7 +151,7 @@ impl Status {
             + 400
     }
 
-    /// The jobs of all queues.
+    /// Returns the job counts, summed over all queues.
     pub fn jobs(&self) -> QueueStatus {
         let queues = || self.queues.iter().chain(&self.other_queues);
         let count = |state| queues().fold(0, |sum: u64, queue| sum.saturating_add(queue.count(state)));
@@ -162,12 +162,12 @@ impl Status {
         self.peers.iter().find(|peer| peer.node == id.0)
     }
 
-    /// Term and index of the last log entry. The greater of two is that of the newer log.
+    /// Returns the term and index of the last log entry. The greater pair belongs to the more up-to-date log.
     pub fn log_end(&self) -> (Term, Index) {
         (self.tail.term_at(Index(self.last)).unwrap_or_default(), Index(self.last))
     }
 
-    /// Whether this is the status of a follower whose leaders, links and faults are as before.
+    /// Returns true if this is a follower's status, and its leaders, links and faults are the same as in `before`.
     pub(crate) fn is_routine_after(&self, before: &Status) -> bool {
         let leadership = |group: &GroupStatus| (group.term, group.leader, group.in_touch);
         self.role() == Role::Follower
@@ -177,12 +177,12 @@ impl Status {
             && self.groups.iter().map(leadership).eq(before.groups.iter().map(leadership))
     }
 
-    /// Whether nothing has happened since the status before.
+    /// Returns true if only timers and ages have changed since `before`.
     pub fn has_only_aged(&self, before: &Status) -> bool {
         self.without_ages() == before.without_ages()
     }
 
-    /// Leaves out what changes while nothing happens.
+    /// Returns a copy without the fields that change even when nothing happens.
     fn without_ages(&self) -> Status {
         let mut status = self.clone();
         let message = &mut status.message;
@@ -198,7 +198,7 @@ impl Status {
         status
     }
 
-    /// Adds an observation of the node that is newer than this status. The log of the leader has the terms of new entries.
+    /// Applies an observation that is newer than this status. The terms of appended entries come from `leader`'s log.
     pub fn observe(&mut self, o: &Observation, leader: Option<&Status>) {
         let Status { message, tail } = self;
         match &o.what {
@@ -231,7 +231,7 @@ impl Status {
                 tail.cut(Index(old.from));
             }
             Some(What::SnapshotInstalled(snapshot)) => {
-                // Later entries stay only if the log had the last one of the snapshot. The next status tells.
+                // Later entries survive only if the log had the snapshot's last entry. The next status will tell us.
                 message.first = snapshot.index.saturating_add(1);
                 message.last = snapshot.index;
                 message.commit = snapshot.index;
@@ -259,7 +259,7 @@ impl Status {
         }
     }
 
-    /// This status, with all that observations change as it is in `newer`.
+    /// Returns a copy of this status in which the fields that observations change are taken from `newer`.
     pub fn with_observed(&self, newer: &Status) -> Status {
         let NodeStatus { observation_seq, role, term, voted_for, leader, last, commit, .. } = newer.message;
         let faults = newer.message.faults.clone();

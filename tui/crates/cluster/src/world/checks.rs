@@ -1,12 +1,12 @@
-//! What must hold in every Raft cluster, checked on what the nodes report:
+//! Checks Raft's safety invariants against what the nodes report:
 //!
 //! - at most one leader in a term (election safety);
 //! - a committed entry has the same term on all nodes (log matching, leader completeness);
 //! - nodes that applied the same index have the same state (state machine safety);
 //! - the commit index of a node never falls while its process runs, unless its replica has moved away.
 //!
-//! These are not proofs, because the console sees samples. The counts say how much was compared, and a broken invariant comes with its
-//! evidence.
+//! The checks are not proofs, because the console only sees samples. We count how much was compared, and keep the
+//! evidence for any broken invariant.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use raftdeck_shared::{
 
 use crate::snapshot::status::Status;
 
-/// Indexes and terms remembered per check.
+/// Maximum number of indexes or terms that each check remembers.
 const REMEMBERED_MAX: usize = 4096;
 
 const BROKEN_MAX: usize = 8;
@@ -31,13 +31,13 @@ pub struct Checks {
     states: BTreeMap<u64, (u64, NodeId)>,
     /// The boot id and the commit index in the last status of each node.
     commits: BTreeMap<NodeId, (String, u64)>,
-    /// Statuses of a node compared with its one before.
+    /// How many statuses we have compared with the same node's previous status.
     pub commits_compared: u64,
-    /// Committed entries of which two nodes showed the same term.
+    /// How many committed entries had the same term on two nodes.
     pub entries_agreed: u64,
-    /// State hashes that were equal on two nodes.
+    /// How many state hashes were equal on two nodes.
     pub states_agreed: u64,
-    /// Evidence of what does not hold.
+    /// The evidence for each broken invariant.
     pub broken: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ impl Checks {
                 self.found(format!("{}: commit fell from {commit} to {}", s.name, s.commit));
             }
         }
-        // All of the tail is compared each time, but counted as agreed once.
+        // We compare the whole tail each time, but count each entry only once.
         let counted = before.map_or(0, |(_, commit)| commit);
         for (index, term) in s.tail.cells().filter(|(index, _)| index.0 <= s.commit) {
             let (seen, reporter) = *self.committed.entry(index).or_insert((term, s.id()));
@@ -81,7 +81,7 @@ impl Checks {
         forget(&mut self.states);
     }
 
-    /// A node is or was leader of a term.
+    /// Records that a node led a term, and checks that no other node led the same term.
     pub fn leader(&mut self, term: Term, id: NodeId, name: &str) {
         let first = *self.leaders.entry(term).or_insert(id);
         if first != id {

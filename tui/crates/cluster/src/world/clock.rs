@@ -1,4 +1,4 @@
-//! How the time of a cluster in slow motion has run. Facts have wall times, and this turns those into the cluster's.
+//! Tracks the clock of a slow-motion cluster. Facts carry wall times, and this module converts them to cluster time.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -6,7 +6,7 @@ use raftdeck_shared::wire::ClusterClock;
 
 use super::World;
 
-/// Enough for a change in each second that the history keeps.
+/// Maximum number of settings that we keep. This allows one change per second over the whole history.
 const SETTINGS_MAX: usize = 1024;
 
 /// The settings of the clock, oldest first. Without any, the cluster's time is the wall time.
@@ -48,7 +48,7 @@ impl Clock {
         self.time_at(until_ms).saturating_sub(self.time_at(from_ms))
     }
 
-    /// For how much longer time stands at a wall time.
+    /// If the clock is stopped at `wall_ms`, returns how much longer it stays stopped. Otherwise returns 0.
     pub(crate) fn standstill_left_ms(&self, wall_ms: u64) -> u64 {
         let next = self.made_until(wall_ms);
         match next.checked_sub(1).map(|place| self.0[place]) {

@@ -1,4 +1,4 @@
-//! What the console learns from outside: the facts that change the `World`, each with its time.
+//! Facts: everything that the console learns from outside. Each fact has a timestamp, and changes the `World`.
 //!
 //! A recording is a list of these facts as JSON, so all names here are part of its format.
 
@@ -18,20 +18,20 @@ use crate::snapshot::status::Status;
 /// A time that never comes.
 pub const NEVER: u64 = u64::MAX;
 
-/// The time since the start of the console, to measure with, and the unix time, to show.
+/// A timestamp in two forms: the time since the console started (run time), for measuring, and Unix time, for display.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Time {
     pub run_ms: u64,
     pub unix_ms: u64,
 }
 
-/// The place of a node in the list of nodes. Its id may not be known yet.
+/// A node's index in the list of nodes. We use this because the node's id may not be known yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Slot(pub usize);
 
 pub type KeysRead = Result<Arc<KeysSummary>, String>;
 
-/// A fact, and when it came.
+/// A fact and the time it arrived.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record {
     pub at: Time,
@@ -59,7 +59,7 @@ pub enum Fact {
     Jobs(Arc<ListReply>),
     /// The details of one job.
     Job(Arc<Job>),
-    /// The keys of a node, or why they could not be read. `None` when the console stops reading them.
+    /// A node's key summary, or the error from reading it. `None` when the console stops polling it.
     Keys(Slot, Option<KeysRead>),
     /// A command of the operator.
     Did {
@@ -68,11 +68,11 @@ pub enum Fact {
     },
     /// A step of the submit with this number.
     Submit(u64, Step),
-    /// An event that this console noticed.
+    /// An event that this console noticed itself.
     Own(Tone, String),
     /// A submit of this console was refused.
     Refused(String),
-    /// The line of a scenario that runs, or a fault of a seed.
+    /// The scenario line that is running, or a fault generated from a seed.
     Script {
         text: String,
         #[serde(alias = "cue")]
@@ -80,7 +80,7 @@ pub enum Fact {
     },
     /// The simulator found a broken invariant.
     Broken(String),
-    /// A part of a node's journal. It is no part of a recording, which has only what happened meanwhile.
+    /// A page of a node's journal. Recordings omit these, since they only hold what happened while recording.
     #[serde(skip)]
     Journal(Arc<JournalPage>),
 }
@@ -96,9 +96,9 @@ pub enum NodeMsg {
     Sent(SentMessage),
     /// An observation from before its group was selected. It is listed, but changes no status.
     Earlier(Arc<Observation>),
-    /// This many observations were lost, at the node or here, because this console was slow.
+    /// This many observations were dropped, at the node or here, because this console was too slow.
     Dropped(u64),
-    /// The stream is open, but nothing has come over it since this time.
+    /// The stream is open, but nothing has arrived since this time.
     Silent {
         since_run_ms: u64,
     },

@@ -11,16 +11,16 @@ pub const MINUTE_MS: u64 = 60_000;
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;
 pub const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A sample stands for the time until the next one is overdue. Nodes keep one a minute, and more of the last hour.
+/// A sample is valid until the next is overdue. Nodes keep one sample per minute, and more for the last hour.
 const VALID_MS: u64 = MINUTE_MS + 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric<'a> {
     /// The available jobs of the cluster.
     Depth,
-    /// A queue counts as empty while it is not among the 20 deepest of a node.
+    /// The available jobs of one queue. A queue counts as empty unless it is among a node's 20 deepest.
     QueueDepth(&'a str),
-    /// Without the discarded ones.
+    /// Finished jobs, excluding discarded ones.
     FinishedPerMinute,
     DiscardedPerMinute,
     CommitP99Us,
@@ -40,7 +40,7 @@ struct Queue {
     available: u64,
 }
 
-/// The whole cluster at one time. Each group is as its most advanced replica has it.
+/// A sample of the whole cluster. Each group's figures come from its most advanced replica.
 #[derive(Clone, Debug, Default)]
 struct Sample {
     groups: BTreeMap<u64, Counts>,
@@ -48,7 +48,7 @@ struct Sample {
     commit_p99_us: Option<u64>,
 }
 
-/// The samples by unix time. Copies of a world share them.
+/// The samples by Unix time. Clones of a world share them.
 #[derive(Clone, Debug, Default)]
 pub struct Figures(BTreeMap<u64, Arc<Sample>>);
 
@@ -84,7 +84,7 @@ impl Figures {
         }
     }
 
-    /// Keeps a day, and beyond the last hour one sample of each minute.
+    /// Drops samples older than a day, and thins those older than an hour to one per minute.
     pub(super) fn expire(&mut self, now_ms: u64) {
         let mut minute = None;
         self.0.retain(|at_ms, _| {
@@ -93,8 +93,8 @@ impl Figures {
         });
     }
 
-    /// Estimates the rates at a time. A sample counts no submits and no attempts, so the jobs that became available stand for the
-    /// submitted ones, and the discarded ones for failures.
+    /// Estimates the rates at a given time. Samples do not count submits or attempts. So we estimate submits from the
+    /// jobs that became available, and failures from the discarded jobs.
     pub(super) fn work_per_s(&self, at_ms: u64) -> Option<Work> {
         let (last_ms, last) = self.0.range(at_ms..).next().or(self.0.last_key_value())?;
         let (first_ms, first) = self.0.range(..at_ms.min(*last_ms)).next_back()?;
@@ -138,7 +138,7 @@ impl Figures {
         let added =
             last.groups.iter().filter_map(|(id, now)| Some(count(now).saturating_sub(count(first.groups.get(id)?))));
         let span_ms = last_ms - first_ms;
-        // It is rounded up, so that one discarded job shows.
+        // Round up, so that even a single discarded job shows.
         (span_ms > 0).then(|| added.fold(0, u64::saturating_add).saturating_mul(MINUTE_MS).div_ceil(span_ms))
     }
 
@@ -151,12 +151,13 @@ impl Figures {
 }
 
 impl World {
-    /// Divides the last `range_ms` into cells, and returns the mean rate or else the maximum of each, oldest first. `None` stands for no data.
+    /// Divides the last `range_ms` into `cells` intervals and returns a value for each, oldest first: the mean for a
+    /// rate, otherwise the maximum. `None` means no data.
     pub fn series(&self, metric: Metric<'_>, range_ms: u64, cells: usize) -> Vec<Option<u64>> {
         let ago_ms = |cell: usize| range_ms * (cells - cell) as u64 / cells as u64;
         let start_ms = |cell| self.now.unix_ms.saturating_sub(ago_ms(cell));
         let value = |cell| {
-            // What the console has seen itself is finer, and is also there without a journal.
+            // Prefer the console's own measurements, which are more detailed and do not need a journal.
             if metric == Metric::Depth
                 && let Some(end_ms) = self.now.run_ms.checked_sub(ago_ms(cell + 1))
                 && let Some(seen) = self.depth.peak(self.now.run_ms.saturating_sub(ago_ms(cell)), end_ms)

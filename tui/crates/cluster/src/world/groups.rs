@@ -1,7 +1,7 @@
-//! A cluster with several Raft groups. Each status has a summary of all groups; its other fields, and the observations, are about
-//! the selected group.
+//! Support for clusters with several Raft groups. Each status has a summary of every group, but its other fields and
+//! the observations are about the selected group.
 //!
-//! A selection is a fact. So the past and a recording show the group that was selected at the time.
+//! Selecting a group is itself a fact, so the past and recordings show whichever group was selected at the time.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
@@ -24,7 +24,7 @@ pub struct GroupLeaders {
 }
 
 impl GroupLeaders {
-    /// Whether each group that has lost its leader has one again.
+    /// Returns true if every group that lost its leader has one again.
     pub(super) fn is_complete(&self) -> bool {
         self.lost_run_ms.is_none()
     }
@@ -50,7 +50,7 @@ impl World {
         groups
     }
 
-    /// The jobs of a group, as the replica has them that is furthest. None if its nodes do not report them.
+    /// Returns a group's job counts from its most advanced replica, or `None` if its nodes do not report them.
     pub fn jobs_of(&self, group: GroupId) -> Option<QueueStatus> {
         let rows =
             self.nodes.iter().filter_map(|node| Some((node.live(), node.last_status()?.groups.get(group.position())?)));
@@ -110,7 +110,7 @@ impl World {
         self.group_leaders.known = leaders;
     }
 
-    /// Forgets what belongs to the group before.
+    /// Selects a group, and forgets the state that belongs to the previous one.
     pub(super) fn select(&mut self, group: GroupId) {
         self.selected = Some(group);
         self.snapshot.take();

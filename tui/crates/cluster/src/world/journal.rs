@@ -1,4 +1,4 @@
-//! The journals of the nodes: what they saw before this console was opened, and in the groups that it does not watch.
+//! The nodes' journals, which tell us what happened before the console opened and in groups that it is not watching.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -53,7 +53,7 @@ impl World {
         self.figures.expire(self.now.unix_ms);
     }
 
-    /// The newest first. `None` if no journal is loaded, as in a lesson or a recording.
+    /// Returns the incidents, newest first. Returns `None` if no journal is loaded, as in a lesson or a recording.
     pub fn incidents(&self) -> Option<Vec<Incident>> {
         if self.journal.observations.is_empty() && self.figures.is_empty() {
             return None;
@@ -61,7 +61,7 @@ impl World {
         Some(self.journal.history.incidents(self.snapshot(), &self.problems()))
     }
 
-    /// Lists the past of a group that was just selected.
+    /// Adds the journal's observations of a newly selected group to the events.
     pub(super) fn list_journal(&mut self) {
         let journal = Arc::clone(&self.journal);
         journal.observations.values().for_each(|observation| self.list_observation(observation));
@@ -76,12 +76,12 @@ impl World {
 
     fn list_problem(&mut self, at_ms: u64, reporter: NodeId, change: &ProblemChange) {
         let Some(problem) = &change.problem else { return };
-        // Faults, lost connections and elections are events already, and at their true times. Problems are only sampled.
+        // Faults, lost connections and elections already have events with exact times. Problems are only sampled.
         let kind = Kind::of(problem);
         if matches!(kind, Kind::FaultInjected | Kind::CutOff | Kind::Silent | Kind::Cause(ProblemCause::ClosedPort)) {
             return;
         }
-        // Followers record the problems of queues too.
+        // Followers record queue problems too. Skip their copies.
         if !problem.queue.is_empty() && problem.node != reporter.0 {
             return;
         }
@@ -92,7 +92,7 @@ impl World {
             None if problem.user.is_empty() => self.name(node),
             None => format!("user {}", problem.user),
         };
-        // Neither stamp nor text has the reporter, so what several nodes report at once is listed once.
+        // Omit the reporter from the stamp and text, so that simultaneous reports by several nodes are deduplicated.
         let stamp = Stamp { at_ms, node: node.0, ..Stamp::default() };
         let (tone, text) = match kind {
             Kind::QuorumAtRisk if change.ended => (Tone::Good, format!("{object} is back in the quorum")),

@@ -1,9 +1,10 @@
-//! The leader, and for how long there was none: the measured effect of faults and commands.
+//! Tracks the leader, and measures how long the cluster had none. This shows the effect of faults and commands.
 //!
-//! It is measured with the clocks of the nodes. The time without a leader begins when the old leader was last heard by so many
-//! followers that they are a majority with it. The status of a follower has that time, and so has a connection that broke. A
-//! follower that is cut off together with its leader hears it for longer, but does not count. The time ends with the election.
-//! In a transfer, the time begins when the successor becomes a candidate, because the old leader has a majority until then.
+//! We measure with the nodes' clocks. The leaderless period begins when the old leader was last heard by enough
+//! followers to form a majority with it. We get those times from the followers' statuses and from broken connections. A
+//! follower that is cut off together with the leader hears it for longer, but is in the minority and does not count.
+//! The period ends with the election. In a transfer, it begins when the successor becomes a candidate, because the old
+//! leader has a majority until then.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use raftdeck_shared::{
 use super::fact::Time;
 use crate::snapshot::status::Status;
 
-/// Most candidates that are remembered.
+/// Maximum number of candidates that we remember.
 const CANDIDATES_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default)]
@@ -43,17 +44,17 @@ pub struct Change {
 }
 
 impl Leadership {
-    /// A node observed that it was elected.
+    /// Records that a node was elected.
     pub fn elected(&mut self, term: Term, id: NodeId, at_ms: u64) {
         self.elected = self.elected.max(Some((term, id, at_ms)));
     }
 
-    /// A node became a candidate because the leader transferred leadership to it.
+    /// Records that a node became a candidate because of a leadership transfer.
     pub fn transfer_began(&mut self, term: Term, at_ms: u64) {
         self.last_transfer = self.last_transfer.max(Some((term, at_ms)));
     }
 
-    /// A node asks for votes in a term, or whether it would get them.
+    /// Records where a candidate's log ends when it asks for votes or pre-votes.
     pub fn asked(&mut self, term: Term, candidate: &Status) {
         self.logs.insert((term, candidate.id()), candidate.log_end());
         if self.logs.len() > CANDIDATES_MAX {
@@ -61,7 +62,7 @@ impl Leadership {
         }
     }
 
-    /// The connection of a node to a peer broke.
+    /// Records that node `at` lost its connection to `peer`. If `peer` leads, this counts as their last contact.
     pub fn link_lost(&mut self, at: NodeId, peer: NodeId, at_ms: u64) {
         if self.last.is_some_and(|(leader, _)| leader == peer) {
             self.record_contact(at, at_ms);
@@ -73,8 +74,8 @@ impl Leadership {
         *last = at_ms.max(*last);
     }
 
-    /// Takes the statuses of the live nodes, and that of the leader among them that has a majority. Returns a change from one
-    /// leader to another, if the time between is known.
+    /// Updates the state from the live nodes' statuses and the status of the leader that has a majority, if any.
+    /// Returns the change if there is a new leader and we know how long the gap was.
     pub fn update<'a>(
         &mut self,
         leader: Option<&Status>,
@@ -83,7 +84,7 @@ impl Leadership {
     ) -> Option<Change> {
         if let Some((id, term)) = self.last {
             for status in live.filter(|s| s.role() == Role::Follower && (s.leader, s.term) == (id.0, term.0)) {
-                // An age in the cluster's time gives a wall time only if the clock has run at normal speed since then.
+                // `heard_ms` is in cluster time, so it gives a wall time only if the clock was not slowed meanwhile.
                 let heard_at_ms = status.at_ms.saturating_sub(status.heard_ms);
                 let clock = status.clock.unwrap_or_default();
                 if clock.since_ms <= heard_at_ms && clock.speed_at(heard_at_ms) >= ClusterClock::NORMAL_SPEED {

@@ -1,5 +1,6 @@
-//! The cluster as the console knows it, at one moment. It follows from facts (`fact`): what the nodes have reported, and what the
-//! operator did. Each other file derives one thing from them, such as the overview, the elections or the events.
+//! The `World`: the cluster as the console knows it at one moment. It is built by applying facts (`fact`), which are
+//! the nodes' reports and the operator's actions. Each submodule derives one thing from them, such as the overview, the
+//! elections or the events.
 
 pub mod checks;
 pub mod clock;
@@ -68,7 +69,7 @@ use crate::{
 
 pub const NODES_MAX: usize = 256;
 
-/// Routine statuses of followers are evaluated together at this interval. Each evaluation looks at all links of the cluster.
+/// Routine follower statuses are evaluated in batches at this interval, because each evaluation looks at every link.
 const TRACK_EVERY_MS: u64 = 200;
 
 #[derive(Clone, Debug, Default)]
@@ -100,15 +101,15 @@ pub struct World {
     pub figures: Figures,
     pub jobs: Option<Arc<ListReply>>,
     pub job: Option<Arc<Job>>,
-    /// The slow demo has no workers on purpose, so their absence is no problem.
+    /// True in the slow demo, which deliberately has no workers. Their absence is then not a problem.
     pub expects_no_workers: bool,
     /// The current line of the scenario.
     pub script: String,
-    /// Unix time of the current fact. Events of this console get this time.
+    /// The Unix time of the fact being applied, which is used for the console's own events.
     pub fact_at_ms: u64,
     /// When the leaders and the jobs were last tracked.
     tracked_run_ms: u64,
-    /// Computed on demand, and dropped whenever a node changes.
+    /// Computed on demand, and invalidated whenever a node changes.
     snapshot: OnceLock<Arc<Snapshot>>,
 }
 
@@ -134,7 +135,7 @@ impl World {
         self.by_id(id).map_or_else(|| id.to_string(), |n| n.name.clone())
     }
 
-    /// Shortens the name of a node to at most so many cells, and keeps it distinct from the other nodes.
+    /// Shortens a node's name to at most `cells` cells, keeping it distinct from the other nodes' names.
     pub fn short_name(&self, name: &str, cells: usize) -> String {
         let all = Vec::from_iter(self.nodes.iter().map(|node| &node.name));
         raftdeck_text::abbreviation::abbreviate(name, &all, cells, '~')
@@ -146,12 +147,12 @@ impl World {
         self.slots().find(|(_, n)| fits(n)).map(|(slot, _)| slot)
     }
 
-    /// The queues as the leader reports them; without a leader, as the node that has applied most.
+    /// Returns the queues as reported by the leader, or else by the node that has applied the most entries.
     pub fn queues(&self) -> &[QueueStatus] {
         self.most_applied().map_or(&[], |status| &status.queues)
     }
 
-    /// The keys of the node with the highest revision; among equal ones, of the newest leader.
+    /// Returns the key summary with the highest revision. Ties go to the leader of the newest term.
     pub fn key_summary(&self) -> Option<&KeysSummary> {
         let read =
             self.nodes.iter().filter_map(|node| Some((node.live_status()?, node.keys.as_ref()?.as_deref().ok()?)));
@@ -185,7 +186,7 @@ impl World {
         self.nodes.iter().filter(|n| n.live()).count()
     }
 
-    /// Why the nodes send nothing, if they refuse the credentials. Nothing is known about the cluster then.
+    /// Returns the reason if the nodes refuse our credentials and none is live. We then know nothing of the cluster.
     pub fn refusal(&self) -> Option<&str> {
         let refusal = self.nodes.iter().find_map(|node| match &node.conn {
             node::Conn::Retrying {
@@ -202,7 +203,7 @@ impl World {
         self.snapshot().is_removed(node.id)
     }
 
-    /// Whether it left the cluster: it is silent, and no longer a member.
+    /// Returns true if a node has left the cluster: it does not answer and is no longer a member.
     pub fn gone(&self, node: &Node) -> bool {
         !node.live() && self.removed(node)
     }
@@ -233,12 +234,12 @@ impl World {
         self.nodes.iter().filter_map(|n| n.log.first()).min().unwrap_or(Index(1))
     }
 
-    /// Whether a value on the screen changes quickly by itself, such as the time without a leader.
+    /// Returns true if a displayed value changes quickly with time alone, such as the time without a leader.
     pub fn changes_quickly(&self) -> bool {
         self.leadership.lost.is_some() || self.losses.has_pending()
     }
 
-    /// Whether a value on the screen changes every second by itself, such as a countdown.
+    /// Returns true if a displayed value changes every second with time alone, such as a countdown.
     pub fn changes_slowly(&self) -> bool {
         self.faults() != (0, 0)
             || self.live_statuses().any(|status| !status.problems.is_empty())
@@ -252,7 +253,7 @@ impl World {
         if now.run_ms >= self.now.run_ms {
             self.now = now;
         }
-        // Silence becomes a problem as time passes, without any new fact.
+        // Silence turns into a problem just by time passing, so invalidate the snapshot even without a new fact.
         if self.nodes.iter().any(|node| matches!(node.conn, Conn::Silent { .. })) {
             self.snapshot.take();
         }
@@ -265,7 +266,8 @@ impl World {
         }
     }
 
-    /// Why a node does not answer; none if only this console cannot reach it.
+    /// Explains why a node did not reply to a candidate. Returns `None` if only this console cannot reach it, since it
+    /// may have replied.
     fn silence(&self, id: NodeId) -> Option<String> {
         if self.by_id(id).is_some_and(Node::live) {
             return Some("unknown reason".into());
@@ -350,7 +352,7 @@ impl World {
         let is_other = |id: u64| id != 0 && id != group.0;
         let node = &mut self.nodes[slot.0];
         match news {
-            // These were in flight when another group was selected.
+            // Ignore messages about another group, which were in flight when the selection changed.
             NodeMsg::Observed(o) | NodeMsg::Earlier(o) if is_other(o.group) => return,
             NodeMsg::Status(status) if is_other(status.group) => return,
             NodeMsg::Snapshot(status) if is_other(status.group) => {
@@ -382,7 +384,9 @@ impl World {
                 });
                 node.conn = Conn::Live;
                 let new = (Arc::clone(status), now);
-                // Only one status waits, as its observations may have been lost. With several groups, most never come.
+                // Hold back a status until its observations have arrived. We hold only one, since the observations may
+                // have been lost. With several groups we do not wait at all, because most observations are never sent
+                // to us.
                 let due = if status.groups.is_empty() && node.seen_seq > 0 && status.observation_seq > node.seen_seq {
                     node.ahead.replace(new)
                 } else {
@@ -405,7 +409,7 @@ impl World {
                 self.note(Tone::Warn, text);
             }
             NodeMsg::Observed(o) => {
-                // The snapshot shares the status. If it were kept, the observation would have to copy the status to change it.
+                // The snapshot shares the status. Drop it first, or updating the status would have to copy it.
                 self.snapshot.take();
                 self.observed(slot, o);
                 self.snapshot.take();
@@ -430,7 +434,7 @@ impl World {
     fn track_work(&mut self) {
         let Some(all) = self.all_jobs() else { return };
         self.depth.add(self.now.run_ms, all.count(JobState::Available));
-        // Without a leader, the counts may be those of an empty replica, whose catching up is no work.
+        // Skip leaderless groups. Their counts may come from an empty replica, and its catching up is not real work.
         let led = self.health().groups().iter().filter(|group| group.leader.is_some());
         for group in Vec::from_iter(led.map(|group| group.id)) {
             match self.jobs_of(group) {
@@ -452,7 +456,7 @@ impl World {
         self.note(Tone::Bad, format!("console: lost {name}: {why}"));
     }
 
-    /// Takes a status, and keeps what newer observations have changed.
+    /// Stores a node's status, preserving any changes made by newer observations.
     fn accept_status(&mut self, slot: Slot, due: Option<(Arc<Status>, Time)>) {
         let Some((mut status, came)) = due else { return };
         self.checks.status(&status);
@@ -472,7 +476,7 @@ impl World {
         node.follow_log(Index(committed));
     }
 
-    /// Takes the first status on a new stream.
+    /// Handles the first status on a new stream.
     fn first_status(&mut self, slot: Slot, status: &Arc<Status>) {
         if self.cluster_id.is_empty() {
             self.cluster_id.clone_from(&status.cluster_id);
@@ -499,7 +503,7 @@ impl World {
         if rebooted && !begun {
             node.seen_seq = 0;
         } else if before.is_none() {
-            // Older observations were not requested.
+            // We did not request older observations, so do not wait for them.
             node.seen_seq = node.seen_seq.max(status.observation_seq);
         }
         if before.is_some() && !was_live {
@@ -541,7 +545,7 @@ impl World {
             node.reborn = true;
         }
         (node.seen_seq, node.seen_at_ms) = (o.seq, o.at_ms);
-        // An old leader may not have reported yet that it follows, so compare the term.
+        // An old leader may not have reported stepping down yet, so also compare the term.
         let by_leader = node.last_status().is_some_and(|s| s.role() == Role::Leader && s.term == o.term);
         let (id, term) = (NodeId(o.node), Term(o.term));
         match &o.what {
@@ -587,7 +591,8 @@ impl World {
         self.changed_by(slot, o);
     }
 
-    /// A candidate asks for votes. Some voters may have answered already, because their streams are faster.
+    /// Starts waiting for replies to a candidate's request. Some voters' replies may be here already, if their streams
+    /// are faster.
     fn expect_answers(&mut self, request: &Arc<Observation>) {
         let voters = &self.overview().network.voters.all() - &self.trace().voted(request);
         let candidate = NodeId(request.node);
@@ -602,7 +607,7 @@ impl World {
         self.losses.asked(request, silent, self.cluster_ms());
     }
 
-    /// Updates the status of a node by its observation, so that tables and logs are as new as the events.
+    /// Applies an observation to its node's status, so that the tables and logs are as current as the events.
     fn changed_by(&mut self, slot: Slot, o: &Observation) {
         let is_leader = |s: &&Arc<Status>| s.role() == Role::Leader && s.term == o.term && s.node != o.node;
         let leader = self.nodes.iter().filter_map(|n| Some(&n.status.as_ref()?.0)).find(is_leader).cloned();

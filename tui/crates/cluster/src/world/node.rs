@@ -12,7 +12,7 @@ pub enum Conn {
     #[default]
     Connecting,
     Live,
-    /// The connection is open, but silent: the process or the network hangs.
+    /// The connection is open but silent, so either the process or the network hangs.
     Silent {
         since_run_ms: u64,
     },
@@ -25,11 +25,11 @@ pub enum Conn {
     Foreign(String),
 }
 
-/// The reasons for a lack of connection that the console shows in a way of their own.
+/// The causes of a failed connection that the console displays specially.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Disconnect {
     NoProcess,
-    /// The node runs, and does not accept the credentials, or their absence.
+    /// The node is running, but rejects our credentials or requires some.
     AccessRefused,
     /// A node of another cluster has refused the stream.
     OtherCluster,
@@ -43,25 +43,25 @@ pub struct Node {
     pub id: Option<NodeId>,
     pub name: String,
     pub api: String,
-    /// These two are from the first status of its stream.
+    /// The peer address and the version, from the first status of the node's stream.
     pub peer: String,
     pub version: String,
     pub conn: Conn,
-    /// It has not been reachable since it was last live.
+    /// True if a connection has failed and the node has not come back since.
     pub failed: bool,
-    /// Its last status, updated by later observations, and when it came.
+    /// The last status, updated by later observations, and when it arrived.
     pub status: Option<(Arc<Status>, Time)>,
-    /// What is known of its log: more than the end of it that a status has.
+    /// Everything we know of the node's log, which is more than the tail in a single status.
     pub log: Tail,
-    /// A status that includes observations which have not arrived yet. It is shown together with them.
+    /// A status that is held back until the observations it includes have arrived.
     pub(super) ahead: Option<(Arc<Status>, Time)>,
-    /// The newest observation of the run in `status`.
+    /// The sequence number of the latest observation from the node's process.
     pub seen_seq: u64,
-    /// Its hybrid time.
+    /// The hybrid time of that observation.
     pub(super) seen_at_ms: u64,
-    /// The process restarted, and has not sent a status yet.
+    /// True if the process has restarted but has not sent a status yet.
     pub(super) reborn: bool,
-    /// Observations that never arrived.
+    /// The number of observations that never arrived.
     pub dropped: u64,
     pub keys: Option<KeysRead>,
     /// The commit index before its last advance, and when that advance was reported.
@@ -89,12 +89,12 @@ impl Node {
         Node { id, name, api, ..Node::default() }
     }
 
-    /// Its last status is current.
+    /// Returns true if the node's last status is current.
     pub fn live(&self) -> bool {
         self.conn == Conn::Live
     }
 
-    /// The stream is open.
+    /// Returns true if the stream is open, even if it is silent.
     pub fn connected(&self) -> bool {
         matches!(self.conn, Conn::Live | Conn::Silent { .. })
     }
@@ -108,7 +108,7 @@ impl Node {
         self.last_status().filter(|_| self.live())
     }
 
-    /// Takes the end of the log in its present status. Entries up to `committed` were committed before.
+    /// Merges the current status's log tail into `log`. `committed` is the commit index that we knew before.
     pub(super) fn follow_log(&mut self, committed: Index) {
         if let Some((status, _)) = &self.status {
             self.log.follow(&status.tail, Index(status.last), committed);
@@ -124,12 +124,12 @@ impl Node {
         }
     }
 
-    /// Call this before the log loses the entries.
+    /// Remembers the entries that are about to be overwritten. Call this before removing them from the log.
     pub(super) fn note_discard(&mut self, from: Index, now: Time) {
         self.last_discard = Some(Discard { at: now, from, old_log: self.log.clone() });
     }
 
-    /// The age of its last status; none for a live node.
+    /// Returns the age of the node's last status, or 0 if the node is live or has never reported.
     pub fn age_ms(&self, now: Time) -> u64 {
         match (&self.conn, &self.status) {
             (Conn::Live, _) | (_, None) => 0,

@@ -1,4 +1,4 @@
-//! The order of the nodes on the screen: that of the cluster file, or by a column.
+//! The order of the nodes on screen: either as in the cluster file, or sorted by a column.
 
 use std::cmp::Reverse;
 
@@ -45,7 +45,7 @@ impl Order {
         Ok(Order { by, reversed: false })
     }
 
-    /// The nodes in this order. Nodes that are equal in the column stay in the order of the cluster file.
+    /// Returns the nodes in this order. Ties keep the order of the cluster file.
     pub fn of(self, world: &World, overview: &Overview) -> Vec<Slot> {
         let mut slots: Vec<(Slot, &Node)> = world.slots().collect();
         let term = |node: &Node| node.last_status().map_or(0, |s| s.term);
@@ -73,13 +73,14 @@ impl Order {
     }
 }
 
-/// Keeps so many of the nodes, in their order. The one under the cursor, the leader and those in trouble are the last to go.
+/// Trims `slots` to `count` nodes, preserving their order. The leader, the node under the cursor and nodes in trouble
+/// are dropped last.
 pub fn most_important(world: &World, overview: &Overview, slots: &mut Vec<Slot>, cursor: Slot, count: usize) {
     let near = slots.iter().position(|slot| *slot == cursor).unwrap_or_default();
     let rank = |(at, slot): &(usize, Slot)| {
         let node = &world.nodes[slot.0];
         let is_apart = overview.side(node) > Some(0) || overview.stale.contains(slot);
-        // In a partition, the nodes of all sides have faults.
+        // In a partition the nodes on every side have cuts, so cuts do not count as trouble.
         let has_fault = node
             .last_status()
             .is_some_and(|status| status.faults.iter().any(|f| overview.sides.is_empty() || faults::cut(f).is_none()));

@@ -1,8 +1,9 @@
-//! The measured cost of deliberate faults: how long there was no leader, how long a commit was awaited, and when that ended.
+//! Measures the cost of deliberate faults: the time without a leader, the stall in commits, and the time to recover.
 //!
-//! An outage begins with a command of the operator, or a fault that a node reports. Causes within two seconds belong to one outage.
-//! Outages can overlap: what is measured then counts for both. All times come from the clocks of the nodes. A commit is awaited while
-//! the leader has entries that are not committed, or while there is no leader, so idle time is no stall.
+//! An outage begins with an operator's command or with a fault that a node reports. Causes within two seconds of each
+//! other belong to one outage. If outages overlap, the measurements count for both. All times come from the nodes'
+//! clocks. We only count a stall while the leader has uncommitted entries or there is no leader, so idle time is not a
+//! stall.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,23 +23,24 @@ pub struct Outage {
     /// Unix time.
     pub at_ms: u64,
     causes: Vec<String>,
-    /// The peers of each node to which its link was cut.
+    /// For each node, the peers that it was cut off from.
     cuts: BTreeMap<String, BTreeSet<String>>,
-    /// It began with a command, which names its faults.
+    /// True if a command caused the outage. The command describes the faults, so we ignore the nodes' reports.
     is_commanded: bool,
     /// The total time without a leader.
     pub leaderless_ms: u64,
     /// The longest wait for a commit.
     pub stall_ms: Option<u64>,
-    /// From the beginning to the first commit of a new leader; without one, the wait for the first commit.
+    /// The time from the start to the new leader's first commit. If the leader did not change, the wait for the first
+    /// commit.
     pub recovered_ms: Option<u64>,
-    /// Refused submits of this console.
+    /// The number of this console's submits that were refused.
     pub refused: u64,
     /// The time until all faults had ended and all nodes were back.
     pub over_ms: Option<u64>,
-    /// Another outage was open at the same time.
+    /// True if another outage was open at the same time.
     pub overlaps: bool,
-    /// Commits of older terms do not count as recovery.
+    /// Commits in terms before this one do not count as recovery.
     term: Term,
     last_ms: u64,
 }
@@ -55,7 +57,7 @@ impl Outage {
         }
     }
 
-    /// Its causes. Nodes that were cut from the same peers are one side.
+    /// Describes the outage's causes. Nodes that were cut off from the same peers are named as one side.
     pub fn name(&self) -> String {
         let (mut causes, mut cuts) = (Vec::new(), self.cuts.clone());
         let names = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.iter().map(String::as_str)).join(" ");
@@ -95,7 +97,7 @@ impl Outage {
     }
 }
 
-/// What a node reports.
+/// A fault that a node has reported.
 #[derive(Debug)]
 pub enum Cause {
     /// The link between two nodes.
@@ -119,7 +121,7 @@ impl Outages {
         self.all.iter().rev()
     }
 
-    /// A command begins an outage, or is one more cause of the open one.
+    /// Records a command. It begins a new outage, or is added as a cause of one that has only just begun.
     pub fn begin(&mut self, at_ms: u64, what: String) {
         let outage = self.at(at_ms);
         outage.is_commanded = true;
@@ -130,7 +132,7 @@ impl Outages {
         self.at(at_ms).caused_by(cause);
     }
 
-    /// The outage to which a cause of this time belongs.
+    /// Returns the outage that a cause at `at_ms` belongs to, creating it if needed.
     fn at(&mut self, at_ms: u64) -> &mut Outage {
         if self.all.back().is_none_or(|last| at_ms.saturating_sub(last.last_ms) > TOGETHER_MS) {
             let overlaps = self.open().map(|open| open.overlaps = true).count() > 0;
@@ -147,7 +149,7 @@ impl Outages {
         self.all.iter_mut().filter(|i| i.over_ms.is_none())
     }
 
-    /// A leader has appended entries.
+    /// Records that a leader has appended entries, which now await a commit.
     pub fn appended(&mut self, at_ms: u64, term: Term, last: u64) {
         if (term, last) > self.appended {
             self.appended = (term, last);
@@ -167,7 +169,7 @@ impl Outages {
         self.committed = self.committed.filter(|(known, _)| *known >= term).or(Some((term, at_ms)));
     }
 
-    /// Another node was elected, after some time without a leader. It may have committed already.
+    /// Records that a leader was elected after `without_ms` without one. The new leader may have committed already.
     pub fn leader_changed(&mut self, term: Term, without_ms: u64, elected_at_ms: u64) {
         let lost_ms = elected_at_ms.saturating_sub(without_ms);
         let first_ms = self.committed.filter(|(of, _)| *of >= term).map(|(_, at_ms)| at_ms);
@@ -183,7 +185,7 @@ impl Outages {
         }
     }
 
-    /// For this long, at least one of several groups had no leader.
+    /// Records that all groups have a leader again, after `without_ms` in which at least one had none.
     pub fn groups_lead_again(&mut self, without_ms: u64) {
         for open in self.open() {
             (open.leaderless_ms, open.stall_ms) =
@@ -192,7 +194,7 @@ impl Outages {
         }
     }
 
-    /// Another group has other terms and entries.
+    /// Forgets the terms and entries of the selected group, when another group is selected.
     pub fn forget_group(&mut self) {
         *self = Outages { all: std::mem::take(&mut self.all), ..Outages::default() };
         self.open().for_each(|open| open.term = Term(0));
@@ -202,7 +204,7 @@ impl Outages {
         self.open().for_each(|open| open.refused += 1);
     }
 
-    /// There are no faults, and all nodes are back.
+    /// Call this when no faults remain and all nodes are back. Ends the open outages, unless one has just begun.
     pub fn end(&mut self, at_ms: u64) {
         if self.all.back().is_some_and(|newest| at_ms.saturating_sub(newest.last_ms) > TOGETHER_MS) {
             self.open().for_each(|open| open.over_ms = Some(at_ms.saturating_sub(open.at_ms)));

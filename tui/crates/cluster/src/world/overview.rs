@@ -1,4 +1,4 @@
-//! What the console draws of the cluster as a whole: its health, for the selected group and by the slots of the nodes.
+//! The overall state that the console draws: the selected group's health, with nodes identified by their slots.
 
 use std::collections::BTreeSet;
 
@@ -22,15 +22,15 @@ pub struct Overview {
     pub votes: VoteCount,
     /// The leader that can commit.
     pub leader: Option<Slot>,
-    /// The commit index stands still, although entries are pending or there is no leader.
+    /// True if the commit index is stuck while entries are pending or there is no leader.
     pub is_stalled: bool,
-    /// The nodes that take themselves for the leader, and are not.
+    /// The nodes that wrongly believe they are the leader.
     pub stale: BTreeSet<Slot>,
-    /// That of the leader, or else the highest.
+    /// The leader's term, or else the highest term.
     pub term: Term,
-    /// Of a partition, the largest first.
+    /// The sides of a partition, largest first.
     pub sides: Vec<Nodes>,
-    /// Of all groups.
+    /// The job counts, summed over all groups.
     pub jobs: QueueStatus,
     pub commit: u64,
     /// The groups that are listed, the worst first. The other fields are about the selected one.
@@ -56,7 +56,7 @@ impl World {
         let leads = |status: &Status| (status.id(), status.role(), status.term) == (leader, Role::Leader, group.term);
         // A node can be listed under two addresses, of which only one works.
         let answering = self.slots().find(|(_, node)| node.live_status().is_some_and(leads));
-        // The address of a leader that only its peers reach may now belong to another node.
+        // If only its peers reach the leader, its old address may now belong to another node.
         let is_its_row =
             |node: &Node| node.id == Some(leader) && node.last_status().is_none_or(|last| last.id() == leader);
         answering.or_else(|| self.slots().find(|(_, node)| is_its_row(node))).map(|(slot, _)| slot)

@@ -15,7 +15,7 @@ use crate::{
     snapshot::{self, Reach, Snapshot},
 };
 
-/// How long a stream may be silent before that is a problem. A busy machine may delay it for a moment.
+/// How long a stream may be silent before that counts as a problem. A busy machine may delay a stream briefly.
 const SILENT_MS: u64 = 3_000;
 
 impl World {

@@ -1,4 +1,4 @@
-//! Which nodes stand together in the picture, and since when. The picture slides its cards from one seating to the next.
+//! Tracks which nodes are grouped together in the picture, and since when. Cards slide from one seating to the next.
 
 use std::cmp::Reverse;
 
@@ -7,10 +7,12 @@ use raftdeck_shared::ids::NodeId;
 use super::World;
 use crate::health::quorum::Nodes;
 
-/// A node that starts or ends looks cut off for a moment. So without an injected cut, a partition has to last this long.
+/// How long a partition must last before we show it, unless a fault is injected. A node that starts or stops briefly
+/// looks cut off.
 const CONFIRMED_AFTER_MS: u64 = 1_500;
 
-/// The sides of a partition, the majority first; empty without one. Each side begins with its newest leader, if it has had one.
+/// The sides of a partition, majority first, or empty if there is none. Each side starts with its most recent leader,
+/// if any.
 pub type Sides = Vec<Vec<NodeId>>;
 
 #[derive(Clone, Debug, Default)]
@@ -41,7 +43,7 @@ impl World {
         found.sort_by_key(|side| !side.iter().any(|node| network.can_lead(*node)));
         let mut sides = Vec::from_iter(found.into_iter().map(Vec::from_iter));
 
-        // A node that does not run stays on its side, or else joins one from which no fault separates it.
+        // A node that is down stays on its previous side. Otherwise it joins a side that no fault separates it from.
         for node in self.nodes.iter().filter_map(|node| node.id).filter(|node| !network.up.contains(node)) {
             let old_side = self.seating.sides.iter().find(|side| side.contains(&node));
             let was_beside = |side: &Vec<NodeId>| old_side.is_some_and(|old| old.contains(&side[0]));

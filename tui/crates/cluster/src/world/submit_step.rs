@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Recordings have these. A node is named by the address of its API.
+/// A step of a submit. These are stored in recordings. Nodes are identified by their API address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
@@ -16,7 +16,7 @@ pub enum Step {
         why: String,
     },
     Ended(Told),
-    /// The command is over, with an answer or without.
+    /// The command has ended, with or without a reply.
     Left,
 }
 

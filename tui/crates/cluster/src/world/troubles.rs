@@ -1,4 +1,4 @@
-//! When nodes were down, cut off or under another fault. The graph of the overview shows these times as bands.
+//! Tracks when nodes were down, cut off or had another fault. The overview's graph shows these periods as bands.
 
 use std::collections::VecDeque;
 
@@ -8,10 +8,10 @@ use super::{World, events::timeline::TimelineEvent, node::Node};
 
 const KEPT_MAX: usize = 100;
 
-/// A shorter trouble is taken for the beginning of the next one. A partition, for example, arrives link by link.
+/// A trouble shorter than this is treated as the start of the next one. A partition, for example, arrives link by link.
 const PRELUDE_MS: u64 = 1_500;
 
-/// More nodes are counted, and not named.
+/// If more nodes than this are affected, we show their count instead of their names.
 const NAMES_MAX: usize = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ enum Cause {
     Fault,
 }
 
-/// The times are unix times.
+/// A period of trouble, in Unix time.
 #[derive(Clone, Debug)]
 pub struct Trouble {
     cause: Cause,
@@ -29,7 +29,7 @@ pub struct Trouble {
     pub until_ms: Option<u64>,
 }
 
-/// Oldest first. Only the newest can still go on.
+/// The troubles, oldest first. Only the newest can be ongoing.
 #[derive(Clone, Debug, Default)]
 pub struct Troubles {
     seen: VecDeque<Trouble>,
@@ -96,7 +96,7 @@ impl World {
         }
     }
 
-    /// Returns the troubles that this console has seen, after the faults that the journals tell of from before.
+    /// Returns the earlier faults found in the journals, followed by the troubles that this console has seen itself.
     pub fn troubles(&self) -> Vec<Trouble> {
         let since_ms = self.troubles.since_ms.unwrap_or_default();
         let mut all = Vec::new();

@@ -1,4 +1,4 @@
-//! One sentence that says what has just happened in Raft, and why. With names of two letters, each fits into 76 cells.
+//! Captions: one sentence on what just happened in Raft, and why. With two-letter node names, each fits in 76 cells.
 
 use raftdeck_shared::{
     ids::{NodeId, Term},
@@ -12,13 +12,13 @@ use crate::{
     world::{World, node::Node, overview::Overview},
 };
 
-/// After this time, an event gives way to the state of the cluster.
+/// After this time, the caption describes the cluster's state rather than the last event.
 const NEWS_MS: u64 = 12_000;
 
-/// A node that is cut off asks for pre-votes all the time. That does not replace another sentence within this time.
+/// A node that is cut off keeps asking for pre-votes. Those requests do not replace another caption within this time.
 const READING_MS: u64 = 2_500;
 
-/// One message may cause several events within this time. Of those, a step of a job says the least.
+/// One message may cause several events within this time. We prefer any of the others to a job's progress.
 const SAME_CAUSE_MS: u64 = 50;
 
 pub type Caption = (Tone, String);
@@ -42,7 +42,7 @@ impl World {
         let is_beyond_pre_votes =
             overview.leader.is_some() || self.live_statuses().any(|status| status.role() == Role::Candidate);
         let unread = recent().take_while(|o| !is_read(o)).filter(|o| !is_of_pre_vote(o) && is_beyond_pre_votes);
-        // While pre-votes fail again and again, the reason says more than the next try.
+        // When pre-votes keep failing, show why they were refused rather than each new attempt.
         let is_try = |o: &Observation| is_of_pre_vote(o) || self.explain(overview, o).is_none();
         let is_progress = |o: &Observation| match &o.what {
             Some(What::VoteCast(vote)) => vote.refusal() == VoteRefusal::None && self.explain(overview, o).is_some(),
@@ -55,7 +55,7 @@ impl World {
         self.log_caption(|at_ms| is_news(at_ms) && at_ms > event_ms.saturating_add(SAME_CAUSE_MS)).unwrap_or(caption)
     }
 
-    /// Names the candidates of a term that none of them has won, until a node tries the next term.
+    /// Describes a term with several candidates and no winner. Returns `None` once a node tries for the next term.
     fn split_vote(&self, overview: &Overview) -> Option<Caption> {
         let term = self.live_statuses().map(|status| status.term).max()?;
         let in_term = || self.live_statuses().filter(|status| status.term == term);
@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    /// The first members that a new cluster still waits for.
+    /// Returns the initial members that a new cluster is still waiting for.
     fn missing_first_members(&self, overview: &Overview) -> Vec<NodeId> {
         if self.live_statuses().any(|status| status.term > 0) {
             return Vec::new();
@@ -135,7 +135,7 @@ impl World {
         }
     }
 
-    /// Returns `None` for what is not worth a sentence.
+    /// Returns the caption for an observation, or `None` if it does not deserve one.
     fn explain(&self, overview: &Overview, o: &Observation) -> Option<Caption> {
         let node = self.name(NodeId(o.node));
         Some(match o.what.as_ref()? {
@@ -264,13 +264,13 @@ impl World {
         is_asking && overview.leader.is_none() && overview.network.can_lead(candidate)
     }
 
-    /// The votes that a node has counted in its last vote or pre-vote, beginning with its own.
+    /// Returns the voters that a candidate counted in its last election or pre-vote, starting with itself.
     pub fn votes(&self, candidate: NodeId) -> Vec<NodeId> {
         let own = self.events.rare().rev().filter(|o| o.node == candidate.0);
         let mut voters = Vec::new();
         for o in own.take_while(|o| !matches!(o.new_role(), Some(Role::Candidate | Role::PreCandidate))) {
             match &o.what {
-                // Later votes were not needed.
+                // We iterate backwards, so this discards the votes that arrived after the outcome.
                 Some(What::RoleChanged(_)) => voters.clear(),
                 Some(What::VoteReceived(vote)) if vote.refusal() == VoteRefusal::None => voters.push(vote),
                 _ => {}

@@ -1,7 +1,7 @@
 //! An event: its text, its tone, and how much it matters.
 //!
-//! Of thousands of observations a second few are ever read. So the weight is found at once, and the text is made when it is
-//! first shown.
+//! There may be thousands of observations per second, and few are ever read. So we compute an event's weight
+//! immediately, but only format its text when it is first shown.
 
 use std::sync::{Arc, OnceLock};
 
@@ -20,30 +20,30 @@ use crate::faults;
 /// How an event is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
-    /// Always, on a line of its own.
+    /// Always shown, on its own line.
     Headline,
-    /// On one line with its neighbours: the leader committed entries, or a job changed.
+    /// Merged into one line with its neighbours. Used when the leader commits entries or a job changes.
     Work,
-    /// On one line with the same observation of other nodes and peers, and with its repetitions: both ends of a link report a
-    /// cut, and a node that is cut off asks for pre-votes again and again.
+    /// Merged into one line with its repetitions and with the same observation from other nodes and peers. For example,
+    /// both ends of a link report a cut, and a node that is cut off keeps asking for pre-votes.
     Echo,
-    /// Only when every observation is asked for.
+    /// Only shown when the operator asks for every observation.
     Detail,
 }
 
-/// In an [`Weight::Echo`], these characters stand for the node and its peer.
+/// In the template of a [`Weight::Echo`], these characters are placeholders for the node and its peer.
 const NODE: char = '\u{e000}';
 const PEER: char = '\u{e001}';
 
-/// The brief texts for the beginning and the end of a cut. Both ends of a link report it, and one of their lines is enough.
+/// The brief texts for the start and end of a cut. Both ends of a link report a cut, but we show only one line.
 pub(crate) const CUT_TEMPLATES: [&str; 2] = ["\u{e000} cut off from \u{e001}", "\u{e000} reconnected to \u{e001}"];
 
-/// Copies share their text.
+/// An event. Clones share their text.
 #[derive(Clone, Debug)]
 pub struct Event {
     pub tone: Tone,
     pub weight: Weight,
-    /// Each frame counts thousands of these, which must not cost a look at their observations.
+    /// Cached, because each frame checks thousands of events and should not have to look at their observations.
     pub is_about_jobs: bool,
     source: Arc<Source>,
 }
@@ -59,7 +59,7 @@ impl Event {
         Event { tone, weight: Weight::Headline, is_about_jobs: false, source: Arc::new(Source::Console(text)) }
     }
 
-    /// An observation, and whether the leader of its term made it.
+    /// Creates an event from an observation. `by_leader` is true if the leader of its term made the observation.
     pub fn of(o: &Arc<Observation>, by_leader: bool) -> Event {
         let (tone, weight) = weigh(o, by_leader);
         Event {
@@ -85,14 +85,14 @@ impl Event {
         }
     }
 
-    /// Whether a person would mention it: an outcome, and not a step of the protocol that led there.
+    /// Returns true if a person would mention the event: it is an outcome, not a protocol step on the way there.
     pub(crate) fn is_notable(&self) -> bool {
         let Some(observation) = self.observation() else { return true };
         match &observation.what {
             Some(What::RoleChanged(changed)) => changed.role() == Role::Leader,
-            // The fault that it causes is an event too.
+            // The injected fault has its own event.
             Some(What::Operator(asked)) if matches!(asked.request, Some(Request::InjectFault(_))) => false,
-            // A change of members begins with a learner or a joint configuration. The other entries only confirm the members.
+            // A change begins with a learner or a joint configuration. Other entries only confirm the members.
             Some(What::MembershipChanged(changed)) => {
                 changed.membership.as_ref().is_some_and(|new| !new.outgoing.is_empty() || !new.learners.is_empty())
             }
@@ -103,7 +103,7 @@ impl Event {
         }
     }
 
-    /// The same event among the notable ones, which get one short line each. Nodes that start together share a line.
+    /// Returns the short, one-line form used in the list of notable events. Nodes that start together share a line.
     pub(crate) fn in_brief(&self, names: Names<'_>) -> Event {
         let Some(o) = self.observation() else { return self.clone() };
         let node = || clean(&names(NodeId(o.node)));
@@ -121,13 +121,13 @@ impl Event {
         Event { source: Arc::new(Source::Node(Arc::clone(o), OnceLock::from(text))), ..self.clone() }
     }
 
-    /// Whether there may be hundreds of its kind in a second.
+    /// Returns true if there may be hundreds of events of this kind per second.
     pub fn is_frequent(&self) -> bool {
         let topic = self.observation().and_then(|o| Some(kind(o.what.as_ref()?).1));
         self.weight != Weight::Headline && matches!(topic, Some(Topic::Entries | Topic::Replication | Topic::Jobs))
     }
 
-    /// Nodes have the names that they had when the text was first shown.
+    /// Returns the event's text. The text is cached, so nodes keep the names they had when it was first shown.
     pub fn text(&self, names: Names<'_>) -> String {
         match (self.weight, self.observation()) {
             (Weight::Echo, Some(o)) if has_common_text(o) => text(o, names),
@@ -139,7 +139,7 @@ impl Event {
         }
     }
 
-    /// The text; that of an echo without the names of the node and its peer, for [`fill`].
+    /// Returns the text. For an echo, the node and its peer are placeholders that [`fill`] replaces.
     pub fn template(&self, names: Names<'_>) -> &str {
         match &*self.source {
             Source::Console(text) => text,
@@ -162,7 +162,7 @@ fn has_common_text(o: &Observation) -> bool {
     matches!(o.what, Some(What::RoleChanged(_) | What::VoteCast(_) | What::MembershipChanged(_)))
 }
 
-/// Describes an observation so that the text is true for several nodes, and for all its repetitions. None if the usual text is.
+/// Returns a text that stays true when merged across nodes and repetitions, or `None` if the usual text already does.
 fn common_text(o: &Observation, names: Names<'_>) -> Option<String> {
     let name = |node: u64| clean(&names(NodeId(node)));
     let list = |nodes: &[u64]| nodes.iter().map(|node| name(*node)).collect::<Vec<_>>().join(" ");
@@ -213,7 +213,8 @@ fn sets_faults(asked: &OperatorRequest) -> bool {
     }
 }
 
-/// Only the leader's commits and job changes are shown: the other nodes repeat them.
+/// Returns an observation's tone and weight. Only the leader's commits and job changes count as work, since the other
+/// nodes just repeat them.
 pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
     let Some(what) = &o.what else { return (Tone::Dim, Weight::Detail) };
     match what {
@@ -226,7 +227,7 @@ pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
                 _ => (Tone::Plain, Weight::Headline),
             },
         },
-        // Many nodes grant a pre-vote, and it binds none of them.
+        // A granted pre-vote is only a detail: many nodes grant one, and it binds none of them.
         What::VoteCast(vote) => match (vote.refusal() == VoteRefusal::None, vote.pre) {
             (true, true) => (Tone::Plain, Weight::Detail),
             (true, false) => (Tone::Good, Weight::Headline),
@@ -234,7 +235,7 @@ pub fn weigh(o: &Observation, by_leader: bool) -> (Tone, Weight) {
             (false, false) => (Tone::Warn, Weight::Headline),
         },
         What::MembershipChanged(_) => (Tone::Plain, Weight::Echo),
-        // The nodes also report the fault, unless it ends their process.
+        // The nodes report the fault itself, so the request is only a detail. Kills are the exception.
         What::Operator(asked) if sets_faults(asked) => (Tone::Plain, Weight::Detail),
         What::DiskRepaired(_) | What::SnapshotInstalled(_) => (Tone::Good, Weight::Headline),
         What::NodeStarted(_) => (Tone::Plain, Weight::Headline),

@@ -1,7 +1,7 @@
-//! Filters of lists: `text`, `!text`, `node:n2`, `kind:vote`, `term>6`. All words must match.
+//! Filters for lists: `text`, `!text`, `node:n2`, `kind:vote`, `term>6`. A line must match all words.
 //!
-//! Each list names its fields and what they take. A word without a field of the list is searched in the text of a line. A field
-//! with a value that it can never have (`term>abc`, `kind:pig`) is an error, because it would hide every line.
+//! Each list declares its fields and the values they accept. A word that names no field is searched for in the line's
+//! text. An impossible value (`term>abc`, `kind:pig`) is an error, because it would hide every line.
 
 use raftdeck_shared::describe::KINDS;
 use raftdeck_types::query::{Query, QueryError};
@@ -9,22 +9,22 @@ use raftdeck_types::query::{Query, QueryError};
 /// The kind of value that a filter field accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Takes {
-    /// A part of the text.
+    /// A substring.
     Text,
     /// A number, or a comparison with one.
     Number,
-    /// Either of them.
+    /// Either text or a number.
     Any,
-    /// It is a field of a [`Query`] for jobs. The whole filter is then such a query, which only the nodes evaluate.
+    /// A field of a job [`Query`]. The whole filter is then parsed as such a query, which only the nodes can evaluate.
     JobQuery,
-    /// A part of the name of an observation, or of `lost`.
+    /// A substring of an observation's kind, or of `lost`.
     Kind,
 }
 
 pub type Fields = &'static [(&'static str, Takes)];
 
 impl Takes {
-    /// Checks the value that was typed for a field. The error is what was expected.
+    /// Checks the value typed for a field. The error describes the expected syntax.
     fn check(self, name: &str, how: How, value: &str) -> Result<(), String> {
         let is_valid = match self {
             Takes::Text | Takes::JobQuery => how == How::Has,
@@ -81,10 +81,10 @@ fn split(word: &str) -> Option<(&str, How, &str)> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     words: Vec<Word>,
-    /// A field and its whole value. Only a jump from another list sets this.
+    /// A field that must have exactly this value. Only set when jumping here from another list.
     exact: Option<(&'static str, String)>,
     pub query: Query,
-    /// As it was typed, or as a jump is shown.
+    /// The filter as typed, or as displayed after a jump.
     pub text: String,
 }
 
@@ -116,7 +116,7 @@ impl Filter {
         Ok(Filter { words, text: text.to_owned(), ..Filter::default() })
     }
 
-    /// Returns the filter of a list of jobs.
+    /// Creates a filter for the jobs list from a query.
     pub fn of_query(query: Query) -> Filter {
         Filter { text: query.to_string(), query, ..Filter::default() }
     }
@@ -126,7 +126,7 @@ impl Filter {
         Filter { exact: Some((field, value.to_owned())), text: format!("{field}:{value}"), ..Filter::default() }
     }
 
-    /// Whether the last word may be the beginning of a field, which is not to be searched in the text.
+    /// Returns true if the last word may be a half-typed field name, and so should not be searched for yet.
     pub fn is_unfinished(text: &str, fields: &[(&'static str, Takes)]) -> bool {
         let last = text.rsplit(char::is_whitespace).next().unwrap_or_default().to_lowercase();
         let last = last.strip_prefix('!').unwrap_or(&last);
@@ -137,8 +137,8 @@ impl Filter {
         self.words.is_empty() && self.exact.is_none() && self.query.is_empty()
     }
 
-    /// The words: each with its field and its value in lower case, if it asks for a part of a text. `None` for a word that excludes
-    /// or compares.
+    /// Returns each word as (field, lower-case value), with an empty field for plain text. A word that negates or
+    /// compares yields `None`.
     pub fn parts(&self) -> impl Iterator<Item = Option<(&'static str, &str)>> {
         self.words.iter().map(|word| match word.field {
             _ if word.not => None,

@@ -1,13 +1,12 @@
-//! The events of all nodes in causal order, and the lines they make.
+//! Keeps the events of all nodes in causal order, and turns them into lines for display.
 //!
-//! Each node stamps its observations with a hybrid clock that is never behind a message it has received. So an effect never
-//! sorts before its cause, whichever stream brings it first. Events of the console itself are stamped after all that it has
-//! received.
+//! Each node stamps its observations with a hybrid clock that is never behind any message it has received. An effect
+//! therefore never sorts before its cause, whichever stream delivers it first. The console stamps its own events after
+//! everything that it has received.
 //!
-//! In the short form, the leader's commits and job changes between two headlines (events with a line of their own) make
-//! one line that grows, so that an election is still on the screen after a thousand jobs.
-//! The [`Weight`] of an event decides: a headline has its own line, echoes of several nodes are joined, work grows one line, and a
-//! detail shows only in the long form.
+//! The long form has a line for every event. In the short form, an event's [`Weight`] decides: a headline gets its own
+//! line, echoes from several nodes are merged, and details are hidden. The leader's commits and job changes between two
+//! headlines share one growing line, so that an election is still on screen after a thousand jobs.
 
 pub mod caption;
 pub mod event_text;
@@ -33,16 +32,16 @@ use self::{
     filter::{Fields, Filter, Takes},
 };
 
-/// Most rare events kept, and most frequent ones.
+/// Maximum number of rare events that we keep, and likewise of frequent events.
 pub const KEPT_MAX: usize = 4000;
 
-/// The notable lines are made of this many events at most.
+/// Maximum number of events used to build the notable lines.
 const NOTABLE_MAX: usize = 400;
 
-/// More nodes with the same event are counted, and not named.
+/// If more nodes than this share an event, we show their count instead of their names.
 const NAMES_MAX: usize = 9;
 
-/// The place of an event: hybrid time, order within it, node (0: this console), order in its stream.
+/// An event's sort key: its hybrid time, its node (0 for this console), and its sequence number in that node's stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp {
     pub at_ms: u64,
@@ -60,9 +59,9 @@ impl Stamp {
 #[derive(Clone, Debug, Default)]
 pub struct Events {
     rare: VecDeque<(Stamp, Event)>,
-    /// Entries and jobs. Kept apart, because hundreds come in a second.
+    /// Events about entries and jobs. They are kept separately, because hundreds arrive per second.
     frequent: VecDeque<(Stamp, Event)>,
-    /// A summary of the events dropped from the oldest line, so that its text does not change.
+    /// A summary of the events evicted from the oldest line, so that the line's text does not change.
     dropped: Option<Work>,
     /// The newest stamp of any event: this console's side of the hybrid clock.
     clock: Stamp,
@@ -77,7 +76,7 @@ impl Events {
         self.rare.is_empty() && self.frequent.is_empty()
     }
 
-    /// Adds an event, unless it is there already: both the stream of a node and its journal may bring it.
+    /// Adds an event unless it is a duplicate. The same event may arrive from both a node's stream and its journal.
     pub fn insert(&mut self, stamp: Stamp, event: Event) {
         self.clock = self.clock.max(stamp);
         let kept = if event.is_frequent() { &mut self.frequent } else { &mut self.rare };
@@ -97,21 +96,21 @@ impl Events {
         }
     }
 
-    /// Keeps only the events of processes and of this console.
+    /// Forgets the selected group's events, keeping only those about node processes and this console.
     pub fn forget_group(&mut self) {
         self.rare.retain(|(_, event)| event.observation().is_none_or(|o| o.group == 0));
         (self.frequent, self.dropped) = Default::default();
         self.announced.clear();
     }
 
-    /// Whether a line has ended before an event: another node leads, or there is a headline between.
+    /// Returns true if the `work` line ends before `next`, because another node leads or a headline lies between.
     fn has_ended_before(&self, work: &Work, next: Stamp) -> bool {
         let from = self.rare.partition_point(|(at, _)| *at < work.last);
         let mut between = self.rare.range(from..).take_while(|(at, _)| *at < next);
         work.first.0.node != next.node || between.any(|(_, event)| event.weight == Weight::Headline)
     }
 
-    /// Adds an event of this console, after all that it has received.
+    /// Adds one of the console's own events, stamped after everything that it has received.
     pub fn note(&mut self, unix_ms: u64, tone: Tone, text: String) {
         self.own += 1;
         let (at_ms, logical) = if unix_ms > self.clock.at_ms {
@@ -214,7 +213,7 @@ impl Events {
     }
 }
 
-/// Merges events that are in order.
+/// Merges two sorted sequences of events.
 fn merged<'a>(
     rare: impl Iterator<Item = &'a (Stamp, Event)>,
     frequent: impl Iterator<Item = &'a (Stamp, Event)>,
@@ -245,7 +244,7 @@ impl Line {
     }
 }
 
-/// Makes one line of equal lines that follow each other, with their number.
+/// Collapses consecutive identical lines into one, with a count.
 fn join_repeated(lines: &mut Vec<Line>) {
     lines.dedup_by(|next, line| {
         let is_same = next.text == line.text;
@@ -260,29 +259,30 @@ fn join_repeated(lines: &mut Vec<Line>) {
 /// The fields of a line that a filter can name.
 pub const FIELDS: Fields = &[("node", Takes::Text), ("term", Takes::Number)];
 
-/// Counts the rows up to `held`, the row pinned to the bottom of a scrolled list; all rows if there is none.
+/// Returns the number of rows up to and including `held`, the row pinned to the bottom of a scrolled list. If no row is
+/// pinned, counts all rows.
 pub fn shown<T>(rows: &[T], held: Option<Stamp>, stamp: fn(&T) -> Stamp) -> usize {
     held.map_or(rows.len(), |held| rows.partition_point(|row| stamp(row) <= held))
 }
 
-/// Scrolls a list by rows, up if negative, and returns the row to hold. At the newest row, nothing is held.
+/// Scrolls a list by `by` rows (up if negative) and returns the row to pin. Scrolling down to the newest row unpins it.
 pub fn scrolled<T>(rows: &[T], held: Option<Stamp>, by: isize, stamp: fn(&T) -> Stamp) -> Option<Stamp> {
     let Some(last) = rows.len().checked_sub(1) else { return held.filter(|_| by < 0) };
     let to = shown(rows, held, stamp).saturating_sub(1).saturating_add_signed(by).min(last);
     (to < last || by < 0).then(|| stamp(&rows[to]))
 }
 
-/// Events since the last headline, which wait to become lines.
+/// The events since the last headline that have not been turned into lines yet.
 #[derive(Default)]
 struct PendingEvents<'a> {
     work: Option<Work>,
-    /// Not added to `work` yet.
+    /// Work events that have not been added to `work` yet.
     later_work: Vec<&'a (Stamp, Event)>,
     echoes: Vec<Echo<'a>>,
 }
 
 impl<'a> PendingEvents<'a> {
-    /// Joins an event with the same one of other nodes.
+    /// Adds an echo, merging it with the same event from other nodes.
     fn echo(&mut self, stamp: Stamp, event: &'a Event, names: Names<'_>) {
         let Some(o) = event.observation() else { return };
         let (node, template) = (names(NodeId(o.node)), event.template(names));
@@ -330,14 +330,14 @@ fn add(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
     names.dedup();
 }
 
-/// The same observation of several nodes about one peer, or of the same nodes about several peers.
+/// The same observation, made by several nodes about one peer or by the same nodes about several peers.
 struct Echo<'a> {
     stamp: Stamp,
     event: &'a Event,
     template: &'a str,
     nodes: Vec<String>,
     peers: Vec<String>,
-    /// How often the first node made it.
+    /// How often the first node made the observation.
     times: u32,
 }
 
@@ -352,7 +352,7 @@ impl Echo<'_> {
     }
 }
 
-/// Commits and job changes of one leader, which make one line.
+/// One leader's commits and job changes, which share a line.
 #[derive(Clone, Debug)]
 struct Work {
     first: (Stamp, Event),

@@ -10,7 +10,7 @@ use raftdeck_shared::{
 
 const MARKS_MAX: usize = 600;
 
-/// Equal marks within this time are one, because each node of a partition reports each of its links.
+/// Identical marks in one interval of this length are merged. In a partition, every node reports each of its links.
 const RESOLUTION_MS: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +25,7 @@ pub enum TimelineEvent {
     Restarted,
 }
 
-/// The newest marks, by unix time.
+/// The latest marks, ordered by Unix time.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline(BTreeSet<(u64, TimelineEvent)>);
 
@@ -60,7 +60,7 @@ impl Timeline {
         self.mark(observation.at_ms, mark);
     }
 
-    /// Elections belong to one group, and faults to the cluster.
+    /// Forgets the elections, which belong to one group. Faults belong to the whole cluster, so they stay.
     pub(crate) fn forget_group(&mut self) {
         self.0.retain(|(_, mark)| !matches!(mark, TimelineEvent::Elected(_)));
     }

@@ -1,4 +1,4 @@
-//! What the newest log entries are for, and what became of one.
+//! Tracks the purpose of the newest log entries, and whether each was committed or overwritten.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use raftdeck_shared::{
 
 use crate::world::{World, node::Node, overview::Overview};
 
-/// For each term, so that a busy leader does not push out the entries of the one that is cut off.
+/// The limit is per term, so that a busy leader does not evict the entries of a leader that is cut off.
 const KEPT_PER_TERM: u64 = 128;
 const KEPT_MAX: usize = 512;
 
-/// Two logs with an entry of the same term and index have the same entry.
+/// Identifies an entry. In Raft, entries with the same term and index are identical in all logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
     pub term: Term,
@@ -35,19 +35,19 @@ pub struct Entries(BTreeMap<EntryId, Content>);
 pub enum Fate {
     Stored(usize),
     Committed(usize),
-    /// A later leader has committed another history, so it will be overwritten.
+    /// A later leader has committed a different history, so the entry will be overwritten.
     Superseded(usize),
     Overwritten,
 }
 
 impl Entries {
-    /// Takes the summary of a node. Returns the entry if it has a job and was not known before.
+    /// Adds an entry from a node's summary. Returns its id if it submits a job and was not known before.
     pub(crate) fn add(&mut self, summary: &EntrySummary) -> Option<EntryId> {
         let id = EntryId { term: Term(summary.term), index: Index(summary.index) };
         self.learn(id, Content { purpose: summary.purpose(), jobs: None })
     }
 
-    /// Takes what an entry did when it was applied. Returns as [`Entries::add`] does.
+    /// Records what an entry did when it was applied. Returns the same as [`Entries::add`].
     pub(crate) fn applied(&mut self, term: Term, changed: &JobsChanged) -> Option<EntryId> {
         let (purpose, jobs) = match changed.event.as_ref()? {
             Event::Submitted(jobs) => (EntryPurpose::Submit, *jobs),
@@ -91,7 +91,7 @@ impl Entries {
         self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Keys)
     }
 
-    /// Returns what a sentence calls an entry that an audience follows.
+    /// Returns "job" or "write" for the entries that captions follow, and `None` for any other entry.
     pub fn noun(&self, id: EntryId) -> Option<&'static str> {
         match self.0.get(&id)?.purpose {
             EntryPurpose::Submit => Some("job"),
@@ -100,7 +100,7 @@ impl Entries {
         }
     }
 
-    /// The entry at an index whose jobs were seen to be applied.
+    /// Returns the entry at `index` whose jobs we saw being applied, if any.
     pub(crate) fn applied_at(&self, index: Index) -> Option<EntryId> {
         self.0.iter().find(|(id, content)| id.index == index && content.jobs.is_some()).map(|(id, _)| *id)
     }
@@ -110,7 +110,7 @@ impl Entries {
         self.0.iter().filter(|(_, content)| content.purpose == EntryPurpose::Submit).map(|(id, _)| *id)
     }
 
-    /// A word for the entry, with its job if that fits into so many cells: `done 7`.
+    /// Returns a short label for the entry, including its job id if that fits in `cells`: `done 7`.
     pub fn name(&self, id: EntryId, cells: usize) -> Option<String> {
         let Content { purpose, jobs } = *self.0.get(&id)?;
         let word = match purpose {
@@ -135,11 +135,11 @@ impl Entries {
 }
 
 impl World {
-    /// Returns `None` if the known parts of the logs do not tell.
+    /// Returns what became of an entry, or `None` if the known parts of the logs do not tell.
     pub fn fate(&self, overview: &Overview, entry: EntryId) -> Option<Fate> {
         let logs = || self.nodes.iter().filter_map(|node| Some((node, node.last_status()?)));
         let has = |node: &Node| node.log.term_at(entry.index) == Some(entry.term);
-        // A snapshot has all committed entries before the first one of the log.
+        // If the entry is known to be committed, a node whose log starts after it has it in its snapshot.
         let is_committed = self.entries.0.get(&entry).is_some_and(|content| content.jobs.is_some())
             || logs().any(|(node, status)| has(node) && status.commit >= entry.index.0);
         let holders = || logs().filter(|(node, status)| has(node) || (is_committed && entry.index.0 < status.first));
@@ -149,7 +149,7 @@ impl World {
         if holders().any(|(_, status)| status.commit >= entry.index.0) {
             return Some(Fate::Committed(stored));
         }
-        // Terms never fall within a log, so a later term at an earlier index rules the entry out as well.
+        // Terms never decrease within a log, so a later term committed at an earlier index also rules the entry out.
         let is_ruled_out = logs().any(|(node, status)| {
             let index = Index(status.commit).min(entry.index);
             node.log

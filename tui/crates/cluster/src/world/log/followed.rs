@@ -1,7 +1,7 @@
-//! One job, followed from its submit through the logs to what its client was told.
+//! Follows one job from its submit, through the logs, to the reply that its client got.
 //!
-//! A node does not say whose job an entry has. An entry counts as that of a submit of this console if the reply names it, or if
-//! it is the only job that the node which was asked has appended meanwhile.
+//! Nodes do not report who submitted an entry's job. We attribute an entry to one of this console's submits if the
+//! reply names the entry, or if it is the only job that the contacted node appended in the meantime.
 
 use std::collections::VecDeque;
 
@@ -18,18 +18,18 @@ use crate::world::{
 
 const SUBMITS_MAX: usize = 16;
 
-/// It is longer than a cut lasts by default.
+/// How long we keep showing a submit. This is longer than the default duration of a cut.
 const RECENT_MS: u64 = 90_000;
 
-/// A refusal describes the cluster of its moment, so it is shown only for this long.
+/// A refusal only describes the cluster at that moment, so we show it just for this long.
 const REFUSAL_MS: u64 = 8_000;
 
-/// With more new jobs during a submit, the cluster is too busy to tell them apart.
+/// If this many new jobs appear during a submit, the cluster is too busy for us to tell them apart.
 const CANDIDATES_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
 pub struct Followed {
-    /// The one to which something happened last is at the end.
+    /// The submits, with the most recently updated one last.
     submits: VecDeque<Submit>,
     /// The job of another client, if it is newer than all submits.
     other: Option<EntryId>,
@@ -42,7 +42,7 @@ struct Submit {
     /// The addresses of the nodes, in the order in which they were first asked.
     asked: Vec<String>,
     is_retrying: bool,
-    /// The entries with jobs that appeared while it had no answer.
+    /// The job entries that appeared while the submit was waiting for its reply.
     candidates: Vec<EntryId>,
     told: Option<Told>,
 }
@@ -51,7 +51,7 @@ struct Submit {
 pub type Phrase = (Tone, String);
 
 impl Followed {
-    /// Whether the submit with this number is followed. One that has asked no node is not.
+    /// Returns true if we follow the submit with this id. We do not follow one that ended without contacting any node.
     pub fn has(&self, id: u64) -> bool {
         self.submits.iter().any(|submit| submit.id == id)
     }
@@ -103,7 +103,7 @@ impl World {
         self.followed.turn_to(submit);
     }
 
-    /// A node is about to discard its entries from an index on. A job among them is followed again.
+    /// Call this before a node discards its entries from `from` on. If one holds a job, we follow that job again.
     pub(crate) fn follow_discarded(&mut self, slot: Slot, from: Index) {
         let log = &self.nodes[slot.0].log;
         let is_discarded = |entry: &EntryId| entry.index >= from && log.term_at(entry.index) == Some(entry.term);
@@ -118,7 +118,7 @@ impl World {
         self.nodes.iter().find(|node| node.api == api).map_or(api, |node| &node.name).to_owned()
     }
 
-    /// Describes the job to which something happened last: a recent one of this console or, `with_others`, of any client.
+    /// Describes the most recently active job. Without `with_others`, only this console's recent submits count.
     pub fn followed_job(&self, overview: &Overview, with_others: bool) -> Vec<Phrase> {
         if let Some(entry) = self.followed.other.filter(|_| with_others) {
             return Vec::from_iter(self.entry_phrase(overview, entry));
@@ -131,7 +131,7 @@ impl World {
     }
 
     fn entry_of(&self, submit: &Submit) -> Option<EntryId> {
-        // The job may belong to another group than the one whose logs are shown.
+        // With several groups, the job may not belong to the group whose logs are shown.
         if self.has_groups() {
             return None;
         }
@@ -155,7 +155,7 @@ impl World {
         let (tone, fate) = match self.fate(overview, entry)? {
             Fate::Stored(count) => (Tone::Warn, format!("stored on {count} of {voters}, not committed")),
             Fate::Committed(count) if 2 * count > voters => (Tone::Good, format!("committed, on {count} of {voters}")),
-            // The statuses of the followers have not caught up with their acknowledgements.
+            // The followers' statuses have not caught up with their acknowledgements, so omit the count.
             Fate::Committed(_) => (Tone::Good, "committed".to_owned()),
             Fate::Superseded(count) => (Tone::Bad, format!("on {count} of {voters}, will be overwritten")),
             Fate::Overwritten => (Tone::Bad, "overwritten, never committed".to_owned()),

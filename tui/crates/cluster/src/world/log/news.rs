@@ -1,4 +1,4 @@
-//! The sentences about a job or a write on its way through the logs, and about compaction. Only slow motion leaves the time to read them.
+//! Captions for a job or write moving through the logs, and for compaction. They are only readable in slow motion.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -30,10 +30,10 @@ impl LogNews {
 }
 
 impl World {
-    /// The newest change of a log, if its wall time counts as news.
+    /// Returns the caption for the latest log change whose wall time passes `is_news`.
     pub(crate) fn log_caption(&self, is_news: impl Fn(u64) -> bool) -> Option<Caption> {
         let news = || self.log_news.0.iter().rev().filter(|o| is_news(o.at_ms));
-        // What followers do is news only together with its cause. One that catches up repeats an old story.
+        // Only describe followers if the leader has just acted too. A follower that is catching up is old news.
         let is_by_leader = |o: &Observation| self.checks.leaders.get(&Term(o.term)) == Some(&NodeId(o.node));
         let has_cause = news().any(|o| is_by_leader(o) && self.explain_log(o).is_some());
         news().filter(|o| has_cause || matches!(o.what, Some(What::Compacted(_)))).find_map(|o| self.explain_log(o))

@@ -1,4 +1,4 @@
-//! How the log of a node compares with that of the leader.
+//! Compares a node's log with the leader's.
 
 use raftdeck_shared::{ids::Index, wire::Problem};
 
@@ -9,16 +9,16 @@ use crate::{
     world::{World, node::Node, overview::Overview},
 };
 
-/// The entries by which a log differs.
+/// How a node's log differs from the reference log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
-    /// The node lacks these.
+    /// The number of entries that the node lacks.
     pub behind: u64,
-    /// The node has these, and will have to discard them.
+    /// The number of entries that the node will have to discard.
     pub conflicting: u64,
 }
 
-/// Compares a log with that of the leader, or else with the newest. Entries in flight to a healthy follower are no difference.
+/// Compares a node's log with the leader's, or else with the newest. A healthy follower counts as in sync.
 pub fn difference(world: &World, overview: &Overview, node: &Node) -> Option<Difference> {
     let status = node.last_status()?;
     if keeps_up(world, overview, node) {
@@ -27,7 +27,7 @@ pub fn difference(world: &World, overview: &Overview, node: &Node) -> Option<Dif
     let reference = reference(world, overview)?;
     let reference_last = reference.last_status()?.last;
 
-    // A conflict begins where the term changes in one of the logs, and only entries that are not committed can have one.
+    // Only uncommitted entries can conflict, starting either at the first of them or where a log changes its term.
     let starts = node.log.changes().chain(reference.log.changes()).chain([status.commit.saturating_add(1)]);
     let is_conflict = |index: &u64| *index > status.commit && conflicts(node, reference, Index(*index));
     let first_conflict = starts.filter(|_| overview.leader.is_some()).filter(is_conflict).min();
@@ -52,8 +52,8 @@ pub fn conflicts(node: &Node, leader: &Node, index: Index) -> bool {
 
 /// Returns the last index and the commit index of a node.
 ///
-/// The nodes report at different moments, so a follower's report may be ahead of the leader's. But whatever a follower has stored or
-/// committed came from the leader, which is therefore at least as far.
+/// Nodes report at different moments, so a follower's report may be ahead of the leader's. But everything a follower
+/// has stored or committed came from the leader, so we raise the leader's figures to match.
 pub fn log_ends(world: &World, overview: &Overview, node: &Node) -> Option<(u64, u64)> {
     let status = node.last_status()?;
     let is_leader = node.live() && overview.leader.and_then(|slot| world.node(slot)?.id) == Some(status.id());
@@ -62,7 +62,7 @@ pub fn log_ends(world: &World, overview: &Overview, node: &Node) -> Option<(u64,
     Some(ends.fold((status.last, status.commit), |own, other| (own.0.max(other.0), own.1.max(other.1))))
 }
 
-/// Whether a node is the leader, or follows it without an obstacle.
+/// Returns true if a node is the leader, or follows the leader with no fault or lag problem.
 pub fn keeps_up(world: &World, overview: &Overview, node: &Node) -> bool {
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let Some((leader, status)) = leader.and_then(Node::last_status).zip(node.live_status()) else { return false };

@@ -1,9 +1,9 @@
-//! Messages that never arrived. Nodes observe only what they receive, so losses are derived from two facts:
+//! Infers which messages never arrived. Nodes only observe what they receive, so we derive losses in two ways:
 //!
-//! - a candidate asks every voter, and each voter observes its answer. The request to a voter that has no answer for a second
-//!   is lost. Voters that are up, but out of this console's reach, may have answered and do not count;
-//! - a fault counts the messages that it drops, and its node reports the number. A link that is cut at one end only is counted
-//!   at that end, in both directions.
+//! - a candidate asks every voter, and each voter observes its own reply. If a voter has not replied within a second,
+//!   the request was lost. We skip voters that are up but that this console cannot reach, since they may have replied;
+//! - a fault counts the messages that it drops, and its node reports the count. If a link is cut at only one end, that
+//!   end counts both directions.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -24,10 +24,10 @@ use crate::{
 /// A vote request without an answer for this long is lost.
 const ANSWER_TIMEOUT_MS: u64 = 1_000;
 
-/// Messages that a fault drops within this time make one row.
+/// Messages that a fault drops within this time share one row.
 const TOGETHER_MS: u64 = 1_000;
 
-/// Most rows kept, and most pending requests.
+/// Maximum number of rows that we keep, and likewise of pending requests.
 const KEPT_MAX: usize = 500;
 
 /// One or more messages that never arrived.
@@ -43,14 +43,14 @@ pub struct Lost {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Loss {
-    /// A request for a vote or pre-vote: the observation of the candidate.
+    /// A vote or pre-vote request, represented by the candidate's observation.
     Request(Arc<Observation>),
     /// Messages that the fault with this id dropped at the sender.
     Dropped { count: u64, fault: u64 },
 }
 
 impl Lost {
-    /// The short text in its lane.
+    /// Returns the short text shown in the chart's lane.
     pub fn word(&self) -> String {
         match &self.what {
             Loss::Request(request) => format!("{}? lost: {}", vote(request), self.why),
@@ -71,7 +71,7 @@ impl Lost {
         format!("lost {what} from {} to {}{term}: {}", name(self.from), name(self.to), self.why)
     }
 
-    /// The group that hides it.
+    /// Returns the category under which the operator can hide this row.
     pub fn group(&self) -> Hidden {
         match self.what {
             Loss::Request(_) => Hidden::Votes,
@@ -87,7 +87,7 @@ fn vote(request: &Observation) -> &'static str {
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub request: Arc<Observation>,
-    /// The voters without an answer, each with the known fault on its link.
+    /// The voters that have not replied, each with any known fault on its link.
     pub silent: BTreeMap<NodeId, Option<String>>,
     until_cluster_ms: u64,
 }
@@ -103,13 +103,13 @@ impl Losses {
         !self.asked.is_empty()
     }
 
-    /// A candidate asked these voters, which have not answered yet.
+    /// Records a candidate's request, and the voters that have not replied yet.
     pub fn asked(&mut self, request: &Arc<Observation>, silent: BTreeMap<NodeId, Option<String>>, cluster_ms: u64) {
         let until_cluster_ms = cluster_ms.saturating_add(ANSWER_TIMEOUT_MS);
         push(&mut self.asked, Asked { request: Arc::clone(request), silent, until_cluster_ms });
     }
 
-    /// A voter answered, perhaps when its request was already taken for lost.
+    /// Records a voter's reply. If we had already declared the request lost, takes that back.
     pub fn answered(&mut self, answer: &Observation, vote: &VoteCast) {
         let voter = NodeId(answer.node);
         let fits = |request: &Observation| {
@@ -122,18 +122,18 @@ impl Losses {
         self.kept.retain(|lost| !matches!(&lost.what, Loss::Request(request) if lost.to == voter && fits(request)));
     }
 
-    /// The next request that has waited too long.
+    /// Removes and returns the next request that has timed out.
     pub fn expired(&mut self, cluster_ms: u64) -> Option<Asked> {
         self.asked.pop_front_if(|asked| asked.until_cluster_ms <= cluster_ms)
     }
 
     pub fn request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {
-        // Each row directly follows the request.
+        // Choose a stamp that sorts directly after the request.
         let stamp = Stamp { seq: (u64::MAX / 4 * 3).saturating_add(to.0), ..Stamp::of(&request) };
         push(&mut self.kept, Lost { stamp, from: NodeId(request.node), to, what: Loss::Request(request), why });
     }
 
-    /// Takes a new status, with the messages that the node's faults dropped since `before`.
+    /// Records the messages that a node's faults dropped between two statuses.
     pub fn counted(&mut self, before: Option<&Status>, after: &Status) {
         let dropped = |fault: &Fault| fault.effect.map_or(0, |effect| effect.dropped);
         for fault in &after.faults {
@@ -152,7 +152,7 @@ impl Losses {
                 *sum = sum.saturating_add(count);
                 continue;
             }
-            let seq = (u64::MAX / 2).saturating_add(fault.id); // Of no observation.
+            let seq = (u64::MAX / 2).saturating_add(fault.id); // No observation has such a sequence number.
             let stamp = Stamp { at_ms: after.at_ms, logical: 0, node: after.node, seq };
             let what = Loss::Dropped { count, fault: fault.id };
             push(&mut self.kept, Lost { stamp, from: after.id(), to, what, why: faults::describe(fault) });

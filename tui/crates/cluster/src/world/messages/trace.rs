@@ -1,7 +1,8 @@
-//! The messages between nodes, found in what they observed: the rows of the messages view.
+//! Reconstructs the messages between nodes from their observations. These are the rows of the messages view.
 //!
-//! A node observes what it receives, not what it sends; [`lost`](super::lost) derives the messages that never arrived. An
-//! observation does not name the sender of an append or the client of a job: both follow from the leader of its term.
+//! A node observes what it receives, not what it sends, so [`lost`](super::lost) has to infer the messages that never
+//! arrived. An observation does not name the sender of an append or the client of a job. We derive both from the leader
+//! of its term.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,19 +21,19 @@ use raftdeck_text::cells::clean;
 use super::{lost::Lost, votes::Election};
 use crate::world::events::{Events, Stamp, hidden::Hidden};
 
-/// A sender's observation may have a stamp this much later than the receipt of its message.
+/// A sender may stamp its observation up to this much later than the receiver stamps the receipt.
 const LATE_MS: u64 = 50;
 
 /// A new leader appends its first entry within this time.
 const FIRST_ENTRY_MS: u64 = 1_000;
 
-/// An entry whose commit takes longer is not shown from its beginning.
+/// How long after an election we look for the new leader's first commit.
 const COMMIT_MS: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug)]
 pub enum TraceStep<'a> {
     Heard(&'a Arc<Observation>),
-    /// The acknowledgements because of which the leader commits what it observes here.
+    /// The acknowledgements that allowed the leader to make this commit.
     Acks(&'a Arc<Observation>),
     Lost(&'a Lost),
 }
@@ -41,18 +42,18 @@ impl TraceStep<'_> {
     pub fn stamp(self) -> Stamp {
         match self {
             TraceStep::Heard(o) => Stamp::of(o),
-            // The row is directly before that of the commit.
+            // Sort directly before the commit's row.
             TraceStep::Acks(o) => Stamp { seq: o.seq.saturating_sub(1), ..Stamp::of(o) },
             TraceStep::Lost(lost) => lost.stamp,
         }
     }
 }
 
-/// The caller that was answered when a job changed.
+/// Who the leader replied to when a job changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answered {
     Client,
-    /// A worker, by its name (that of a node, if it is its executor), and the jobs that it got.
+    /// A worker and the jobs it claimed. A node's own executor goes by the node's name.
     Worker(String, JobIds),
 }
 
@@ -62,7 +63,7 @@ pub struct Trace<'a> {
     pub leaders: &'a BTreeMap<Term, NodeId>,
 }
 
-/// The row of an observation, and before it that of the acknowledgements which it depends on.
+/// Returns an observation's row, preceded by a row for its acknowledgements if it has any.
 pub fn with_acks(o: &Arc<Observation>) -> impl Iterator<Item = TraceStep<'_>> {
     (!acks(o).is_empty()).then_some(TraceStep::Acks(o)).into_iter().chain([TraceStep::Heard(o)])
 }
@@ -75,7 +76,7 @@ pub fn acks(o: &Observation) -> &[u64] {
     }
 }
 
-/// Whether an observation has a row, and the group that it is hidden with.
+/// Returns `None` if the observation has no row. Otherwise returns the category under which it can be hidden, if any.
 fn group(o: &Observation) -> Option<Option<Hidden>> {
     let what = o.what.as_ref()?;
     match kind(what).1 {
@@ -95,8 +96,8 @@ impl<'a> Trace<'a> {
         self.events.observations().filter(is_shown)
     }
 
-    /// The rows of an election, from the first pre-vote on. A leader has to commit an entry of its own term before it knows what is
-    /// committed, so that commit ends the election.
+    /// Returns the rows of an election, from the first pre-vote to the winner's first commit. That commit ends the
+    /// election, because a leader does not know what is committed until it commits an entry of its own term.
     pub fn election(self, election: &Election) -> Vec<TraceStep<'a>> {
         let term = election.term.0;
         let until_ms = election.won.map_or(u64::MAX, |(_, at_ms)| at_ms.saturating_add(COMMIT_MS));
@@ -134,7 +135,7 @@ impl<'a> Trace<'a> {
         self.leaders.get(&Term(o.term)).copied()
     }
 
-    /// The node that sent what this one received; none for what it did by itself.
+    /// Returns the sender of the message behind an observation, or `None` if the node acted on its own.
     pub fn sender(self, o: &Observation) -> Option<NodeId> {
         let sender = match o.what.as_ref()? {
             What::VoteCast(vote) => Some(NodeId(vote.candidate)),
@@ -167,8 +168,9 @@ impl<'a> Trace<'a> {
         }
     }
 
-    /// The observation that caused this one, as far as it is known: the last that fits before it. A leader observes
-    /// an append after it has sent it, so a fast follower may be stamped a moment before: then the first that fits after it.
+    /// Returns the observation that caused `o`, if known. This is normally the last matching one before `o`. But a
+    /// leader observes an append after sending it, so a fast follower may have the earlier stamp. We then take the
+    /// first match shortly after `o`.
     pub fn cause(self, o: &Observation) -> Option<&'a Arc<Observation>> {
         let at = Stamp::of(o);
         let before = |fits: &dyn Fn(&Observation) -> bool| {
@@ -201,7 +203,7 @@ impl<'a> Trace<'a> {
             }
             What::Committed(new) => match self.leader(o).filter(|leader| leader.0 != o.node) {
                 Some(leader) => near(&|other| other.node == leader.0 && has_committed(other, new.index)),
-                // The append on a follower that made the majority.
+                // For the leader's own commit, the cause is the follower's append that completed the majority.
                 None => before(&|other| {
                     matches!(&other.what, Some(What::Appended(e)) if e.last >= new.index) && other.node != o.node
                 }),

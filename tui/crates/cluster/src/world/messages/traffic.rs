@@ -1,4 +1,4 @@
-//! The messages that nodes have reported as sent, and where each is at a moment.
+//! Tracks the messages that nodes report as sent, and computes where each one is at a given moment.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,17 +15,17 @@ use crate::{
 /// Enough for a second of nine busy nodes.
 const KEPT_MAX: usize = 256;
 
-/// A faster message arrives within a frame or two, so only a replay can show it on its way.
+/// A faster message arrives within a frame or two, so only a replay can show it in flight.
 const VISIBLE_DELAY_MS: u32 = 100;
 
-/// A message that has arrived stays for so long, so that it can be read.
+/// How long a message stays visible after it arrives, so that it can be read.
 const LINGER_MS: u64 = 900;
 const HEARTBEAT_LINGER_MS: u64 = 100;
 
-/// At full speed, one message of each link stands for all that the link carries in this time. The nodes sample at the same interval.
+/// At full speed, we show one message per link for each interval of this length. The nodes sample at the same interval.
 const SAMPLE_MS: u64 = 400;
 
-/// The fraction of its way at which a lost message ends.
+/// The fraction of its journey at which a lost message stops.
 pub const CUT_AT: f32 = 0.5;
 
 /// The last messages, in the order in which they were sent.
@@ -46,7 +46,7 @@ pub struct Flight {
     pub message: SentMessage,
     /// From 0 at the sender to 1 at the receiver.
     pub progress: f32,
-    /// It gets no further than [`CUT_AT`].
+    /// True if the message is lost, and so stops at [`CUT_AT`].
     pub is_lost: bool,
 }
 
@@ -56,7 +56,7 @@ impl Flight {
     }
 }
 
-/// Of the messages in one direction of a link, the one with the greatest weight is shown.
+/// A message's priority. Each direction of a link shows only the message with the highest weight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Weight {
     Heartbeat,
@@ -79,7 +79,7 @@ impl Traffic {
         }
     }
 
-    /// A node has restarted, so the messages of its old connections never arrive.
+    /// Forgets a restarted node's earlier messages, since its old connections will never deliver them.
     pub(crate) fn forget(&mut self, node: NodeId, started_ms: u64) {
         self.0.retain(|message| message.at_ms >= started_ms || ![message.from, message.to].contains(&node.0));
     }
@@ -88,7 +88,7 @@ impl Traffic {
         self.0.is_empty()
     }
 
-    /// Whether messages take long enough to be watched.
+    /// Returns true if messages are slow enough to watch.
     pub(crate) fn is_slow(&self) -> bool {
         self.0.iter().rfind(|message| !message.lost || is_slow(message)).is_some_and(is_slow)
     }
@@ -111,12 +111,12 @@ pub fn is_of_election(message: &SentMessage) -> bool {
     matches!(message.kind(), PreVoteRequest | PreVote | VoteRequest | Vote | TimeoutNow)
 }
 
-/// Whether it is one of many that are too fast to be watched.
+/// Returns true for a message that is too fast to watch and is not part of an election.
 fn is_routine(message: &SentMessage) -> bool {
     !is_slow(message) && !is_of_election(message)
 }
 
-/// Whether the overview shows it. Heartbeats are left out, so that the screen of an idle cluster stands still.
+/// Returns true if the overview shows this message. Routine heartbeats are omitted, to keep an idle screen still.
 pub fn is_eventful(message: &SentMessage) -> bool {
     !is_routine(message) || (message.kind() == MessageKind::Append && message.entries > 0)
 }
@@ -184,14 +184,14 @@ impl World {
         stops_outgoing || faults(to).any(|own| faults::cut(own) == Some(from))
     }
 
-    /// Returns the wanted messages that are on their way now, or have just arrived. Each direction of a link has room for one.
+    /// Returns the wanted messages that are in flight or have just arrived, at most one per direction of each link.
     pub fn flights(&self, pace: Pace, is_wanted: impl Fn(&SentMessage) -> bool) -> Vec<Flight> {
         let stretch = |message: &SentMessage| match pace {
             Pace::Stretched(stretched) if stamp(message) >= stretched.first => Some(stretched),
             _ => None,
         };
         let mut shown = self.recent_messages(pace, is_wanted);
-        // Several nodes may have asked for pre-votes. Once the vote has begun, that is what counts.
+        // Several nodes may have asked for pre-votes. Once the real vote has begun, hide those.
         if let Some(term) = shown.iter().filter(|message| is_of_vote(message)).map(|message| message.term).max() {
             shown.retain(|message| is_of_vote(message) || !is_of_election(message) || message.term > term);
         }
@@ -212,7 +212,7 @@ impl World {
                 *chosen = message;
             }
         }
-        // A heartbeat, or a message that has arrived, also gives way to one in the other direction.
+        // A heartbeat or an arrived message also yields to a more important message in the other direction.
         let gives_way = |message: &SentMessage| {
             let is_minor = is_heartbeat(message) || !self.is_travelling(message);
             is_minor && lanes.get(&(message.to, message.from)).is_some_and(|other| rank(other) > rank(message))
@@ -226,7 +226,8 @@ impl World {
             };
             let (from, to) = (NodeId(message.from), NodeId(message.to));
             let is_cut = self.is_cut(from, to);
-            // What has arrived before the cut began was not lost, and a sender that dies takes its delayed messages along.
+            // Hide a message that had passed the cut before the cut began. Also hide a dead sender's messages, since
+            // delayed messages die with their sender.
             let is_over = (is_cut && !message.lost && progress > CUT_AT) || !self.by_id(from).is_some_and(Node::live);
             let is_lost = message.lost || is_cut;
             let progress = progress.min(if is_lost { CUT_AT } else { 1.0 });

@@ -17,7 +17,7 @@ use crate::world::events::Stamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Election {
     pub term: Term,
-    /// Its votes are pre-votes.
+    /// True if this is a pre-vote.
     pub pre: bool,
     /// The time of the newest request.
     pub at_ms: u64,
@@ -25,7 +25,7 @@ pub struct Election {
     pub candidates: BTreeMap<NodeId, Stamp>,
     /// The winner, and when it became the leader.
     pub won: Option<(NodeId, u64)>,
-    /// Pairs of candidate and voter, for the answers that arrived before the election was won.
+    /// The (candidate, voter) pairs whose replies arrived before the election was won.
     received: BTreeSet<(NodeId, NodeId)>,
     /// The answers in order. A candidate's own vote is not among them.
     pub cast: Vec<(Stamp, VoteCast)>,
@@ -34,7 +34,7 @@ pub struct Election {
 /// Groups observations into elections, the highest term first. A term's pre-vote is listed after its election.
 pub fn elections<'a>(observations: impl Iterator<Item = &'a Observation>) -> Vec<Election> {
     let mut elections: BTreeMap<(Reverse<Term>, bool), Election> = BTreeMap::new();
-    // The election of each candidate's newest request, and when it began.
+    // For each candidate: the election of its latest request, and when its campaign began.
     let mut newest: BTreeMap<u64, ((Reverse<Term>, bool), Stamp)> = BTreeMap::new();
     for o in observations {
         match &o.what {

@@ -1,11 +1,11 @@
-//! The recent past of the number of jobs that wait in the whole cluster.
+//! Tracks the recent history of the number of waiting jobs in the whole cluster.
 
 use std::collections::VecDeque;
 
-/// Seconds that are kept.
+/// How many seconds of history we keep.
 const KEPT_S: u64 = 600;
 
-/// The seconds in which the number has changed, each with the greatest number in it and the last.
+/// One (second, maximum, last value) entry for each second in which the number changed.
 #[derive(Clone, Debug, Default)]
 pub struct Depth(VecDeque<(u64, u64, u64)>);
 
@@ -22,7 +22,7 @@ impl Depth {
         }
     }
 
-    /// The greatest number between two times of the run; none before it was known.
+    /// Returns the maximum between two run times, or `None` if we have no data from then.
     pub(crate) fn peak(&self, from_ms: u64, until_ms: u64) -> Option<u64> {
         let first = self.0.partition_point(|(at, ..)| *at < from_ms / 1000);
         let before = self.0.range(..first).next_back().map(|(.., last)| *last);
@@ -30,7 +30,7 @@ impl Depth {
         inside.map(|(_, maximum, _)| *maximum).max().max(before)
     }
 
-    /// Whether a graph of it still moves.
+    /// Returns true if the number changed recently enough that its graph is still moving.
     pub fn has_changed(&self, run_ms: u64) -> bool {
         self.0.len() > 1 && self.0.back().is_some_and(|(at, ..)| at.saturating_add(KEPT_S) > run_ms / 1000)
     }

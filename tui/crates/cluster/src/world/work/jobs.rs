@@ -1,7 +1,6 @@
-//! Jobs as the console shows them: a page of those that match a filter, or one with all details.
+//! Prepares jobs for display, either as a page of those that match a filter or as one job with all its details.
 //!
-//! The console asks for them once a second while a view shows them. The answers are facts, so they are part of the history and of
-//! recordings.
+//! The console polls for jobs while a view shows them. The replies are facts, so they enter the history and recordings.
 
 use raftdeck_shared::{
     query::error_line,
@@ -11,15 +10,15 @@ use raftdeck_text::cells::clean;
 
 pub const PAGE_MAX: u32 = 200;
 
-/// Most steps kept of the history of a job.
+/// Maximum number of steps that we keep of a job's history.
 const HISTORY_MAX: usize = 200;
 
-/// Most bytes kept of a payload, of a result and of an error.
+/// Maximum number of bytes that we keep of a payload, a result or an error.
 const BYTES_MAX: usize = 4096;
 
 /// Makes the texts of a page safe to draw.
 pub fn clean_page(mut page: ListReply) -> ListReply {
-    page.jobs.truncate(PAGE_MAX as usize + 1); // In recordings of earlier releases, a page may have one more.
+    page.jobs.truncate(PAGE_MAX as usize + 1); // Earlier releases recorded one extra job per page.
     for job in &mut page.jobs {
         job.error = error_line(&job.error).to_owned();
     }
@@ -27,7 +26,7 @@ pub fn clean_page(mut page: ListReply) -> ListReply {
     page
 }
 
-/// Makes the texts of a job safe to draw. Its error keeps its lines.
+/// Makes a job's texts safe to draw, keeping the line breaks in its error.
 pub fn clean_job(mut job: Job) -> Job {
     for text in [&mut job.queue, &mut job.handler, &mut job.worker] {
         *text = clean(text);

@@ -1,7 +1,8 @@
 //! The queues of all groups, the worst first.
 //!
 //! Invariants:
-//! - the order follows from a queue's [`Condition`] and its name, and never from its figures, so rows do not trade places;
+//! - the order depends only on a queue's [`Condition`] and name, never on its figures, so rows do not keep swapping
+//!   places;
 //! - a queue stays listed while its group has no leader that could report it.
 
 use std::{
@@ -19,18 +20,19 @@ use crate::{
     world::World,
 };
 
-/// A queue keeps its place for this long after the reason for it has ended.
+/// How long a queue stays strained or active after the reason for that has ended.
 const HOLD_MS: u64 = 60_000;
 
 /// A new leader reports its queues within this time.
 const REPORT_TIMEOUT_MS: u64 = 5_000;
 
-/// A queue is strained if a job has waited this long, or if this many attempts and this share of all have failed lately.
+/// A queue is strained if a job has waited this long, or if recent failures reach both this count and this share of
+/// attempts.
 const LONG_WAIT_MS: u64 = 10_000;
 const MANY_FAILURES: u64 = 10;
 const MANY_FAILURES_PERCENT: u64 = 25;
 
-/// The completed jobs of a queue are counted in this many steps of this length, which make a minute.
+/// We count a queue's completed jobs in this many steps of this length, which add up to a minute.
 pub const RECENT_STEPS: usize = 12;
 const STEP_MS: u64 = 5_000;
 
@@ -55,7 +57,7 @@ pub struct Queue<'a> {
     pub group: &'a Group,
     pub problem: Option<&'a Finding>,
     pub condition: Condition,
-    /// The jobs that it completed in each step of the last minute, oldest first. Steps before the first report are missing.
+    /// The jobs completed in each step of the last minute, oldest first. Steps before the first report are omitted.
     pub recently_completed: Vec<u64>,
 }
 
@@ -64,14 +66,14 @@ pub struct KnownQueues {
     by_name: BTreeMap<String, Known>,
 }
 
-/// The times are those of the run.
+/// What we remember about a queue. All times are run times.
 #[derive(Clone, Debug)]
 struct Known {
     status: Arc<QueueStatus>,
     listed_until_ms: u64,
     strained_until_ms: u64,
     active_until_ms: u64,
-    /// The first total of completed jobs in each of the last steps, with the number of the step.
+    /// For each recent step: its number, and the total of completed jobs at its first report.
     totals: VecDeque<(u64, u64)>,
 }
 
@@ -167,14 +169,14 @@ impl World {
         &groups[group_of_queue(queue, groups.len()).position()]
     }
 
-    /// Takes what the leaders report now, and counts the attempts that have failed since their last report.
+    /// Updates the queues from the leaders' reports, and counts the attempts that failed since the previous reports.
     pub(crate) fn track_queues(&mut self) {
         let run_ms = self.now.run_ms;
         let listed_until_ms = run_ms.saturating_add(REPORT_TIMEOUT_MS);
         let mut by_name = std::mem::take(&mut self.known_queues.by_name);
         for status in self.reported_queues().into_iter().map(Arc::new) {
             let known = by_name.entry(status.name.clone()).or_insert_with(|| Known::new(Arc::clone(&status)));
-            // A follower's report has no figures, so the leader's next one is no growth.
+            // A follower's report has no figures, so a difference from it would not be new failures.
             if !known.status.handlers.is_empty() {
                 let failed = failed(&status).saturating_sub(failed(&known.status)) as f64;
                 self.throughput.add(run_ms, Work { failed, ..Work::default() });

@@ -1,6 +1,6 @@
-//! How many jobs are submitted and completed in a second, and how many attempts fail.
+//! Measures how many jobs are submitted and completed per second, and how many attempts fail.
 //!
-//! The nodes report totals, and this keeps their growth in each second. The journals tell of the time before the first report.
+//! The nodes report totals, and we store their growth per second. Before the first report, we rely on the journals.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,13 +9,13 @@ use raftdeck_types::JobState;
 
 use crate::world::World;
 
-/// The seconds that are kept.
+/// How many seconds of history we keep.
 const KEPT_S: u64 = 600;
 
 /// A rate is the mean of at least this many seconds.
 const WINDOW_S: u64 = 5;
 
-/// Numbers of jobs: in total, or per second.
+/// Job counts, either as totals or per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Work {
     pub submitted: f64,
@@ -27,13 +27,13 @@ pub struct Work {
 pub struct Throughput {
     /// The highest totals that each group has reported. A new leader may report lower ones at first.
     totals: BTreeMap<GroupId, Work>,
-    /// The seconds of the run in which there was work.
+    /// The work done in each second of the run. Seconds without work are omitted.
     seconds: VecDeque<(u64, Work)>,
     first_second: Option<u64>,
 }
 
 impl Throughput {
-    /// Takes the job counts of a group. Those of finished jobs include the deleted ones.
+    /// Records a group's current job counts. The counts of finished jobs include deleted jobs.
     pub(crate) fn add_counts(&mut self, run_ms: u64, group: GroupId, jobs: &QueueStatus) {
         self.first_second.get_or_insert(run_ms / 1000);
         let submitted = JobState::ALL.into_iter().map(|state| jobs.count(state) as f64).sum();
@@ -62,12 +62,12 @@ impl Throughput {
         }
     }
 
-    /// Whether a graph of it still moves.
+    /// Returns true if there was work recently enough that the graph is still moving.
     pub(crate) fn has_changed(&self, run_ms: u64) -> bool {
         self.seconds.back().is_some_and(|(last, _)| last + KEPT_S > run_ms / 1000)
     }
 
-    /// The mean rates in the seconds before `end`; none if no second of them was measured.
+    /// Returns the mean rates over the `seconds` before `end`, or `None` if we measured none of that time.
     fn mean(&self, end: u64, seconds: u64) -> Option<Work> {
         let start = end.saturating_sub(seconds.max(WINDOW_S)).max(self.first_second?);
         let first = self.seconds.partition_point(|(second, _)| *second < start);
