@@ -1,12 +1,13 @@
-//! Shortens a name for drawing, so that it still differs from the names beside it.
+//! Shortens a name for display, while keeping it distinct from the names next to it.
 
 use std::collections::BTreeSet;
 
 use super::cells::{fit, width};
 
-/// Returns at most `cells` cells of a name. Each `mark` stands for characters that are left out.
+/// Shortens a name to at most `cells` cells, replacing omitted characters with `mark`.
 ///
-/// A name loses its end, unless that tells it from one of the `others`: `queue-node-1b` beside `queue-node-1` becomes `que~e-1b`.
+/// We normally cut off the end. If the end is what distinguishes the name from `others`, we cut elsewhere:
+/// `queue-node-1b` next to `queue-node-1` becomes `que~e-1b`.
 pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: char) -> String {
     if width(name) <= cells {
         return name.to_owned();
@@ -21,7 +22,7 @@ pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: ch
     }
     let characters = Vec::from_iter(name.chars());
     let last = characters.len() - 1;
-    // The places where other names branch off come first, then some context for them, and then the beginning.
+    // Keep characters by priority: where other names diverge, then the context around those, then the beginning.
     let around = |offset: isize| differences.iter().rev().map(move |at| at.saturating_add_signed(offset));
     let wanted = [0, -1, 1, -2, 2, -3].into_iter().flat_map(around).chain(0..cells);
     let mut kept = BTreeSet::new();

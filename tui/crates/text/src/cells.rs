@@ -1,4 +1,4 @@
-//! Text in the cells of a terminal, where a character takes none, one or two.
+//! Measures and fits text in terminal cells. A character takes zero, one or two cells.
 
 use raftdeck_shared::plain::plain;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
@@ -7,12 +7,12 @@ pub fn width(text: &str) -> usize {
     text.width()
 }
 
-/// The cells that a character takes; 0 if it is not drawn.
+/// Returns the number of cells that a character takes, or 0 if it is not drawn.
 pub fn width_of(c: char) -> usize {
     c.width().unwrap_or(0)
 }
 
-/// Pads a text to so many cells, on the left if it is aligned to the `right`. A longer one is cut, and ends with `mark`.
+/// Pads a text to `cells` cells, right-aligned if `right` is set. A longer text is truncated and ends with `mark`.
 pub fn fit(text: &str, cells: usize, right: bool, mark: char) -> String {
     if let Some(free) = cells.checked_sub(width(text)) {
         return if right { " ".repeat(free) + text } else { text.to_owned() + &" ".repeat(free) };
@@ -29,15 +29,15 @@ pub fn fit(text: &str, cells: usize, right: bool, mark: char) -> String {
     cut + &" ".repeat(free)
 }
 
-/// The greatest length of a text.
+/// Maximum length of a cleaned text, in characters.
 pub const CHARS_MAX: usize = 400;
 
-/// Makes a text from outside safe to draw.
+/// Makes untrusted text safe to draw, by removing control and zero-width characters and limiting its length.
 pub fn clean(text: &str) -> String {
     plain(text).chars().filter(|c| width_of(*c) > 0).take(CHARS_MAX).collect()
 }
 
-/// Sorts n2 before n10.
+/// Returns a sort key that puts n2 before n10.
 pub fn natural(name: &str) -> impl Ord + use<> {
     let head = name.trim_end_matches(|c: char| c.is_ascii_digit());
     (head.to_owned(), name.len(), name.to_owned())

@@ -1,4 +1,4 @@
-//! What people type and read: durations, times, sizes, names and payloads, and how wide a text is in a terminal.
+//! Parses and formats durations, times, sizes, names and payloads for people, and measures text for the terminal.
 
 pub mod abbreviation;
 pub mod cells;

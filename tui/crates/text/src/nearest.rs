@@ -1,9 +1,9 @@
-//! Finds the name that was probably meant by one that matches nothing.
+//! Suggests the name that the user probably meant, when the given name matches nothing.
 
 /// Longer names are not compared, because the work grows with the square of their length.
 const NAME_CHARS_MAX: usize = 256;
 
-/// A name may have one typo for this many characters.
+/// We allow one typo per this many characters.
 const CHARS_PER_TYPO: usize = 3;
 
 /// Returns a warning unless `name` is known. `kind` is a noun such as "queue".
@@ -15,7 +15,7 @@ pub fn unknown_name(kind: &str, name: &str, known: impl IntoIterator<Item = impl
     }
 }
 
-/// Returns the known name that differs least from `name`, if typos can explain the difference. Case is no difference.
+/// Returns the known name closest to `name`, if typos can explain the difference. The comparison ignores case.
 pub fn nearest(name: &str, known: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
     let wanted = name.to_lowercase();
     let length = wanted.chars().count();

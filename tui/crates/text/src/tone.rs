@@ -1,4 +1,4 @@
-//! What a text means to its reader. A theme of the console gives each meaning a colour.
+//! Tones say what a text means to its reader. The console's theme maps each tone to a colour.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ pub enum Tone {
     Plain,
     Dim,
     Title,
-    /// The frame of the pane that has the keys.
+    /// The frame of the focused pane.
     Focus,
     Good,
     Warn,
@@ -19,6 +19,6 @@ pub enum Tone {
     Cursor,
     /// A key that can be pressed.
     Key,
-    /// Part of this term.
+    /// Belongs to this Raft term.
     Term(u64),
 }

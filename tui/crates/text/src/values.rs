@@ -1,6 +1,6 @@
-//! Reads and prints durations, times, sizes and percentages.
+//! Parses and formats durations, times, sizes and percentages.
 //!
-//! These times are UTC: the nodes of a cluster may be in several time zones, and logs have to be comparable.
+//! All times here are UTC, because a cluster's nodes may be in several time zones and their logs must be comparable.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,7 +13,7 @@ pub use raftdeck_types::duration::millis as ms;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// `500ms`, `5s`, `2m`, `1h`, `7d`; also `1.5s`, `90 s` and `1h30m`. It is rounded to milliseconds.
+/// Parses a duration such as `500ms`, `5s`, `2m`, `1h`, `7d`, `1.5s`, `90 s` or `1h30m`, rounded to milliseconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let duration = parse(text)
         .filter(|_| !text.ends_with("us"))
@@ -21,14 +21,14 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     duration.ok_or_else(|| "expected a duration such as 500ms, 5s, 2m, 1h or 7d".to_owned())
 }
 
-/// `120x40`: columns and rows of a screen, each at most 500.
+/// Parses a screen size such as `120x40` into columns and rows, each at most 500.
 pub fn size(text: &str) -> Result<(u16, u16), String> {
     let parse = |part: &str| part.parse().ok().filter(|n| (1..=500).contains(n));
     let parts = text.split_once('x').and_then(|(columns, rows)| Some((parse(columns)?, parse(rows)?)));
     parts.ok_or_else(|| "expected a size such as 120x40, at most 500x500".to_owned())
 }
 
-/// A duration of at most 10 s, in milliseconds.
+/// Parses a duration of at most 10 s into milliseconds.
 pub fn short_ms(text: &str) -> Result<u32, String> {
     let time = duration(text)?;
     match u32::try_from(time.as_millis()) {
@@ -37,7 +37,7 @@ pub fn short_ms(text: &str) -> Result<u32, String> {
     }
 }
 
-/// A duration with a sign, in milliseconds: by how much a clock is off.
+/// Parses a clock offset, which is a signed duration, into milliseconds.
 pub fn offset_ms(text: &str) -> Result<i64, String> {
     let (behind, amount) = match text.strip_prefix('-') {
         Some(amount) => (true, amount),
@@ -50,14 +50,14 @@ pub fn offset_ms(text: &str) -> Result<i64, String> {
     }
 }
 
-/// `10%`, `0.5%`: in parts of a million.
+/// Parses a percentage such as `10%` or `0.5%` into parts per million.
 pub fn percent_ppm(text: &str) -> Result<u32, String> {
     let ppm = text.strip_suffix('%').and_then(decimal).map(|percent| (percent * 10_000.0).round() as u32);
     let ppm = ppm.filter(|ppm| (1..=WHOLE_PPM).contains(ppm));
     ppm.ok_or_else(|| "expected a percentage such as 10% or 0.5%".to_owned())
 }
 
-/// A duration as `duration` reads it, in its largest whole unit.
+/// Formats a duration in its largest whole unit, in a form that `duration` can parse.
 pub fn format_duration(duration: Duration) -> String {
     let ms = ms(duration);
     for (unit, unit_ms) in [("h", 3_600_000), ("m", 60_000), ("s", 1_000)] {
@@ -68,7 +68,7 @@ pub fn format_duration(duration: Duration) -> String {
     format!("{ms}ms")
 }
 
-/// Joins words to a command line for a shell.
+/// Joins words into a shell command line, quoting them as needed.
 pub fn shell_line(words: &[String]) -> String {
     let quoter = shlex::Quoter::new().allow_nul(true);
     let mut line = Vec::new();
@@ -80,10 +80,10 @@ pub fn shell_line(words: &[String]) -> String {
     line.join(" ")
 }
 
-/// Parses a name or an IP address.
+/// Parses a host name or an IP address.
 ///
 /// # Errors
-/// Says what was expected.
+/// Fails on anything else, with a message that says what was expected.
 pub fn host(text: &str) -> Result<String, String> {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
@@ -99,18 +99,18 @@ pub fn host(text: &str) -> Result<String, String> {
     }
 }
 
-/// Writes a path as one word of a shell.
+/// Quotes a path as a single shell word.
 #[must_use]
 pub fn shell_path(path: &std::path::Path) -> String {
     shell_line(&[path.display().to_string()])
 }
 
-/// Makes a text safe for the content or an attribute of an element of HTML or SVG.
+/// Escapes a text for use in the content or an attribute of an HTML or SVG element.
 pub fn xml(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-/// `1 node`, `2 nodes`.
+/// Formats a count with its noun: `1 node`, `2 nodes`.
 pub fn count(number: usize, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
@@ -119,7 +119,7 @@ pub fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, ms)
 }
 
-/// A duration in at most five cells: `12ms`, `1.3s`, `42s`, `7m`, `3h`.
+/// Formats a duration in at most five cells: `12ms`, `1.3s`, `42s`, `7m`, `3h`.
 pub fn span_ms(ms: u64) -> String {
     match ms {
         0..1000 => format!("{ms}ms"),
@@ -130,19 +130,19 @@ pub fn span_ms(ms: u64) -> String {
     }
 }
 
-/// `YYYY-MM-DD`, UTC.
+/// Formats a date as `YYYY-MM-DD`, in UTC.
 pub fn day(at_ms: u64) -> String {
     let moment = i64::try_from(at_ms / 1000).ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());
     moment.map_or_else(String::new, |moment| moment.date().to_string())
 }
 
-/// `HH:MM:SS.mmm`, UTC.
+/// Formats a time of day as `HH:MM:SS.mmm`, in UTC.
 pub fn clock(at_ms: u64) -> String {
     let ms = at_ms % DAY_MS;
     format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000)
 }
 
-/// `2026-01-31 12:00:00`, UTC.
+/// Formats a date and time as `2026-01-31 12:00:00`, in UTC.
 pub fn date_time(at_ms: u64) -> String {
     let day = day(at_ms);
     if day.is_empty() { at_ms.to_string() } else { format!("{day} {}", &clock(at_ms)[..8]) }

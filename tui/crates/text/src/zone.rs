@@ -1,4 +1,4 @@
-//! Times in the zone of the reader, and their ages.
+//! Formats times in the reader's time zone, and as ages.
 
 use time::{OffsetDateTime, UtcOffset};
 
@@ -10,12 +10,12 @@ const DAY_MS: u64 = 86_400_000;
 pub enum Zone {
     #[default]
     Utc,
-    /// That of this machine, or the one that `TZ` names.
+    /// This machine's time zone, or the one that `TZ` names.
     Local,
 }
 
 impl Zone {
-    /// Milliseconds east of UTC at a time.
+    /// Returns the zone's offset at a given time, in milliseconds east of UTC.
     pub fn offset_ms(self, unix_ms: u64) -> i64 {
         let at =
             OffsetDateTime::from_unix_timestamp((unix_ms / 1000).cast_signed()).ok().filter(|_| self == Zone::Local);
@@ -27,7 +27,7 @@ impl Zone {
         unix_ms.saturating_add_signed(self.offset_ms(unix_ms))
     }
 
-    /// `UTC`, `+09:00`.
+    /// Returns the zone's name, such as `UTC` or `+09:00`.
     pub fn name(self, unix_ms: u64) -> String {
         match self.offset_ms(unix_ms) / 60_000 {
             0 => "UTC".into(),
@@ -37,29 +37,29 @@ impl Zone {
         }
     }
 
-    /// `12:04:31.118`.
+    /// Formats a time as `12:04:31.118`.
     pub fn stamp(self, unix_ms: u64) -> String {
         clock(self.shifted(unix_ms))
     }
 
-    /// `12:04:31`.
+    /// Formats a time as `12:04:31`.
     pub fn clock(self, unix_ms: u64) -> String {
         self.stamp(unix_ms)[..8].to_owned()
     }
 
-    /// The same within half a day of now, and else with the date.
+    /// Formats a time as `12:04:31`, adding the date if it is half a day or more from now.
     pub fn brief(self, unix_ms: u64, now_ms: u64) -> String {
         if unix_ms.abs_diff(now_ms) < DAY_MS / 2 { self.clock(unix_ms) } else { date_time(self.shifted(unix_ms)) }
     }
 
-    /// `2026-01-31 12:04:31 +09:00, 3m ago`.
+    /// Formats a time in full: `2026-01-31 12:04:31 +09:00, 3m ago`.
     pub fn whole(self, unix_ms: u64, now_ms: u64) -> String {
         let ago = if unix_ms > now_ms { "" } else { " ago" };
         format!("{} {}, {}{ago}", date_time(self.shifted(unix_ms)), self.name(unix_ms), age(unix_ms, now_ms))
     }
 }
 
-/// `12s`, `3d`, `in 5m`.
+/// Formats a time relative to now: `12s`, `3d`, `in 5m`.
 pub fn age(unix_ms: u64, now_ms: u64) -> String {
     let span = match unix_ms.abs_diff(now_ms) {
         ms @ 0..10_000 => format!("{}s", ms / 1000),
