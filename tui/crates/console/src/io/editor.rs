@@ -13,8 +13,7 @@ use raftdeck_admin::{command::verbs, terminal_input};
 
 use crate::model::text_field::BYTES_MAX;
 
-/// Opens `text` in the editor, blocks until the editor exits, and returns the result. The caller must restore the
-/// terminal first.
+/// Opens `text` in the editor and blocks until the editor exits. The caller must restore the terminal first.
 pub(super) fn edit(text: &str) -> anyhow::Result<String> {
     let named = ["VISUAL", "EDITOR"].into_iter().filter_map(|name| env::var(name).ok()).find(|line| !line.is_empty());
     let _input = terminal_input::lock();

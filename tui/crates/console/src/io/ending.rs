@@ -1,5 +1,4 @@
-//! Shutdown, after the terminal is restored: waits for commands that must not be interrupted, and reports unfinished
-//! work.
+//! Shutdown, once the terminal is restored: waits for uninterruptible commands, and reports any unfinished work.
 
 use raftdeck_admin::failure::print_to_stderr;
 use tokio::{

@@ -182,6 +182,7 @@ impl EventLoop {
             let mut urgent = false;
             let due = last_taken + NEWS_EVERY;
             let redraw_after = self.model.redraw_after();
+            // Sleep until there is input, a batch from the nodes, a tick, a frame to draw, or a signal.
             tokio::select! {
                 Some(msg) = self.keys.recv() => batch.push(msg),
                 Some(msg) = after(due, self.inbox.recv()) => queue.push(msg),
@@ -198,6 +199,7 @@ impl EventLoop {
                 _ = self.signals.next() => return Ok(End::Forced),
                 _ = &mut self.input_gone => bail!("the terminal's input ended"),
             }
+            // Drain the queues, up to a limit so that a busy cluster cannot keep us here.
             last_taken = Instant::now();
             let statuses = self.sender.newest.take();
             while queue.len() < QUEUE_MAX + KEYS_MAX
@@ -213,8 +215,7 @@ impl EventLoop {
                 batch.push(self.msg(Body::Tick));
             }
             'batch: for mut msg in batch {
-                // Use the terminal's current size, not the size in the event: we may already have drawn at the new
-                // size.
+                // Use the current size rather than the event's: we may already have drawn at the new size.
                 if let Body::Resize(columns, rows) = &mut msg.body {
                     let size = self.screen.size()?;
                     (*columns, *rows) = (size.width, size.height);
@@ -247,6 +248,7 @@ impl EventLoop {
             }
             self.sender.select(self.model.live.selected);
             self.record();
+            // Draw input immediately. Other changes wait for the frame interval.
             if urgent || (changed && last_frame.elapsed() >= self.model.frame_interval()) {
                 self.draw()?;
                 last_frame = Instant::now();

@@ -1,5 +1,4 @@
-//! Runs the effects that `update` returns. Each runs in a task and replies with a message, so the event loop never
-//! blocks.
+//! Runs the effects that `update` returns. Each runs in a task and replies with a message, so the loop never blocks.
 
 use std::{
     sync::{Arc, Mutex},

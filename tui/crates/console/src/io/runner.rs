@@ -84,8 +84,7 @@ impl Runner {
         let _ = timeout(STOP_TIMEOUT, ended).await; // Any that still run end with the process.
     }
 
-    /// Binds the commands of a confirmation to the cluster's current state. `stop` works even before the future is
-    /// polled.
+    /// Binds a confirmation's commands to the cluster's current state. `stop` works before the future is polled.
     pub(super) fn bind(&self, act: ActId, commands: Vec<Command>) -> impl Future<Output = Body> + use<> {
         let runner = self.clone();
         let stop = self.register(act);

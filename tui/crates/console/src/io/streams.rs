@@ -207,8 +207,7 @@ impl End {
         End { why: why.into(), cause: None }
     }
 
-    /// Classifies a gRPC error. `has_right_protocol` means that missing TLS cannot be why the node closed the
-    /// connection.
+    /// Classifies a gRPC error. `has_right_protocol` rules out missing TLS as the reason for a closed connection.
     fn of(status: &tonic::Status, has_right_protocol: bool) -> End {
         let failure = NotConnected::of_first_call(status, has_right_protocol);
         let cause = match failure.cause {

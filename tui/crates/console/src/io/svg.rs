@@ -109,8 +109,7 @@ pub fn svg(screens: &[(Buffer, u64)], theme: Theme) -> String {
     )
 }
 
-/// Returns the animation's CSS and class attribute. The screens lie side by side, and the animation slides them into
-/// view.
+/// Returns the animation's CSS and class. The screens lie side by side, and the animation moves each into view.
 fn motion(screens: &[(Buffer, u64)], wide: u16) -> (String, &'static str) {
     let whole_ms: u64 = screens.iter().map(|(_, ms)| ms).sum();
     if screens.len() < 2 || whole_ms == 0 {

@@ -1,5 +1,4 @@
-//! The table of key bindings. It drives key dispatch, the footer, `?`, the `:` palette, the docs page and read-only
-//! mode.
+//! The key bindings, which drive key dispatch, the footer, `?`, the `:` palette, the docs page and read-only mode.
 //!
 //! Arrows and vi keys move, and other lower-case letters control the console. The commands that break the cluster are
 //! on `K` and `x`, away from those keys, and ask for confirmation. We avoid Alt and the keys used by tmux, screen and

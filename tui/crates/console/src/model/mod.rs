@@ -332,8 +332,7 @@ pub(crate) struct Model {
     pub(crate) is_throwaway: bool,
     /// The state of the key `x`. Set only in the slow demo, which writes `x` and shows its value in the picture.
     pub(crate) register: Option<Register>,
-    /// The outcomes of the demo's jobs so far. The slow demo has no tally, because it checks its few jobs only at the
-    /// end.
+    /// The outcomes of the demo's jobs so far. `None` in the slow demo, which checks its few jobs only at the end.
     pub(crate) tally: Option<Tally>,
     /// The options of the command line that name this cluster.
     pub(crate) flags: Vec<String>,
@@ -385,8 +384,7 @@ impl Model {
         Place { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list() }
     }
 
-    /// Returns the name of what `/` filters here and the fields a filter can use, or `None` if there is nothing to
-    /// filter.
+    /// Returns the name of what `/` filters here and its filter fields, or `None` if there is nothing to filter.
     pub(crate) fn filtered(&self) -> Option<(&'static str, Vec<(&'static str, Takes)>)> {
         let fields = match self.view {
             View::Cluster => events::FIELDS,

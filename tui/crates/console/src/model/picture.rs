@@ -33,8 +33,7 @@ impl Model {
         self.shown().flights(pace, |message| shows_routine || is_eventful(message))
     }
 
-    /// Returns the progress, from 0 to 1, of an animation that began at `began_run_ms`. A paused screen shows the end
-    /// state.
+    /// Returns an animation's progress, from 0 to 1. A paused screen shows the animation's end state.
     pub(crate) fn animation(&self, began_run_ms: u64, lasts_ms: u64) -> f32 {
         if self.playback.as_ref().is_some_and(|playback| !playback.playing || playback.is_replaying()) {
             return 1.0;

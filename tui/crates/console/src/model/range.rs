@@ -28,8 +28,7 @@ impl Default for Range {
 }
 
 impl Range {
-    /// Returns the overview's range: ten minutes, or less while there is little data, so that a new cluster's graph
-    /// fills quickly.
+    /// Returns the overview's range: ten minutes, or less at first so that a new cluster's graph fills quickly.
     pub(crate) fn of_overview(world: &World) -> Range {
         let journal_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
         match journal_ms.max(world.now.run_ms) {

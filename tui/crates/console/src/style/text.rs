@@ -18,8 +18,7 @@ pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, right: boo
     fit(&abbreviate(name, others, cells, '~'), cells, right)
 }
 
-/// Shortens a sentence to at most `cells` cells by dropping trailing clauses. Truncates it if no clause boundary is
-/// suitable.
+/// Shortens a sentence to at most `cells` cells by dropping trailing clauses, or else by truncating it.
 pub fn shorten(text: &str, cells: usize) -> String {
     const CLAUSE_STARTS: [&str; 9] = [": ", "; ", ", ", " (", " after ", " with ", " without ", " from ", " to "];
     if width(text) <= cells {

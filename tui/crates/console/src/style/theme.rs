@@ -231,8 +231,7 @@ impl Skin {
         self.mixed(tone, percent).map_or(Style::new(), |mixed| Style::new().bg(mixed))
     }
 
-    /// Returns a foreground with `percent` of the tone mixed into the background colour. Unpainted themes use the plain
-    /// tone.
+    /// Returns a foreground that mixes `percent` of the tone into the background. Unpainted themes do not mix.
     pub fn shade(&self, tone: Tone, percent: u8) -> Style {
         Style::new().fg(self.mixed(tone, percent).unwrap_or_else(|| self.ink(tone)))
     }

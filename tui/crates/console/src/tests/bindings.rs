@@ -609,7 +609,7 @@ fn esc_returns_from_the_log_to_the_cluster() {
     assert_eq!(console.model.view, View::Cluster);
 }
 
-/// A node that is cut off requests pre-votes twice a second; these are no elections.
+/// A node that is cut off requests pre-votes twice a second, but those do not count as elections.
 #[test]
 fn a_jump_to_the_previous_election_skips_pre_votes() {
     let mut console = TestConsole::healthy();

@@ -1,4 +1,4 @@
-//! The clock of a cluster in slow motion: who may set it, and what keys, sentences and lessons make of it.
+//! Tests the clock of a slow-motion cluster: who may set it, and how keys, captions and lessons affect it.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -37,7 +37,7 @@ fn slow_motion() -> TestConsole {
     with_clock(Some(ClusterClock::default()))
 }
 
-/// The speed that these effects set last.
+/// Returns the last speed that these effects set.
 fn speed(effects: &[Effect]) -> Option<u32> {
     effects.iter().rev().find_map(|effect| match effect {
         Effect::SetClock(setting) => Some(setting.speed_percent),
@@ -95,7 +95,7 @@ fn a_step_ends_at_the_next_sentence_or_after_a_quiet_time() {
     assert_eq!(wait(&mut console, 8_000), Some(0));
 }
 
-/// Causes a new sentence.
+/// Restarts a node, which causes a new caption.
 fn restart(console: &mut TestConsole, node: u64) {
     let what = Some(What::NodeStarted(NodeStarted {}));
     console.observe(Observation { node, seq: 1, at_ms: console.at().unix_ms, what, ..Default::default() });

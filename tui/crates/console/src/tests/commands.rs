@@ -226,7 +226,7 @@ fn a_preview_describes_the_quorum() {
         let mut console = TestConsole::healthy();
         console.enter(line);
         let (_, preview) = asked(&console);
-        // A full disk ends the process, which neither time nor `heal` brings back.
+        // A full disk ends the process, and neither waiting nor `heal` brings it back.
         let (end, undo) = if line.ends_with("--full") { ("", "") } else { (" The fault ends after 1m.", "heal") };
         assert_eq!(preview.note, format!("{note}{end}"), "{line}");
         assert_eq!((preview.after.as_str(), preview.undo.as_str()), (after, undo), "{line}");
@@ -490,7 +490,7 @@ fn marked_jobs_are_retried_after_a_confirmation() {
     assert_eq!(console.confirmed("c"), [run(6, &format!("cancel {}", console.cursor()))]);
 }
 
-/// The command has the filter instead of the ids, of which the console knows only a page.
+/// The command carries the filter rather than job ids, because the console only knows one page of ids.
 #[test]
 fn all_jobs_that_match_are_retried_by_one_command() {
     let mut console = TestConsole::healthy();

@@ -36,7 +36,7 @@ struct Reported {
     last: Option<u64>,
 }
 
-/// The state of each node's process at the shown time, derived from its observations, and the stamps of these.
+/// Derives each node's state at the shown time from its observations. Also returns those observations' stamps.
 fn reported(facts: &[(Time, Fact)], model: &Model) -> (BTreeMap<usize, Reported>, Vec<Stamp>) {
     let shown_ms = model.playback.as_ref().expect("the past is shown").shown_ms();
     let mut boots: BTreeMap<usize, String> = BTreeMap::new();

@@ -100,7 +100,7 @@ impl TestConsole {
         self.node(o.node, NodeMsg::Observed(Arc::new(o)));
     }
 
-    /// Answers what a part of a list is to show now.
+    /// Replies to the current query of a part of a list.
     pub(super) fn answer(&mut self, list: &List, part: Part, table: Table) -> Vec<Effect> {
         self.tell(Body::Table(list.name, part, self.model.query(list, part), Ok(Arc::new(table))))
     }
@@ -126,14 +126,14 @@ impl TestConsole {
         self.press(KeyCode::Enter)
     }
 
-    /// Answers the read for a question with its commands as they are, and says yes.
+    /// Completes a confirmation's read with its commands unchanged, and accepts it.
     pub(super) fn bind_and_confirm(&mut self, effects: Vec<Effect>) -> Vec<Effect> {
         let Some(Effect::Bind { act, commands }) = acts(effects).pop() else { panic!("nothing is read") };
         self.tell(Body::Bound(act, Ok(commands)));
         acts(self.keys("y"))
     }
 
-    /// Presses keys that ask about a command whose preview reads the cluster, and says yes.
+    /// Presses keys that open a confirmation which reads the cluster first, and accepts it.
     pub(super) fn confirmed(&mut self, keys: &str) -> Vec<Effect> {
         let effects = self.keys(keys);
         self.bind_and_confirm(effects)
@@ -162,7 +162,7 @@ pub(super) fn run(act: u64, line: &str) -> Effect {
     }
 }
 
-/// The effects without the requests for what the screen shows.
+/// Returns the effects, except for requests that poll the data on screen.
 pub(super) fn acts(effects: Vec<Effect>) -> Vec<Effect> {
     effects.into_iter().filter(|effect| !matches!(effect, Effect::Ask(..) | Effect::ReadLog { .. })).collect()
 }

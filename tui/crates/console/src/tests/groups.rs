@@ -15,7 +15,8 @@ use raftdeck_cluster::{
     world::fact::NodeMsg,
 };
 
-/// The status of one of five nodes, of which n5 is down. A group is on three nodes in a row, and the first that runs leads.
+/// Returns the status of one of five nodes, of which n5 is down. Each group is on three consecutive nodes, and the
+/// first running one leads.
 pub(super) fn status(node: u64, selected: u64, groups: u64) -> wire::NodeStatus {
     let group = |id: u64| {
         let replicas: Vec<u64> = (0..3).map(|at| (id + at - 1) % 5 + 1).collect();
@@ -88,7 +89,7 @@ fn the_groups_are_drawn_at_any_size() {
 #[test]
 fn other_groups_and_deleted_replicas_break_no_invariant() {
     let mut console = in_g3(6);
-    // Both are late, and about g1, which another node leads in the same term.
+    // Both messages arrive late and are about g1, which another node leads in the same term.
     console.status(status(1, 1, 6));
     console.observe(seen(9, 1, UNIX_MS, 7, role(wire::Role::Leader, None)));
     console.status(wire::NodeStatus { commit: 0, applied: 0, ..status(4, 3, 6) });

@@ -1,4 +1,4 @@
-//! How a newcomer finds the way: the bar, the help, messages, and a demo without questions.
+//! Tests how a newcomer finds their way: the bar, the help, toasts, and a demo without confirmations.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_cluster::world::submit_step::{Step, Told};

@@ -38,7 +38,7 @@ fn at_ms(console: &TestConsole) -> Option<u64> {
     console.model.playback.as_ref().map(|playback| playback.at_ms())
 }
 
-/// A step has acted at 1 s, and has a text about 2 s and one about 4 s.
+/// Returns a console whose lesson step ran a command at 1 s, and has pages about the moments at 2 s and 4 s.
 fn acted() -> TestConsole {
     let mut console = console();
     say(&mut console, "First.");

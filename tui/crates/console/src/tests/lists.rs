@@ -200,7 +200,7 @@ fn the_page_of_a_job_has_its_time_and_all_its_output() {
     assert!(screen.contains("no such job") && !screen.contains("loading") && !screen.contains("line-1"), "{screen}");
 }
 
-/// Clicks on the last place of the screen that has a text.
+/// Clicks on the last occurrence of `text` on the screen.
 fn click(console: &mut TestConsole, text: &str) -> Vec<Effect> {
     let screen = console.draw(120, 40);
     let places =

@@ -1,4 +1,4 @@
-//! The picture of the cluster: that it is true, that it stands still, and that lessons point at what it shows.
+//! Tests that the picture is accurate, that its layout is stable, and that lessons only point at what it shows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -241,7 +241,7 @@ fn a_partition_is_one_line_with_its_remedy() {
     let mut isolated = (**console.model.live.nodes[3].last_status().unwrap()).clone();
     isolated.problems = vec![Kind::CutOff.problem(4, "cut off")];
     console.status(isolated);
-    // n5 is down as well, which no healing mends.
+    // n5 is down as well, and healing does not fix that.
     let kinds = BTreeSet::from_iter(console.model.live.problems().iter().map(|finding| finding.kind));
     assert_eq!(kinds, [Kind::Unreachable, Kind::FaultInjected].into());
     let screen = text(&console.model, 80, 24);

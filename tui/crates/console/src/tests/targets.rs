@@ -1,4 +1,4 @@
-//! Every action of every list changes exactly the chosen objects, and its question names them.
+//! Tests that every list action changes exactly the chosen objects, and that its confirmation names them.
 
 use std::collections::BTreeSet;
 
@@ -42,10 +42,10 @@ enum Step {
 
 #[derive(Clone, Debug)]
 struct Object {
-    /// A filter finds it by this text.
+    /// The text by which a filter finds the object.
     name: String,
     row: Row,
-    /// A command means it by this argument.
+    /// The argument by which a command refers to the object.
     argument: String,
 }
 
@@ -123,7 +123,7 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
     Object { name: name.to_owned(), row, argument }
 }
 
-/// A console, the source of its list, and what the operator believes to have chosen.
+/// A console, the source of its list, and what the operator believes they have chosen.
 struct Session {
     console: TestConsole,
     list: Option<&'static List>,
@@ -254,7 +254,7 @@ impl Session {
         self.serve(effects);
     }
 
-    /// The objects that the words of a command mean.
+    /// Returns the objects that a command's words refer to.
     fn meant(&self, words: &[String]) -> Vec<String> {
         // A query begins with the states to which its action applies.
         let conditions = match words {
@@ -302,7 +302,7 @@ impl Session {
     }
 }
 
-/// How many objects an action takes at most; none if it is not about chosen objects.
+/// Returns the maximum number of objects that an action takes, or `None` if it does not act on chosen objects.
 fn capacity(binding: &Binding) -> Option<usize> {
     match binding.action {
         Action::OnNodes(operation) | Action::OnRows(Does::Apply(operation)) => Some(match operation.arity {
@@ -412,7 +412,8 @@ fn each_list_of_the_cluster_is_a_command_of_the_same_name() {
     }
 }
 
-/// A command is built as a value, and the operator copies its words. The tests of a selection compare those of queries.
+/// Asserts that a command equals the result of parsing its own words, which the operator may copy. The selection tests
+/// cover queries.
 fn assert_is_as_its_words(console: &TestConsole, command: &raftdeck_admin::command::Command) {
     let words = Vec::from_iter(command.words().iter().map(String::as_str));
     let parsed = console.model.verbs.parse(&words).unwrap();

@@ -1,7 +1,6 @@
 //! Controls the clock of a slow-motion cluster, following the operator's keys and leaving time to read each caption.
 //!
-//! Keys only change the [`Mode`]. [`follow`] then derives the speed from the mode, and sets or renews the nodes'
-//! clocks.
+//! Keys only change the [`Mode`]. [`follow`] derives the speed from the mode, and sets or renews the nodes' clocks.
 
 use raftdeck_shared::{ids::NodeId, wire::ClusterClock};
 use raftdeck_text::tone::Tone;
@@ -18,8 +17,7 @@ const NORMAL: u32 = ClusterClock::NORMAL_SPEED;
 const SPEEDS: [u32; 6] = [10, 25, 50, NORMAL, 200, 400];
 const SKIPPING_SPEED: u32 = 200;
 
-/// How long a caption stays at normal speed. Meanwhile the clock slows down enough that a message does not quite
-/// arrive.
+/// How long a caption stays at normal speed. Meanwhile the clock slows enough that a message does not quite arrive.
 const READING_MS: u64 = 2_200;
 const READING_SLOWDOWN: u32 = 8;
 
@@ -165,6 +163,7 @@ fn watch_sentence(model: &mut Model) {
         return;
     }
     let is_new = !model.clock.shown.contains_key(text);
+    // A caption that has only just appeared may still be corrected. After that, a new caption stays until it is read.
     let reading = match model.clock.reading.take() {
         Some(reading) if reading.caption == caption => Reading { has_successor: false, ..reading },
         Some(reading) if reading.is_new && model.now.run_ms < reading.since_run_ms + SETTLING_MS => {

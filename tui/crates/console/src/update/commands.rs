@@ -44,8 +44,7 @@ const OUTPUT_BYTES_MAX: usize = 8 << 20;
 /// Maximum length of an output that is shown as a toast.
 const MESSAGE_BYTES_MAX: usize = 200;
 
-/// A refused form reopens only within this time. Any later, the operator has moved on and the form would steal their
-/// keys.
+/// A refused form reopens only within this time. After that the operator has moved on, and it would steal their keys.
 const FORM_RETURN_TIMEOUT_MS: u64 = 2_000;
 
 /// Returns the console's current snapshot of the cluster.
@@ -388,8 +387,7 @@ pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
     ask_words(model, &SAMPLE)
 }
 
-/// Opens the submit form for the selected node. It defaults to a job that any cluster can run, so Enter alone submits
-/// it.
+/// Opens the submit form for the selected node. Enter alone submits a default job that any cluster can run.
 pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
     let node = only("submit", &targets::nodes(model))?.name.clone();
     let refused = model.refused.take_if(|form| *form.spec == form::SUBMIT);

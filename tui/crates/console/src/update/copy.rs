@@ -1,5 +1,4 @@
-//! Copying to the clipboard. `y` copies the item under the cursor or the last command. In a confirmation, `c` copies
-//! its command.
+//! The clipboard. `y` copies the item under the cursor or the last command, and `c` copies a confirmation's command.
 
 use raftdeck_cluster::world::fact::Slot;
 use raftdeck_text::{cells::clean, tone::Tone, values::shell_line};

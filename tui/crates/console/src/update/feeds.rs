@@ -82,6 +82,7 @@ pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
     lists.into_iter().filter(|_| is_typed).filter_map(|list| ask(model, list, Part::Rows, COUNT_EVERY_MS)).collect()
 }
 
+/// Requests a part of a list, unless a request is in flight or the same query was sent recently.
 fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Option<Effect> {
     let every_ms = match part {
         Part::Rows if list.is_costly => Some(COUNT_EVERY_MS),
@@ -97,6 +98,7 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
         let pause_ms = every_ms.max(SEARCH_SHARE * answered_ms.saturating_sub(*at_ms));
         *asked == query && now_ms.saturating_sub(*at_ms) < pause_ms
     });
+    // An unfinished search continues immediately, from where it stopped.
     let is_same_query = feed.asked.as_ref().is_some_and(|(asked, _)| *asked == query);
     let so_far = if is_same_query { feed.so_far.clone() } else { None };
     if feed.is_open || (is_recent && so_far.is_none()) {

@@ -49,8 +49,7 @@ fn set_time(model: &mut Model, mode: Mode) {
     }
 }
 
-/// In slow motion, lets time run while the runner executes commands, and stops it while the runner waits for the
-/// reader.
+/// In slow motion, lets time run while the runner executes commands, and stops it while waiting for the reader.
 fn follow_runner(model: &mut Model, news: &News) {
     let before_ms = model.now.run_ms.saturating_sub(1);
     let Some(lesson) = model.lesson.as_mut().filter(|lesson| lesson.stops_time) else { return };

@@ -1,5 +1,4 @@
-//! Applies one message to the model and returns the effects to run. Nothing here uses a clock, the network or the
-//! terminal.
+//! Applies a message to the model and returns the effects to run. It uses no clock, network or terminal.
 
 pub(crate) mod actions;
 pub(crate) mod clock;
@@ -50,11 +49,13 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
         model.toast = None;
     }
     model.is_replay_shown &= model.playback.is_some();
+    // Stop the work that the operator has left behind: a closed confirmation's read, or a followed command.
     if !is_answer && commands::binding(model) != binding {
         effects.extend(binding.map(Effect::Stop));
     }
     let is_left = |act: &ActId| commands::followed(model) != Some(*act) && model.pending.contains_key(&act.0);
     effects.extend(followed.filter(is_left).map(Effect::Stop));
+    // Skip this for messages from nodes and the simulator, which are frequent.
     if !is_news {
         rows::settle(model);
         effects.extend(clock::follow(model));

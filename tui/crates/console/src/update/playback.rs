@@ -28,8 +28,7 @@ fn end_ms(model: &Model) -> u64 {
     }
 }
 
-/// Returns the latest time that playback can reach. The history may be ahead of the console's clock, as a node's clock
-/// may be.
+/// Returns the latest time that playback can reach. A node's clock may put the history ahead of our own clock.
 fn present_ms(model: &Model) -> u64 {
     match &model.source {
         Source::Cluster => end_ms(model).max(model.live.now.run_ms),
@@ -37,8 +36,7 @@ fn present_ms(model: &Model) -> u64 {
     }
 }
 
-/// Advances playback. On reaching the end, a running cluster goes back to live, while a simulation waits for more
-/// output.
+/// Advances playback. At the end, a running cluster goes back to live, while a simulation waits for more output.
 pub(crate) fn advance(model: &mut Model) {
     let end_ms = end_ms(model);
     let Some(playback) = model.playback.as_mut().filter(|playback| playback.playing) else { return };

@@ -19,8 +19,7 @@ use crate::model::{
     register::{Request, SentWrite},
 };
 
-/// Writes the next value. If the selected node is a follower, the write goes to its leader, as it would after a
-/// redirect.
+/// Writes the next value. If the selected node is a follower, the write goes to its leader, as after a redirect.
 pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
     let node = selected(model, "write-x")?;
     let leader = node.live_status().and_then(|status| model.live.by_id(NodeId(status.leader)));

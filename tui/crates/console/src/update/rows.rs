@@ -56,8 +56,7 @@ pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
     }
 }
 
-/// Updates the cursors after the rows have changed. If a cursor's row is gone, the cursor moves to the row now in its
-/// place.
+/// Updates the cursors after the rows have changed. If a cursor's row is gone, it moves to the row now in its place.
 pub(crate) fn settle(model: &mut Model) {
     for list in model.lists_shown() {
         let is_loading = list.read.is_some() && model.is_live() && model.answer(list, Part::Rows).is_none();

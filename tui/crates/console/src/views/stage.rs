@@ -1,5 +1,4 @@
-//! The stage: the cluster view's layout for demonstrations. It has the picture, the logs below it, and the events if
-//! they fit.
+//! The stage, which is the cluster view's layout for demonstrations: the picture, the logs, and the events if they fit.
 //!
 //! The layout depends only on the size of the screen and of the cluster, so panes never move when something happens.
 

@@ -46,7 +46,7 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
 }
 
 /// Draws the keys, or the filter being typed. Keys that do not fit are dropped from the end. We always keep a list's
-/// open and filter keys. We also keep the final key, which opens the palette, unless the clock keys are shown.
+/// open and filter keys. We also keep the final key (usually `:`), unless the clock keys are shown.
 pub(crate) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     if let Some(Dialog::Filter(field)) = &model.dialog {

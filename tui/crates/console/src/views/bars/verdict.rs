@@ -32,8 +32,7 @@ pub(crate) fn chip(model: &Model, overview: &Overview, findings: Option<&[Findin
     Span::styled(format!(" {mark} {words} "), style)
 }
 
-/// Returns the verdict's tone and text. Lessons and simulations have no findings, so their verdict describes the
-/// picture.
+/// Returns the verdict. Lessons and simulations have no findings, so their verdict describes the picture.
 pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) -> (Tone, String) {
     let world = model.shown();
     let health = world.health();
@@ -84,8 +83,7 @@ fn what_the_picture_shows(model: &Model, overview: &Overview) -> Option<(Tone, S
     }
 }
 
-/// Returns the tone of a problem. Red means that something is wrong right now, which includes a node that is down or
-/// cut off.
+/// Returns a problem's tone. Red means that something is wrong right now, such as a node being down or cut off.
 pub(crate) fn tone(finding: &Finding) -> Tone {
     let is_missing_node = finding.kind.is_connection_failure()
         || matches!(finding.kind, Kind::Unreachable | Kind::CutOff | Kind::FaultInjected);

@@ -167,8 +167,7 @@ fn summary(model: &Model, overview: &Overview, hidden: &[NodeLine<'_>]) -> (Tone
     }
 }
 
-/// Describes a membership change in progress: the old and new voters, and how many votes each set is short of a
-/// majority.
+/// Describes a membership change in progress: the old and new voters, and how far each set is from a majority.
 pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<String> {
     let voters = &overview.network.voters;
     let reached = overview.network.strongest();
@@ -393,8 +392,7 @@ impl NodeLine<'_> {
         }
     }
 
-    /// Returns how long ago the node heard from the leader. If the node itself is silent, returns how long ago we heard
-    /// from it.
+    /// Returns how long ago the node heard from the leader. For a silent node, returns how long ago we heard it.
     fn last_contact(&self) -> Cell {
         self.reported(|status| match status.role() {
             _ if self.is_gone() => none(),

@@ -315,8 +315,7 @@ impl Card<'_> {
         ])
     }
 
-    /// Returns a candidate's votes, as a filled mark for each vote received and an empty mark for each one still
-    /// needed.
+    /// Returns a candidate's votes: a filled mark for each vote received, and an empty one for each still needed.
     fn votes(&self, cells: usize) -> Option<Line<'static>> {
         let skin = self.skin();
         let status =

@@ -1,5 +1,4 @@
-//! Positions the picture's cards, either in a ring or on the sides of a partition. Only sizes and node counts matter
-//! here.
+//! Positions the picture's cards in a ring or on the sides of a partition, based only on sizes and node counts.
 
 use ratatui::layout::{Position, Rect, Size};
 

@@ -214,8 +214,7 @@ fn add_mark(picture: &Picture<'_>, state: &State, route: &[Position], wires: &mu
     }
 }
 
-/// Returns the messages to draw, at most one per link. So if a sender loses several at one tear, only the first is
-/// shown.
+/// Returns the messages to draw, at most one per link. If a sender loses several at one tear, we show the first.
 fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
     let world = picture.model.shown();
     let mut flights: Vec<(Flight, Link)> = Vec::new();

@@ -27,8 +27,7 @@ pub(super) enum End {
 /// The card at which a link begins, and its other end.
 pub(super) type Link = (usize, End);
 
-/// The cells of a link, or empty if there is no route. The first and last cells lie inside the endpoints and are not
-/// drawn.
+/// The cells of a link, or empty if there is no route. The first and last lie inside its ends and are not drawn.
 pub(super) type Route = Rc<[Position]>;
 
 thread_local! {
@@ -113,8 +112,7 @@ impl Grid {
         }
     }
 
-    /// Finds the cheapest route with an A* search. A search state is a cell plus the direction in which the route
-    /// entered it.
+    /// Finds the cheapest route with A*. A search state is a cell plus the direction in which the route entered it.
     fn route(&self, from: Rect, to: End, geometry: &Geometry) -> Route {
         let (target, is_card) = match to {
             End::Card(card) => (geometry.cards[card], true),

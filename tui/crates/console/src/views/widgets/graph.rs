@@ -13,8 +13,7 @@ const SHADE_AT_EDGE: usize = 92;
 /// The steps in which a cell can be filled.
 const EIGHTHS: usize = 8;
 
-/// A peak above this multiple of the usual high value is a burst. The scale then ends a little above the usual high
-/// value.
+/// A peak above this multiple of the usual high value is a burst. The scale then ends just above the usual value.
 const BURST_FACTOR: f64 = 1.5;
 const HEADROOM_FACTOR: f64 = 1.25;
 
