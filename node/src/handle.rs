@@ -50,8 +50,7 @@ pub type SharedTable = watch::Sender<Option<Table>>;
 /// A request to the task that owns the replica.
 pub(crate) enum FromCaller {
     Request(Request, Waiter),
-    /// Runs a query. The replica first caches the given key-value store values, each identified by its storage
-    /// position.
+    /// Runs a query. The replica first caches the given key values, each identified by its storage position.
     Query(Vec<(u64, Bytes)>, Query),
 }
 
@@ -192,7 +191,7 @@ impl Handle {
         self.ask(proposal.into()).await.map(applied)
     }
 
-    /// Submits a batch of operations. Each outcome is sent to `to` with its operation's number, or dropped if `to` is
+    /// Submits a batch of numbered operations. Each outcome is sent to `to` with its number, or dropped if `to` is
     /// full.
     ///
     /// # Errors

@@ -1,5 +1,4 @@
-//! The Raftdeck server. It connects each Raft group's replica (`raftdeck_replica`) to the disk, the network and the
-//! API.
+//! The Raftdeck server. It connects each Raft group's replica (`raftdeck_replica`) to the disk, network and API.
 //!
 //! The clock, memory and disk monitoring, telemetry and fault injection live in `raftdeck_platform`. The worker built
 //! into every node is `raftdeck_executor`. The modules of this crate, from the lowest layer to the highest:

@@ -243,8 +243,7 @@ impl Caller {
         }
     }
 
-    /// Waits until [`Caller::check_unchanged`] fails because the user changed or the token expired, and returns the
-    /// error.
+    /// Waits until a user change or token expiry makes [`Caller::check_unchanged`] fail, and returns the error.
     pub(crate) async fn changed(&self) -> Status {
         if let Some(checks) = &self.checks {
             let mut users = checks.handle.watch_users();

@@ -112,8 +112,7 @@ impl Tls {
         *self.expires.read().expect("no holder panics")
     }
 
-    /// Performs the TLS handshake. Returns the stream and the caller's principal, or the reason its certificate is
-    /// invalid.
+    /// Performs the TLS handshake. Returns the stream and the caller's principal, or why its certificate is invalid.
     pub(super) async fn accept(
         &self,
         stream: TcpStream,

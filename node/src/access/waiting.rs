@@ -1,7 +1,6 @@
 //! Stops waiting claims (long polls) from exhausting any limit, so that submits and acks still get through.
 //!
-//! A claim that has no room to wait still gets a job if one is available. Otherwise it is refused, and the worker
-//! retries later.
+//! A claim with no room to wait still gets a job if one is available. If not, it is refused and the worker retries.
 
 use std::{
     collections::HashMap,

@@ -31,8 +31,7 @@ pub(super) fn page(raft: &Raft, after: Index) -> ReadTailReply {
     }
 }
 
-/// Fetches `node`'s log entries beyond our persisted state. Returns `None` without a node, or if it runs an older
-/// release.
+/// Fetches `node`'s log entries beyond our persisted state. Returns `None` if there is no node or it is too old.
 pub(super) async fn fetch(context: &NodeContext, group: GroupId, node: Option<u64>) -> Result<Option<Tail>, Status> {
     let Some(node) = node.map(NodeId) else { return Ok(None) };
     let failed = |why: &str| Status::aborted(format!("cannot read the log of {}: {why}", context.book.name_of(node)));

@@ -8,8 +8,7 @@ use raftdeck_shared::cluster::{JobSettings, RetentionScope};
 use raftdeck_state_machine::Feature;
 use tracing::warn;
 
-/// An empty file that marks the data as coming from 0.2.0. Once all members have upgraded, the state no longer shows
-/// it.
+/// An empty file that marks the data as coming from 0.2.0. The state only shows this until all members are upgraded.
 const MARKER: &str = "keep-finished-per-group";
 
 pub(super) fn of_data(settings: &JobSettings, directory: &dyn Files, groups: &[OpenedGroup]) -> RetentionScope {

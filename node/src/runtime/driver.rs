@@ -1,5 +1,4 @@
-//! The driver is the task that runs one group's [`Scheduler`]. It handles I/O and timers, and leaves all decisions to
-//! the scheduler.
+//! The task that runs one group's [`Scheduler`]. It handles I/O and timers, and leaves all decisions to the scheduler.
 //!
 //! ```text
 //! ticks, peers, requests, finished tasks ──> Scheduler::run ──> disk, transport, callers, observers
@@ -213,8 +212,7 @@ impl Driver {
         }
     }
 
-    /// Takes queued requests. Stops after a query, which may have been slow, to avoid delaying the other inputs
-    /// further.
+    /// Takes queued requests. Stops after a query, which may have been slow, to avoid delaying the other inputs.
     fn take_requests(&mut self) {
         for _ in 0..TAKEN_MAX {
             let Ok(request) = self.inbox.requests.try_recv() else { break };
@@ -273,8 +271,7 @@ impl Driver {
         if let Some(garbage) = garbage {
             spawn_blocking(|| drop(garbage));
         }
-        // Publish first: messages need new members' addresses, and a caller may read the state right after its
-        // response.
+        // Publish first: messages need new members' addresses, and a caller may read the state once it is answered.
         self.publisher.publish(&self.scheduler, events, &self.inbox, &self.outbox);
         self.outbox.send(self.disk.group, send);
         for (ticket, response) in responses {

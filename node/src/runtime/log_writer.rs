@@ -67,8 +67,7 @@ impl LogWriter {
         }
     }
 
-    /// Writes one transaction. The log thread records the latency itself, since the driver may be paused in the
-    /// meantime.
+    /// Writes one transaction. The log thread records the latency itself, since the driver may be paused meanwhile.
     async fn append(self: &Arc<Self>, writes: Vec<GroupWrites>, begun: Instant) -> Result<(), StorageError> {
         let writer = Arc::clone(self);
         let appended = self.on_thread(move |conn, store| {
@@ -120,8 +119,7 @@ impl LogWriter {
             let (writes, mut groups): (_, Vec<_>) = waiting.into_iter().map(|one| (one.writes, one.written)).unzip();
             match self.append(writes, begun).await {
                 Ok(()) => groups.into_iter().for_each(|group| drop(group.send(Ok(())))),
-                // Only one group gets the real error. The rest see a closed channel and may stop the node first, so log
-                // it.
+                // Log the error: only one group receives it, and the others may stop the node first.
                 Err(error) => {
                     error!("{error}");
                     drop(groups.swap_remove(0).send(Err(error)));
@@ -130,8 +128,7 @@ impl LogWriter {
         }
     }
 
-    /// Takes the queued writes. If there are none, marks the writer task as finished so the next write starts a new
-    /// one.
+    /// Takes the queued writes. If there are none, the writer task ends and the next write starts a new one.
     fn take_waiting(&self) -> Vec<Waiting> {
         let mut waiting = self.waiting.lock().expect("no holder panics");
         waiting.take_if(|writes| writes.is_empty());

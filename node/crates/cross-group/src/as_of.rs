@@ -34,8 +34,7 @@ impl AsOf {
         }
     }
 
-    /// Like `parse`, but refuses a value with no groups. A bare number, such as a job count, would otherwise be
-    /// accepted.
+    /// Like `parse`, but refuses a value with no groups. Otherwise a bare number, such as a job count, would parse.
     pub fn parse_finished(text: &str) -> Result<AsOf, PeerError> {
         let as_of = AsOf::parse(text)?;
         if !text.is_empty() && as_of.applied.is_empty() {

@@ -42,7 +42,7 @@ pub async fn claim<H: Host>(
     turn: usize,
 ) -> Result<ClaimReply, PeerError> {
     let claiming = Claiming::new(host, caller, claim);
-    // Ask every group what the claim would get. A group that is down is only an error if all of them are.
+    // Ask every group what the claim would get, and go on with the groups that answer.
     let mut predictions = Vec::new();
     let mut failure = None;
     for (group, prediction) in claiming.predictions(groups, turn).await? {

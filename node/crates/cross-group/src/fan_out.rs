@@ -187,8 +187,7 @@ impl<H: Host> FanOut<'_, H> {
         Ok(parts::sum(request, self.host.group_count(), outcomes))
     }
 
-    /// Submits a batch whose jobs belong to several groups. No group gets its part until all have said they would
-    /// accept it.
+    /// Submits a batch whose jobs belong to several groups. No group gets its part until all have agreed to theirs.
     async fn submit_parts(&self, bulk: wire::SubmitBulkRequest, turn: usize) -> Result<Outcome, PeerError> {
         let group_of = |job| {
             Ok(GroupSet::of_new_job(job, self.host.group_count())?.in_turn(turn).next().expect("a job has a group"))

@@ -73,8 +73,7 @@ impl<H: Host> Drop for Reservation<H> {
     }
 }
 
-/// Proposes a schedule as its group's leader, unless another group already uses the name. The caller must set a
-/// timeout.
+/// Proposes a schedule as its group's leader, unless another group uses the name. The caller must set a timeout.
 pub async fn set_unique<H: Host>(
     host: &H,
     group: &H::Group,

@@ -38,8 +38,7 @@ impl FailedStarts {
         self.changed.notify_one();
     }
 
-    /// Clears a failure recorded at or before `time`. A job that started before a failure does not prove that it is
-    /// fixed.
+    /// Clears a failure recorded at or before `time`. A job that started earlier does not prove that it is fixed.
     pub(super) fn forget_before(&self, handler: &str, time: Instant) {
         let mut by_handler = self.lock();
         if by_handler.get(handler).is_some_and(|failed| failed.at <= time) {

@@ -9,8 +9,7 @@
 //! The status decides the outcome even if the body is cut off or hangs, since the server has already done the work. We
 //! note the incomplete body in the job's log.
 //!
-//! If the handler has a secret, requests are signed per <https://www.standardwebhooks.com>, so that its libraries can
-//! verify them.
+//! With a secret, requests are signed per <https://www.standardwebhooks.com>, so that its libraries can verify them.
 
 use std::{
     path::Path,

@@ -25,8 +25,7 @@ pub(super) struct Stderr {
 }
 
 impl Stderr {
-    /// Adds a line as a terminal would show it, keeping only the text after the last carriage return (for progress
-    /// bars).
+    /// Adds a line as a terminal would show it. Progress bars use carriage returns to overwrite earlier text.
     pub(super) fn push(&mut self, line: &str) {
         let drawn = plain(&line.rsplit('\r').next().unwrap_or(line).replace('\t', "    "));
         let drawn = drawn.trim_end();

@@ -1,5 +1,4 @@
-//! A node's clocks, addresses, telemetry, fault injection and resource monitoring. Each module only imports those
-//! listed before it:
+//! A node's clocks, addresses, telemetry, faults and resources. Each module only imports those listed before it:
 //!
 //! - [`clock`] and [`cluster_time`] tell the time, and [`address_book`] has the other nodes' addresses.
 //! - [`telemetry`] records what the node does, and [`legacy`] formats it for programs written for release 0.1.0.

@@ -63,8 +63,7 @@ impl Caller {
         Ok(caller)
     }
 
-    /// Checks that the caller still has the permissions that an earlier step or another node used to prepare the
-    /// request.
+    /// Checks that the caller still has the permissions that were used to prepare the request, here or elsewhere.
     pub(crate) fn check_current(&self) -> Result<(), Status> {
         if self.is_outdated {
             let user = self.principal.name();

@@ -54,8 +54,7 @@ fn addition(context: &GroupContext, request: wire::AddMemberRequest) -> Result<C
         return Err(Status::invalid_argument("node id 0: ids start at 1"));
     }
     check_name("node name", &name).map_err(Status::invalid_argument)?;
-    // Only check for conflicts on the leader, whose member list is up to date. Other nodes redirect the change to the
-    // leader anyway.
+    // Only the leader's member list is up to date, so only check conflicts there. Other nodes redirect the change.
     let leads = context.handle.replica_state().borrow().leads;
     let members = if leads { context.book.members() } else { Vec::new() };
     if let Some(known) = members.iter().find(|known| known.node != node && known.name == name) {

@@ -166,8 +166,7 @@ impl Admin for AdminService {
         Ok(Response::new(wire::HealFaultsReply { healed }))
     }
 
-    /// Not audited, because the console changes the speed for each narrated sentence and renews the setting every
-    /// second.
+    /// Not audited, because the console changes the speed often and renews the setting every second.
     async fn set_clock(&self, request: Request<wire::ClusterClock>) -> Result<Response<wire::SetClockReply>, Status> {
         match cluster_time::set(request.into_inner()) {
             Ok(()) => Ok(Response::new(wire::SetClockReply {})),

@@ -60,8 +60,7 @@ const OBSERVATIONS_EVERY: Duration = Duration::from_millis(20);
 /// Maximum number of observations per message.
 const PAGE_MAX: usize = 512;
 
-/// Maximum number of messages buffered for a slow reader. A reader that falls further behind loses the oldest
-/// observations.
+/// Maximum number of messages buffered for a slow reader. Beyond that, the reader loses the oldest observations.
 const WAITING_MAX: usize = 8;
 
 pub(super) type Events = ReceiverStream<Result<wire::ObserveEvent, Status>>;

@@ -1,7 +1,6 @@
 //! Before the leader removes itself, checks that the remaining voters can elect a successor.
 //!
-//! Heartbeats are not enough, since they only test the leader's own links. The others may be unable to reach each
-//! other.
+//! Heartbeats only test the leader's own links, and the other voters may be unable to reach each other.
 
 use std::time::Duration;
 

@@ -17,8 +17,7 @@ const LOOKED_AT_EVERY: Duration = Duration::from_secs(1);
 /// How often to check whether pieces are needed, while the store is changing and they are still disabled.
 const GROWTH_LOOKED_AT_EVERY: Duration = Duration::from_millis(20);
 
-/// Returns the store for the node's own operations. Omits the sender unless auth is on, since old releases cannot read
-/// it.
+/// Returns the store for the node's own operations. It has no sender unless auth is on, as old releases reject one.
 fn as_node(store: &Store) -> Store {
     store.for_sender(if store.handle().key_auth().is_enabled { Sender::Node } else { Sender::Anonymous })
 }

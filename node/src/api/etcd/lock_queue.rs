@@ -24,8 +24,7 @@ pub(super) struct Place {
     pub(super) lease: i64,
     /// The revision that created the key. It orders the queue, and is never reused.
     pub(super) created: i64,
-    /// The revision at which this call wrote the key. A later call with the same lease rewrites the key and takes it
-    /// over.
+    /// The revision at which this call wrote the key. A later call with the same lease rewrites and takes over the key.
     written: i64,
     is_held: bool,
 }
@@ -67,8 +66,7 @@ impl Store {
         Ok((revision, found.keys.into_iter().next()))
     }
 
-    /// Waits for the first change to `span` after `revision`. Returns the change's revision, or `None` if it was
-    /// compacted.
+    /// Waits for the first change to `span` after `revision`. Returns its revision, or `None` if it was compacted.
     pub(super) async fn next_change(&self, span: Span, revision: i64) -> Result<Option<i64>, Status> {
         let wake = Arc::new(Notify::new());
         let watcher = self.feed.watch(Interest { span, ..Interest::default() }, revision + 1, &wake)?;

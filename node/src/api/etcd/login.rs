@@ -47,8 +47,7 @@ impl Logins {
         Ok(stored.filter(|_| is_right).map(|stored| issue(user, &stored, now_ms())))
     }
 
-    /// Identifies a request's sender by its token, or else by its certificate name. Returns `None` if the token is
-    /// invalid.
+    /// Identifies a sender by its token, or else by its certificate name. Returns `None` if the token is invalid.
     pub(crate) fn identify(
         &self,
         token: Option<&str>,

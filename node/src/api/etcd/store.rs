@@ -191,8 +191,7 @@ impl Store {
         Ok(caller.principal.confine(sender))
     }
 
-    /// Calls `may_see` with the caller's read rights. Used by features that reveal keys indirectly, such as the log
-    /// view.
+    /// Calls `may_see` with the caller's read rights. For features that reveal keys indirectly, such as the log view.
     pub(crate) fn shows(&self, caller: &Caller, may_see: impl FnOnce(&Rights<'_>) -> bool) -> bool {
         let Ok(sender) = self.sender_of(caller, Tokens::MustBeValid) else { return false };
         // Without a replica, this node does not know the users of the group.
@@ -238,8 +237,7 @@ impl Store {
         status
     }
 
-    /// Waits until our replica is moved away or this node is removed. After that, a watch would never see another
-    /// event.
+    /// Waits until our replica is moved away or this node is removed. After that, a watch would get no more events.
     pub(super) async fn moved_away(&self) -> Status {
         let mut table = self.context.table.subscribe();
         let mut is_removed = self.context.is_removed.subscribe();
@@ -427,8 +425,7 @@ impl Store {
         self.check_not_set_back().map(|()| found)
     }
 
-    /// Fails if the replica is resyncing. Its data must not be returned, since both keys and their users may be
-    /// missing.
+    /// Fails if the replica is resyncing. We must not return its data, since both keys and users may be missing.
     fn check_not_set_back(&self) -> Result<(), Status> {
         if self.handle().replica_state().borrow().is_set_back {
             return Err(Status::unavailable("this node is resyncing; ask another one"));

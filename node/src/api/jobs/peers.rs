@@ -35,8 +35,7 @@ pub(super) struct Place<'a> {
 #[derive(Debug)]
 pub(super) struct Peers {
     pub(super) client: Client,
-    /// For long polls that use their own RPC. It has separate connections, so that they cannot use up all HTTP/2
-    /// streams.
+    /// For long polls with their own RPC. It uses separate connections, so they cannot use up all HTTP/2 streams.
     pub(super) waiting: Client,
     /// Lanes for long polls. The first shares `client`'s streams, so it must leave room for other calls.
     lanes: Vec<Lane>,
@@ -69,8 +68,7 @@ impl Peers {
         self.lanes.iter().find_map(Lane::place)
     }
 
-    /// Takes a permit for a read that does not wait. This avoids opening a new connection, which a busy peer might
-    /// refuse.
+    /// Takes a permit for a read that does not wait. This needs no new connection, which a busy peer might refuse.
     pub(super) fn place_to_read(&self) -> Option<Place<'_>> {
         self.reads.place()
     }

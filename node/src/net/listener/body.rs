@@ -39,8 +39,7 @@ impl HttpBody for RequestBody {
 #[derive(Debug)]
 pub(super) struct ReplyBody {
     pub(super) body: Body,
-    /// Keeps the call counted as open until the response is dropped. `None` skips the permission check on this
-    /// response.
+    /// Keeps the call counted as open until the response is dropped. `None` skips the response's permission check.
     pub(super) call: Option<(Call, Entered)>,
 }
 

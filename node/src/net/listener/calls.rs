@@ -64,8 +64,7 @@ impl Service<Request<Body>> for Counted {
         }
         Box::pin(async move {
             let mut reply = without_grpc(reply.await?);
-            // We may have refused without reading the body, which closes the connection. Tell the client not to reuse
-            // it.
+            // Refusing without reading the body closes the connection, so tell the client not to reuse it.
             if has_http1_body && !reply.status().is_success() {
                 reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
@@ -74,8 +73,7 @@ impl Service<Request<Body>> for Counted {
     }
 }
 
-/// Converts a gRPC error to an HTTP error. gRPC sends errors with status 200, which other clients would take for
-/// success.
+/// Converts a gRPC error to an HTTP error. gRPC errors have status 200, which other clients would take for success.
 fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
     let Some(status) = Status::from_header_map(reply.headers()) else { return reply };
     let status = if status.code() == Code::Unimplemented { Status::not_found("there is no such path") } else { status };

@@ -1,5 +1,4 @@
-//! Accepts connections, and hands each one over once the client has sent its first bytes or completed the TLS
-//! handshake.
+//! Accepts connections, and hands each over once the client has sent its first bytes or completed the TLS handshake.
 //!
 //! A silent connection is closed after [`SILENT_MAX`], or sooner if new connections need the room. We pause after a
 //! failed accept (usually from running out of file descriptors), since retrying immediately would spin the CPU.

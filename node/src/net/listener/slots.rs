@@ -64,8 +64,7 @@ impl Slots {
         WaitingRoom::new(self.limit, self.address_limit())
     }
 
-    /// Takes a slot for a connection from `address`, evicting an idle connection if needed. Returns `None` if none is
-    /// idle.
+    /// Takes a slot for a connection from `address`, evicting an idle one if needed. Returns `None` if none is idle.
     pub(super) fn take(self: &Arc<Slots>, address: IpAddr) -> Option<Slot> {
         let mut connections = self.lock();
         let is_from_there = |connection: &Connection| connection.address == address;

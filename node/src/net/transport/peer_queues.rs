@@ -1,7 +1,6 @@
 //! The outgoing message queues for each peer, and the streams that drain them.
 //!
-//! We keep a stream open to every member. Streams to other nodes are opened when we need to reply to them, and closed
-//! when idle.
+//! We keep a stream open to every member. Streams to other nodes are opened on demand, and closed when idle.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},

@@ -12,8 +12,7 @@ use tokio::sync::broadcast;
 /// An observer that lags by more than this many messages misses some.
 const WAITING_MAX: usize = 512;
 
-/// The sampling window. It is shorter than the slow-motion heartbeat interval, so that all those heartbeats are
-/// reported.
+/// The sampling window. It is shorter than the slow-motion heartbeat interval, so all those heartbeats are reported.
 const WINDOW_MS: u64 = 400;
 
 const APPENDS_PER_WINDOW: u32 = 4;

@@ -87,7 +87,7 @@ pub(super) fn start(
 /// Returns the placement table that a founding node bootstraps its groups from. `first` is group 1's log.
 fn bootstrap_table(cluster: &ClusterFile, stored: &Placement, first: &Found) -> Result<Option<Table>, NodeError> {
     Ok(match stored.table() {
-        Some(table) => Some(table.clone()), // Prefer the stored table: the cluster file may no longer have enough nodes.
+        Some(table) => Some(table.clone()), // The cluster file may no longer have enough nodes to build one.
         None if first.hard.term.0 > 0 => first_table(cluster).ok(),
         None => Some(first_table(cluster)?),
     })
@@ -143,8 +143,7 @@ fn parts_of(node: &Arc<NodeContext>, disk: &Disk, client: &Client) -> GroupParts
     GroupParts { keys: etcd::start(Arc::clone(&context), client.in_group(group)), context, state_db }
 }
 
-/// Runs each driver as a task until all have stopped or one fails. Keeps syncing the durable watermark until after the
-/// last write.
+/// Runs the drivers until all have stopped or one fails. The durable watermark is synced until after the last write.
 async fn run_drivers(
     drivers: Vec<Driver>,
     log: Arc<LogWriter>,

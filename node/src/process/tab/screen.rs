@@ -54,8 +54,7 @@ impl Screen {
         self.state = Some(state);
     }
 
-    /// Returns the escape codes that update the terminal. If `size` is `None`, the terminal is shared and gets no
-    /// banner.
+    /// Returns the escape codes that update the terminal. A shared terminal (`size` is `None`) gets no banner.
     pub(super) fn draw(&mut self, size: Option<(usize, usize)>) -> String {
         let mut codes = String::new();
         if let Some(state) = self.state.as_ref().filter(|state| state.title != self.title) {

@@ -1,5 +1,4 @@
-//! The metrics that etcd's alert rules and dashboards use, under etcd's names. They cover group 1, which holds the
-//! keys.
+//! The metrics that etcd's alert rules and dashboards use, under etcd's names. They cover group 1, which has the keys.
 
 use std::fmt;
 

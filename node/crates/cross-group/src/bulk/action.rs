@@ -68,8 +68,7 @@ impl<H: Host> Action<H> {
         }
     }
 
-    /// Records the action's end at most once. This runs in its own task, so it completes even if the caller
-    /// disconnects.
+    /// Records the action's end at most once. It uses a separate task, which completes even if the caller disconnects.
     fn record_end(&mut self, is_complete: bool) -> Option<oneshot::Receiver<()>> {
         let group = self.audited_in.take()?;
         let mut asked = self.asked.clone();

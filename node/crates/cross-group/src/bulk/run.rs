@@ -1,5 +1,4 @@
-//! Coordinates a bulk action. It goes through the groups in turn, repeatedly selecting a batch of jobs and acting on
-//! it.
+//! Coordinates a bulk action. In each group in turn, it repeatedly selects a batch of jobs and acts on them.
 //!
 //! Both the select and the act request are safe to retry, so an action survives a leader change.
 

@@ -312,7 +312,7 @@ impl Fixture {
         }
     }
 
-    /// Moves the clock forward. A test with real processes uses this to end a long timeout or lease at the moment it chooses.
+    /// Moves the clock forward, so that a test with real processes can choose when a long timeout or lease ends.
     pub(super) async fn skip(&mut self, duration: Duration) {
         self.end += duration;
         time::pause();
@@ -348,8 +348,7 @@ impl Drop for Fixture {
     }
 }
 
-/// Detects when a program and its children have all exited. Each holds a FIFO open for writing, so EOF means they are
-/// gone.
+/// Detects when a program and its children have all exited. Each holds a FIFO open for writing, so we wait for EOF.
 pub(super) struct Watched {
     path: std::path::PathBuf,
     end: pipe::Receiver,

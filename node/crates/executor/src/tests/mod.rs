@@ -198,7 +198,7 @@ async fn a_process_that_left_the_group_does_not_delay_the_result() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    // The script ends after its child has left the process group. The child holds the output open until this test has ended.
+    // The script exits after its child has left the process group. The child holds the output open until the test ends.
     let child = format!("echo > left; while [ -d {} ]; do sleep 0.2; done", directory.path().display());
     let script = format!(r#"mkfifo left; setsid sh -c "{child}" & read -r _ < left; echo done"#);
     assert_eq!(result(run_one(shell(&script), b"").await), "done\n");

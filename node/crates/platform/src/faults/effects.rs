@@ -60,8 +60,7 @@ impl Faults {
         cut.is_some()
     }
 
-    /// Decides the fate of each message to a peer. Returns the fault's ID and the fates, or `None` without a link
-    /// fault.
+    /// Returns the ID of the link fault for `peer` and the fate of each message, or `None` if there is no such fault.
     pub fn fates(&self, peer: NodeId, messages: usize) -> Option<(u64, Vec<Fate>)> {
         self.with(|id, active| {
             let Fault::Link(link) = active.fault else { return None };

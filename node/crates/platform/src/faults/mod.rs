@@ -1,5 +1,4 @@
-//! Fault injection. There is a fixed set of fault kinds, and each injected fault has an ID, an expiry time and a
-//! measured effect.
+//! Fault injection. The kinds of fault are fixed, and each injected fault has an ID, an expiry and a measured effect.
 //!
 //! This module tracks the active faults. The transport, the driver and the log writer ask it how they are affected
 //! (`effects`), and `link` decides what happens to each message on a faulty link.

@@ -63,8 +63,7 @@ enum Kept {
 }
 
 impl Kept {
-    /// Returns whether this belongs in the journal. Log entries, job events and a cut-off node's pre-votes are too
-    /// frequent.
+    /// Returns whether this belongs in the journal. Log entries, job events and pre-votes are too frequent for it.
     fn is_notable(&self) -> bool {
         match self {
             // Operator requests are already in the audit log.

@@ -63,8 +63,7 @@ impl Problems {
         all
     }
 
-    /// Returns all current problems. `of_links` replaces the link problems from the last round, since it is more
-    /// recent.
+    /// Returns all current problems. The more recent `of_links` replace the link problems from the last round.
     pub fn all(&self, of_links: Vec<Problem>) -> Vec<Problem> {
         let tracker = self.tracker();
         let mut all = tracker.problems();

@@ -50,8 +50,7 @@ impl Forwarder {
         })
     }
 
-    /// Validates the whole request before any group executes a part of it. Also restricts a claim to the caller's
-    /// queues.
+    /// Validates the whole request before any group executes a part. Also restricts a claim to the caller's queues.
     fn check(&self, request: &mut Request, caller: &Caller) -> Result<Call, Status> {
         let (prepared, _) = stream::prepare(self.router.first(), request.clone(), caller)?;
         if let (Request::Claim(asked), Op::Claim(confined)) = (request, prepared.proposal.op) {

@@ -106,8 +106,7 @@ impl Forwarder {
             };
             match outcome {
                 Ok(outcome) => outcome,
-                // The leader is too old to accept forwarded calls. Running the call locally gives the caller a
-                // redirect.
+                // The leader is too old for forwarded calls. Running the call locally gives the caller a redirect.
                 Err(ClientError::Refused { code: Code::Unimplemented, .. }) => {
                     Box::pin(leader.call(request, caller)).await
                 }

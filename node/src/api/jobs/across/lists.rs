@@ -140,8 +140,7 @@ impl Forwarder {
         if let Some(submitted_at_ms) = reply.next_before_ms {
             return Ok(Part { end: reply.more.then_some(Position { submitted_at_ms, id: reply.next_before }), reply });
         }
-        // A 0.3.0 leader does not support positions. It starts from its newest job, so we skip the newer ones
-        // ourselves.
+        // A 0.3.0 leader does not support positions. It starts from its newest job, so we skip the newer ones here.
         let foreign_start = start.filter(|start| start.submitted_at_ms > 0 && group_of_job(start.id) != group);
         if foreign_start.is_some() {
             request.before_id = 0;

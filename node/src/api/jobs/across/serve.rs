@@ -82,8 +82,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
     })
 }
 
-/// Returns the RPC path to authorise a read against. Operations and [`raftdeck_cross_group::serve`] do their own
-/// checks.
+/// Returns the RPC path to authorise a read against. Operations and peer requests do their own checks.
 fn path_of_read(method: Method) -> Option<&'static str> {
     match method {
         Method::AwaitJobs => Some("/raftdeck.v1.Jobs/AwaitJobs"),

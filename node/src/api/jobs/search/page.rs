@@ -124,8 +124,7 @@ impl Collector for Rows {
     }
 }
 
-/// Searches until the page is full, or until the `until` deadline has passed and the caller has a position to resume
-/// from.
+/// Searches until the page is full, or until the deadline has passed and the caller has a position to resume from.
 async fn page<Next: Future<Output = Result<Step<Rows>, PeerError>>>(
     step: impl Fn(JobId, Rows) -> Next,
     mut before: JobId,
