@@ -21,7 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # `cargo install --git` cannot fetch from a shallow clone.
+          fetch-depth: 0 # The release check builds the last release from its commit.
           persist-credentials: false
       - name: Compare the tag with the versions
         run: |

@@ -2,7 +2,12 @@
 """Measures Raftdeck side by side with etcd, RabbitMQ and NATS, and writes docs/performance.md. Linux only.
 
 It installs the other systems into target/compare, and builds the programs with `--release` unless RAFTDECK_BIN
-names a folder that has them.
+names a directory that has them.
+
+Some parts are only printed, and do not go into the page. `submits` and `jobs` run one payload and report CPU time.
+`latency` submits at fixed rates, and counts from the moment a submit was due. `soak` measures 20 minutes of full load
+while retention deletes jobs. `celery` compares four producers and a four-process worker with RabbitMQ. `store`
+measures the sharded store example.
 """
 
 import argparse
