@@ -1,6 +1,6 @@
-//! `bench`: starts or finds the clusters that `raftdeck_bench` measures, and prints the results.
+//! `bench`: starts or connects to a cluster, measures it with `raftdeck_bench`, and prints the results.
 //!
-//! Invariant: however the call ends, the processes and the folder of a temporary cluster are removed ([`Temporary`]).
+//! Invariant: a temporary cluster's processes and directory are removed however the command ends (see [`Temporary`]).
 
 use std::{
     collections::BTreeMap,
@@ -47,7 +47,7 @@ impl Change for Bench {
     type Plan = Plan;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        // The environment does not count: a running cluster gets load only if this very call names it.
+        // Ignore environment variables. We only put load on a running cluster if the command line names it.
         if !context.cluster_args.name_running() {
             return Ok(Subject::Throwaway);
         }
@@ -139,7 +139,7 @@ fn warn_if_unoptimized(snapshot: &Snapshot) {
 struct Site {
     target: Target,
     snapshot: Snapshot,
-    /// The nodes, if they were started for the case.
+    /// The temporary cluster, if we started one for this case.
     own: Option<Temporary>,
 }
 
@@ -148,11 +148,11 @@ impl Site {
         Ok(Site { target: target.clone(), snapshot: target.snapshot().await?, own: None })
     }
 
-    /// Starts a cluster in a new folder below `parent`.
+    /// Starts a temporary cluster in a new directory under `parent`.
     async fn start(case: &Case, parent: Option<&Path>) -> Result<Site, Failure> {
         let mut file = new_file(ports::free(usize::from(case.nodes))?);
         file.groups.count = case.groups.into();
-        // The bench completes the jobs itself.
+        // The benchmark completes the jobs itself.
         file.executor.concurrency = 0;
         file.handlers.insert(WAITING_HANDLER.to_owned(), Handler { external: true, ..Handler::default() });
         let nodes = Temporary::create("bench", parent, &file)?;

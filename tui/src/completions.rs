@@ -1,7 +1,7 @@
-//! `completions`: what a shell has to run so that it completes the words of a command line.
+//! `completions`: prints the script that enables tab completion in a shell.
 //!
-//! The script asks this program, which knows its commands and options, and the names of the cluster file. Nothing is asked
-//! over the network.
+//! The script calls back into this program, which completes commands, options, and names from the cluster file.
+//! Completion never uses the network.
 
 use std::{env, path::PathBuf};
 
@@ -29,10 +29,10 @@ enum Shell {
     Fish,
 }
 
-/// Set by the script: this program then completes words, and does nothing else.
+/// The script sets this environment variable to make the program complete a command line and exit.
 const VARIABLE: &str = "RAFTDECK_COMPLETE";
 
-/// As a file in `$fpath`, the script of zsh is run by the first completion, and has to answer it, too.
+/// When zsh loads the script from `$fpath`, it does so during the first completion, which the script must also answer.
 const ZSH_FIRST: &str = "
 if [ \"$funcstack[1]\" = \"_raftdeck\" ]; then
     _clap_dynamic_completer_raftdeck \"$@\"
@@ -56,7 +56,7 @@ impl Execute for Completions {
     }
 }
 
-/// Completes the words of a command line and exits, if the script of a shell asks for it.
+/// If called from the completion script, completes the command line and exits. Otherwise does nothing.
 pub fn complete() {
     CompleteEnv::with_factory(parser).var(VARIABLE).complete();
 }
@@ -73,8 +73,8 @@ fn run(shell: Shell, out: &Out) -> Result<(), Failure> {
     out.print(&script, || script.trim_end().to_owned())
 }
 
-/// The parser of the command line, with the values that its arguments can have. Options are offered after a dash, or if there is
-/// nothing else.
+/// Returns the command-line parser, extended with candidate values for its arguments. Options are only offered after a
+/// dash, or if there are no other candidates.
 fn parser() -> clap::Command {
     let is_option = env::args_os().next_back().is_some_and(|word| word.as_encoded_bytes().starts_with(b"-"));
     let offer = move |argument: Arg| {
@@ -93,10 +93,10 @@ fn parser() -> clap::Command {
     })
 }
 
-/// Returns what lists the values of an argument, by its command and the name of its value.
+/// Returns a function that lists an argument's candidate values, given the command and the argument's value name.
 fn values(command: &str, value: &str) -> Option<fn() -> Vec<String>> {
     match (command, value) {
-        ("add" | "restore", _) => None, // These names are new.
+        ("add" | "restore", _) => None, // These commands take the names of new nodes.
         ("link", "A" | "B") => Some(nodes),
         (_, "HANDLER") => Some(handlers),
         (_, "STATE") => Some(|| JobState::ALL.map(|state| state.to_string()).into()),
@@ -118,7 +118,7 @@ fn handlers() -> Vec<String> {
     BUILT_IN_HANDLERS.map(str::to_owned).into_iter().chain(own).collect()
 }
 
-/// The file of the cluster that the command line names so far.
+/// Returns the cluster file that the partial command line refers to.
 fn file() -> Option<ClusterFile> {
     let words = Vec::from_iter(env::args_os());
     let after = |option: &str| Some(PathBuf::from(words.get(words.iter().position(|word| word == option)? + 1)?));

@@ -1,4 +1,4 @@
-//! The console, live or as a recording: `console`, `record`, `replay` and `bindings`.
+//! The commands that open, record or describe the console: `console`, `record`, `replay` and `bindings`.
 
 use std::{
     fs::File,
@@ -147,7 +147,7 @@ pub(super) fn write_svg(picture: &Path, svg: &str, out: &Out) -> Result<(), Fail
 
 #[derive(Debug, Args)]
 pub struct BareKeys {
-    // The commands below `keys` accept this option before their own name, too.
+    // The subcommands of `keys` also accept this option before their own name.
     #[command(flatten)]
     group: InGroup,
 }
@@ -162,7 +162,7 @@ impl Execute for WithConsole<BareKeys> {
     }
 }
 
-/// `keys` without a command. Its JSON is the page as one string.
+/// Runs `keys` without a subcommand, which prints the key bindings. Its JSON output is the page as a single string.
 fn keys_as_text(console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     let (page, _) = raftdeck_console::keys(console_args).map_err(|mistakes| mistakes.join("; "))?;
     out.print(&page, || raftdeck_admin::legacy::keys_text(&page))

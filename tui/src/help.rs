@@ -1,11 +1,11 @@
-//! The help of the whole tool: its commands by topic, at the width of the terminal.
+//! Builds the top-level help, which lists the commands by topic and fits the width of the terminal.
 
 use clap::{CommandFactory as _, error::ContextKind};
 use raftdeck_admin::failure::usage_line;
 
 use crate::args::Cli;
 
-/// Each command is in one topic. One that is missing here is listed last.
+/// The help topics and their commands. Each command belongs to one topic; unassigned commands are listed last.
 pub const TOPICS: [(&str, &[&str]); 9] = [
     (
         "Cluster",
@@ -53,7 +53,7 @@ const FIRST_STEPS: &str = "  raftdeck demo                   try a throwaway clu
   raftdeck up                     start a local cluster that keeps its data
   raftdeck submit echo hi --wait  run a job on it";
 
-/// The commands of `-h`, which fits a terminal of 80 by 24.
+/// The commands that `-h` lists. Its output must fit an 80x24 terminal.
 const COMMON: [(&str, &str); 11] = [
     ("status", "Show the nodes, the leader, the queues and the problems"),
     ("submit", "Submit a job"),
@@ -68,7 +68,7 @@ const COMMON: [(&str, &str); 11] = [
     ("learn", "Take a lesson about Raft"),
 ];
 
-/// Words that are no commands, because they could mean several.
+/// Ambiguous words that users may try as commands, and the advice we give for each.
 const ADVICE: [(&[&str], &str); 2] = [
     (&["stop", "crash"], "`raftdeck kill NODE` ends one node, and `raftdeck down` stops all local nodes"),
     (&["start"], "`raftdeck restart NODE` starts one local node, and `raftdeck up` all"),
@@ -86,7 +86,7 @@ pub fn by_topic(command: &clap::Command) -> Vec<(&'static str, Vec<clap::Command
     all.into_iter().filter(|(_, verbs)| !verbs.is_empty()).collect()
 }
 
-/// The parser of the command line. Its help is by topic, if one of the `words` asks for help: others need not wait for it.
+/// Returns the command-line parser. To save time, the help by topic is only built if one of `words` asks for help.
 pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
     let command = Cli::command();
     let Some(request) = words.find(|word| matches!(word.as_str(), "help" | "--help" | "-h")) else { return command };
@@ -103,7 +103,7 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
     }
     let topics = by_topic(&command).into_iter().map(|(topic, verbs)| {
         let verbs = verbs.into_iter().enumerate().map(|(place, verb)| verb.display_order(place));
-        // The layout and the line breaks are those of clap.
+        // Render the topic as a dummy command, so that clap does the layout and line wrapping.
         let list = clap::Command::new("").disable_help_subcommand(true).subcommands(verbs);
         let list = list.help_template("{subcommands}").render_help().ansi().to_string();
         format!("{heading}{topic}:{heading:#}\n{}\n\n", list.trim_end())
@@ -115,7 +115,7 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
     ))
 }
 
-/// Says in one line what is wrong with a command line.
+/// Turns a parse error into a one-line message.
 pub fn refusal(error: &clap::Error) -> String {
     let word = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string).unwrap_or_default();
     match ADVICE.iter().find(|(words, _)| words.contains(&&*word)) {

@@ -1,10 +1,10 @@
-//! Commands that Raftdeck's own programs and manifests run. They are not for people, so the help and the console omit them.
+//! Internal commands, run by Raftdeck's own programs and manifests. The help and the console don't list them.
 
 use std::{env, path::Path};
 
 use raftdeck_admin::{failure::Failure, launch::keeper, signals::Signals};
 
-/// Runs the hidden command that the arguments name, if they name one.
+/// Runs the internal command given on the command line. Returns `None` if there isn't one.
 pub(crate) fn run() -> Option<Result<(), Failure>> {
     let arguments = Vec::from_iter(env::args_os().skip(1));
     match &arguments[..] {
@@ -14,7 +14,7 @@ pub(crate) fn run() -> Option<Result<(), Failure>> {
     }
 }
 
-/// Waits for a signal. This is the first process of the console's pod, whose image has no `sleep`.
+/// Waits for a signal. The console's Kubernetes pod runs this as its main process, since the image has no `sleep`.
 async fn idle() -> Result<(), Failure> {
     Signals::listen()?.next().await;
     Ok(())

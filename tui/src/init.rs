@@ -1,4 +1,4 @@
-//! `init`: writes all that a cluster on several machines needs, and prints the remaining steps.
+//! `init`: writes the cluster file and certificates for a multi-machine cluster, and prints the steps to deploy it.
 
 use std::{
     collections::BTreeSet,
@@ -35,7 +35,7 @@ use serde_json::json;
 
 use crate::backups::restore::Origin;
 
-/// The peer port and the port for metrics are so much higher than the api port.
+/// The offsets of the peer port and the metrics port from the API port.
 const PEER_OFFSET: u16 = 100;
 const METRICS_OFFSET: u16 = 200;
 
@@ -105,19 +105,19 @@ fn is_loopback(host: &str) -> bool {
     host.parse::<IpAddr>().map_or(host == "localhost", |address| address.is_loopback())
 }
 
-/// Returns the hosts that have only IPv6 addresses. A name that does not resolve here in time counts as one with IPv4.
+/// Returns the hosts that have only IPv6 addresses. If a name doesn't resolve in time, we assume that it has IPv4.
 fn ipv6_only(hosts: &[String]) -> BTreeSet<String> {
     let (sender, found) = mpsc::channel();
     for host in hosts {
         let host = host.clone();
         let sender = sender.clone();
-        // A lookup cannot be cancelled, so it gets a thread for which the process does not wait.
+        // A DNS lookup can't be cancelled, so run it on a detached thread.
         thread::spawn(move || {
             let mut addresses: Vec<SocketAddr> = (host.as_str(), 0).to_socket_addrs().into_iter().flatten().collect();
-            // A machine may also know its own name as 127.0.1.1.
+            // A machine may also resolve its own name to 127.0.1.1.
             addresses.retain(|address| !address.ip().is_loopback());
             if !addresses.is_empty() && addresses.iter().all(SocketAddr::is_ipv6) {
-                let _ = sender.send(host); // The time may be up.
+                let _ = sender.send(host); // The receiver may have timed out.
             }
         });
     }
@@ -146,7 +146,7 @@ fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
     let (path, was_there) = (dir.join(CLUSTER_FILE), dir.exists());
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     if let Err(why) = write(&path, &file, &args.also, &clients) {
-        // It was empty, so that a second try finds it as the first did.
+        // The directory was empty or missing before. Restore that state, so that the user can try again.
         let _ = fs::remove_dir_all(dir).and_then(|()| if was_there { fs::create_dir(dir) } else { Ok(()) });
         return Err(why.into());
     }
@@ -221,7 +221,7 @@ impl Init {
 
     fn node(&self, place: usize, ipv6_hosts: &BTreeSet<String>, origin: Option<&Origin>) -> Result<NodeEntry, String> {
         let host = &self.hosts[place];
-        // Nodes on the same machine get ports of their own.
+        // Nodes on the same machine need different ports.
         let earlier = self.hosts[..place].iter().filter(|other| *other == host).count() as u16;
         let api = self.base_port + earlier;
         let etcd = self.etcd_port.or_else(|| origin?.port(|node| node.etcd.as_ref()));
@@ -231,7 +231,7 @@ impl Init {
         let address = |port| {
             Address::try_from(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
         };
-        // A machine may know its own name as loopback, and its public address not at all.
+        // Listen on all interfaces. A machine may resolve its own name to loopback, and not know its public address.
         let any: IpAddr =
             if ipv6_hosts.contains(host) { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let listen = |port| (!is_loopback(host)).then(|| SocketAddr::new(any, port));
@@ -249,13 +249,14 @@ impl Init {
     }
 }
 
-/// Returns the command that prepares a node's data, to be followed by its start. It is empty for a cluster without a backup.
+/// Returns the restore command to put before a node's start command, or an empty string if there is no backup.
 fn restore_first(origin: Option<&Origin>, binary: &str, directory: &str, node: &str, data: &str) -> String {
     let Some(name) = origin.and_then(|origin| origin.path.file_name()) else { return String::new() };
     let backup = shell_line(&[format!("./{}", name.to_string_lossy())]);
     format!("{binary} restore {backup} --cluster {directory}/{CLUSTER_FILE} --node {node} --data {data} && ")
 }
 
+/// Returns the deployment instructions to print.
 fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
     let each = |line: &dyn Fn(&NodeEntry, &str) -> String| -> String {
         file.nodes.iter().map(|node| format!("     {}\n", line(node, &node.name))).collect()

@@ -1,8 +1,11 @@
-//! The command line: every view of the console as text or JSON, and every command.
+//! The `raftdeck` command-line tool. Without a command it opens the console. Its commands print every view of the
+//! console as text or JSON, and operate the cluster.
 //!
-//! Contract for programs: exit code 0 is done, 1 is refused or failed, 2 is a usage error. With `--json` stdout holds only JSON,
-//! one value per line; an error is always exactly one line `error: ..` on stderr. A command that waits for more than a second
-//! says so there, in a line `waiting, ..`.
+//! Scripts can rely on the following:
+//! - The exit code is 0 on success, 1 if the command was refused or failed, and 2 for a usage error.
+//! - With `--json`, stdout contains only JSON, one value per line.
+//! - An error is always exactly one line on stderr, starting with `error: `.
+//! - A command that waits for more than a second reports this on stderr, in a line starting with `waiting, `.
 
 pub mod args;
 pub mod backups;
@@ -36,13 +39,15 @@ use crate::args::Cli;
 
 pub use self::watch::Streams;
 
+/// Parses the command line, runs the command or the console, and returns the exit code.
 pub fn main() -> ExitCode {
+    // Internal commands and shell completion bypass the normal parser.
     if let Some(done) = hidden::run() {
         return done.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS);
     }
     completions::complete();
     if raftdeck_shared::system::HAS_FEW_OPEN_FILES {
-        let _ = raftdeck_shared::system::raise_open_files_limit(); // Most commands work without.
+        let _ = raftdeck_shared::system::raise_open_files_limit(); // Most commands work without it.
     }
     let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     let verbs = args::verbs();
@@ -53,7 +58,7 @@ pub fn main() -> ExitCode {
             run(call, command.as_ref())
         }
         Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
-            // A closed pipe is no error here.
+            // Ignore a closed pipe, as in `raftdeck --help | head`.
             let _ = error.print();
             Ok(())
         }
@@ -65,7 +70,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Puts the cluster that `--context` names in the place of the options that name one. Returns why it is read-only, if it is.
+/// Fills in the cluster options from `--context`, if given. If that context is read-only, returns the reason.
 fn apply_context(call: &mut Cli) -> Result<Option<String>, Failure> {
     let Some((cluster_args, read_only)) = raftdeck_console::context(&call.console_args).map_err(Failure::Usage)? else {
         return Ok(None);
@@ -79,7 +84,7 @@ fn apply_context(call: &mut Cli) -> Result<Option<String>, Failure> {
     Ok(read_only)
 }
 
-/// Puts the running demo in the place of the options that name a cluster.
+/// Points the cluster options at the running demo.
 fn apply_demo(call: &mut Cli) -> Result<(), Failure> {
     if call.cluster_args != ClusterArgs::default() || call.console_args.context.is_some() {
         return Err(Failure::Usage(
@@ -91,6 +96,7 @@ fn apply_demo(call: &mut Cli) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Resolves the cluster, enforces read-only mode, and runs the command on a new Tokio runtime.
 fn run(mut call: Cli, command: Option<&Command>) -> Result<(), Failure> {
     if call.demo {
         apply_demo(&mut call)?;
@@ -106,14 +112,14 @@ fn run(mut call: Cli, command: Option<&Command>) -> Result<(), Failure> {
         return Err(Failure::Usage(format!("{what} allows no command that changes the cluster")));
     }
     let runtime = match command.map(|command| command.verb.name) {
-        // The benchmark shares the machine with the nodes: one thread, and no hand-over between threads.
+        // The benchmark shares the machine with the nodes, so it uses one thread and avoids cross-thread handoffs.
         Some("bench") => tokio::runtime::Builder::new_current_thread().enable_all().build(),
-        // The event loop of the console has the calling thread, and its connections have the other one.
+        // The console's event loop runs on the calling thread, and its connections on the worker thread.
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
     };
     let runtime = runtime.map_err(|e| format!("cannot start: {e}"))?;
     let done = runtime.block_on(dispatch(call, command));
-    // A read of stdin may still block, or a wait for a process. Its result is not needed.
+    // A task may still be blocked reading stdin or waiting for a process. We don't need its result.
     runtime.shutdown_background();
     done
 }
@@ -124,7 +130,8 @@ async fn dispatch(call: Cli, command: Option<&Command>) -> Result<(), Failure> {
             let context = Context::of_command_line(call.cluster_args, call.json, command.changes_cluster());
             shell::run(command.clone(), &context).await
         }
-        // The console finds members that joined later by itself, and nodes that hang must not delay it.
+        // Open the console without contacting the nodes first, because a hung node would delay it. The console
+        // discovers any missing members by itself.
         None => Ok(raftdeck_console::run(&Target::find(&call.cluster_args)?, &call.console_args).await?),
     }
 }

@@ -1,4 +1,4 @@
-//! `man`: the manual page, with all commands by topic.
+//! `man`: prints the man page, which lists all commands by topic.
 
 use std::io;
 
@@ -65,10 +65,10 @@ The folder of a local cluster: cluster.toml, and the data and the log of each no
 The settings of the console.
 ";
 
-/// One command: how it is called, what it does, and its options.
+/// Renders the section for one command: its synopsis, description and options.
 fn section(verb: clap::Command) -> Result<String, Failure> {
     let name = verb.get_name().to_owned();
-    // The options of all commands are at the end of the page.
+    // Hide the global options here, since they are listed once at the end of the page.
     let man = Man::new(verb.mut_args(|argument| {
         let is_everywhere = argument.is_global_set() || argument.get_id() == "help";
         argument.hide(is_everywhere)

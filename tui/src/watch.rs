@@ -1,7 +1,8 @@
-//! `raftdeck watch`: the observations of all nodes, one per line, as they come.
+//! `raftdeck watch`: streams the observations of all nodes, one per line.
 //!
-//! The connections are those of the console. Lines of one node are in the node's order; between nodes, compare the times. A
-//! reader that is too slow sees how many observations it missed, and a node that cannot be reached is a line too.
+//! It uses the same connection code as the console. Each node's lines appear in that node's order; use the timestamps
+//! to compare lines from different nodes. We also print a line when a node is unreachable, and when a slow reader has
+//! missed observations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,19 +40,19 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// A line waits this long for earlier ones of other nodes, so that an effect is not printed before its cause.
+/// How long to buffer a line in case earlier ones arrive from other nodes, so that causes print before their effects.
 const REORDER_WINDOW: Duration = Duration::from_millis(150);
 
-/// The observations of a cluster. The connections end when this is dropped.
+/// Merges the observation streams of all nodes. Dropping it closes the connections.
 #[derive(Debug)]
 pub struct Streams {
     members: Vec<Member>,
     names: BTreeMap<u64, String>,
-    /// All of them if there are none.
+    /// The topics to print. Empty means all topics.
     topics: &'static [Topic],
     lost: BTreeSet<Slot>,
     inbox: mpsc::Receiver<Msg>,
-    /// Lines by hybrid time, then in the order in which they arrived; each with the time of its arrival.
+    /// Buffered lines with their arrival times, ordered by hybrid timestamp and then by order of arrival.
     waiting: BTreeMap<(u64, u32, u64), (Instant, Line)>,
     arrived: u64,
     _tasks: JoinSet<()>,
@@ -62,11 +63,11 @@ pub struct Line {
     /// Unix milliseconds, by the node's clock.
     pub at_ms: u64,
     pub node: String,
-    /// The number of the observation; 0 for a line of this program.
+    /// The observation's sequence number, or 0 if this program generated the line.
     pub seq: u64,
     pub term: u64,
     pub text: String,
-    /// The observation with its fields; none in a line of this program.
+    /// The structured observation, or `None` if this program generated the line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub what: Option<What>,
 }
@@ -78,7 +79,7 @@ impl Line {
 }
 
 impl Streams {
-    /// Follows every node of the cluster. The second value adds lines of this program between the others.
+    /// Subscribes to every node in the cluster. The returned sender lets the caller interleave its own lines.
     pub(crate) fn open(target: &Target, topics: &'static [Topic]) -> (Streams, EventSender) {
         let (sender, inbox) = streams::sender();
         sender.select(target.group);
@@ -97,7 +98,7 @@ impl Streams {
         (Streams { members, names, topics, lost, inbox, waiting: BTreeMap::new(), arrived: 0, _tasks: tasks }, sender)
     }
 
-    /// Returns the next line, in the order of their times.
+    /// Returns the next line in timestamp order.
     pub async fn next(&mut self) -> Line {
         loop {
             let next = self.waiting.first_entry();
@@ -113,7 +114,7 @@ impl Streams {
         }
     }
 
-    /// Returns the lines that still wait.
+    /// Takes the lines that are still buffered.
     pub fn rest(&mut self) -> impl Iterator<Item = Line> + use<> {
         mem::take(&mut self.waiting).into_values().map(|(_, line)| line)
     }

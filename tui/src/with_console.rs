@@ -1,4 +1,4 @@
-//! The arguments of a command together with the global options for the console.
+//! A wrapper that gives a command access to the global console options, alongside its own arguments.
 
 use clap::{ArgMatches, Args, FromArgMatches};
 use raftdeck_admin::failure::Failure;
@@ -11,7 +11,7 @@ pub struct WithConsole<A> {
 }
 
 impl<A> WithConsole<A> {
-    /// Returns the options for a console on a cluster that the command brings along.
+    /// Returns the console options for a command that provides its own cluster. Fails if `--context` was given.
     pub fn for_own_cluster(&self) -> Result<&ConsoleArgs, Failure> {
         if self.console_args.context.is_some() {
             return Err(Failure::Usage("this command shows a cluster of its own; leave out --context".into()));
@@ -22,7 +22,7 @@ impl<A> WithConsole<A> {
 
 impl<A: FromArgMatches> FromArgMatches for WithConsole<A> {
     fn from_arg_matches(given: &ArgMatches) -> Result<Self, clap::Error> {
-        // A line that is typed in the console has no global options.
+        // Commands typed inside the console have no global options.
         let has_options = matches!(given.try_contains_id("read_only"), Ok(true));
         let options = if has_options { ConsoleArgs::from_arg_matches(given)? } else { ConsoleArgs::default() };
         let console_args = ConsoleArgs { verbs: crate::args::verbs(), ..options };
@@ -34,7 +34,7 @@ impl<A: FromArgMatches> FromArgMatches for WithConsole<A> {
     }
 }
 
-/// The global options are declared once, at the top of the parser.
+/// Adds only the command's own arguments. The global options are declared once, on the top-level parser.
 impl<A: Args> Args for WithConsole<A> {
     fn augment_args(parser: clap::Command) -> clap::Command {
         A::augment_args(parser)

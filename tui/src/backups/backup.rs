@@ -1,13 +1,14 @@
 //! `backup`: copies the state of a running cluster to a file.
 //!
-//! The leader only says which entry was the last one at the time of the call. A follower that has it makes the copy; the
-//! leader does so if no follower can. The file gets its name when it is complete, checked and on the disk.
+//! We ask the leader only for its last log index at the time of the call. A follower that has reached this index makes
+//! the copy, and the leader is the fallback. The file gets its final name once it is complete, verified and synced.
 //!
-//! Several groups are copied one after the other, each as of its own index.
+//! If there are several groups, they are copied in turn, each as of its own index.
 //!
-//! A backup takes what there is. A group without a quorum is copied from the replica with the newest log, and a group without
-//! a replica is left out. If no replica is intact, with or without a quorum, corrupt jobs are left out. The file records all this, so that
-//! `restore` reports it, too. Such a copy never replaces a file, which may be the last complete backup.
+//! A degraded cluster is backed up as far as possible. A group without a quorum is copied from the replica with the
+//! newest log, and a group without any replica is left out. If no replica is intact, corrupt jobs are left out, with or
+//! without a quorum. The file records these gaps, so that `restore` reports them too. An incomplete copy never replaces
+//! an existing file, since that may be the last complete backup.
 
 mod room;
 mod rotation;
@@ -52,16 +53,16 @@ use tonic::{Code, Status};
 use self::room::Room;
 use super::salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank};
 
-/// A command that takes longer says what it waits for.
+/// How long to wait before telling the user what we are waiting for.
 const SILENT_MAX: Duration = Duration::from_secs(1);
 
-/// A busy node may have the newest log, so it gets more time than for `status`.
+/// Timeout for a node's status. It is longer than for the `status` command, since a busy node may have the newest log.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A group that seems to have no quorum gets this time to show that it has one.
+/// How long to try the leader of a group that appears to have no quorum, before copying without one.
 const NO_QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A node that sends no part for so long hangs.
+/// If a node sends no part of the backup for this long, we assume that it hangs.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
 const DRAFT_PREFIX: &str = ".raftdeck-backup-";
@@ -91,7 +92,7 @@ impl Execute for Backup {
     }
 }
 
-/// A backup that has reached its destination.
+/// A backup that has been written to its destination.
 struct Stored {
     path: PathBuf,
     headers: Vec<BackupHeader>,
@@ -139,7 +140,7 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
         return Err(format!("{name}: --force replaces only a regular file; `-` writes to stdout").into());
     }
     let mut signals = Signals::of(&target.caller)?;
-    // A file that is not complete is removed when this ends, also by a signal.
+    // The draft is deleted on drop, so neither an error nor a signal leaves an incomplete file behind.
     let draft = if args.keep.is_some() { rotation::new_draft(&args.file) } else { new_draft(&args.file) };
     let mut draft = draft.with_context(|| name.clone())?;
     let snapshot = signals.or("backup", copy_all(target, draft.as_file_mut(), &name)).await?;
@@ -153,8 +154,8 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     Ok(Stored { path, headers, snapshot })
 }
 
-/// The copy goes to a temporary file first. So another node can take over from one that fails, a slow reader keeps no database
-/// frozen, and the reader gets nothing of a copy that is refused.
+/// Writes a backup to stdout by way of a temporary file. This lets another node take over if the source fails, stops a
+/// slow reader from keeping a database frozen, and ensures that the reader sees nothing of a rejected copy.
 async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     if args.keep.is_some() {
         return Err(Failure::Usage("--keep needs a folder, not stdout".into()));
@@ -166,7 +167,7 @@ async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     let snapshot = copy_all(target, &mut file, &no_temporary_file()).await?;
     let headers = verify(&mut file, args)?;
     file.rewind()?;
-    // Other commands end silently when their reader leaves. Here that would pass off a truncated backup as a success.
+    // Other commands ignore a closed pipe. Here, that would report a truncated backup as a success.
     let mut stdout = io::stdout().lock();
     io::copy(&mut file, &mut stdout).and_then(|_| stdout.flush()).context("cannot write the backup to stdout")?;
     Ok(Stored { path: args.file.clone(), headers, snapshot })
@@ -176,7 +177,7 @@ pub(super) fn no_temporary_file() -> String {
     format!("cannot write a temporary copy in {} (TMPDIR names another folder)", std::env::temp_dir().display())
 }
 
-/// Tells the nodes of a complete backup, for their metric. One is enough, because the others learn it from that one.
+/// Reports a complete backup to the nodes, for their metrics. Reaching one node is enough, as the others learn from it.
 async fn record(target: &Target, snapshot: &Snapshot, out: &Out) {
     let mut calls = Vec::new();
     for row in snapshot.nodes.iter().filter(|row| row.answers()) {
@@ -186,7 +187,7 @@ async fn record(target: &Target, snapshot: &Snapshot, out: &Out) {
     if replies.iter().any(Result::is_ok) {
         return;
     }
-    // Nodes of earlier releases have neither the call nor the metric.
+    // Nodes running older releases have neither the RPC nor the metric.
     if let Some(status) =
         replies.into_iter().filter_map(Result::err).find(|status| status.code() != Code::Unimplemented)
     {
@@ -194,12 +195,12 @@ async fn record(target: &Target, snapshot: &Snapshot, out: &Out) {
     }
 }
 
-/// The last entry of what was copied. The copy has one more for each corrupt job.
+/// Returns the last log index that was copied. The header's index is higher by one for each corrupt job.
 pub(super) fn source_index(header: &BackupHeader) -> u64 {
     header.index.saturating_sub(header.corrupt_jobs)
 }
 
-/// Describes the groups of a backup that may lack something: as JSON, and as lines that follow a text.
+/// Describes the groups whose data may be incomplete. Returns JSON values, and text lines to append to a summary.
 pub fn gaps(headers: &[BackupHeader]) -> (Vec<Value>, String) {
     let (mut json, mut lines) = (Vec::new(), String::new());
     for (header, id) in headers.iter().zip(1..) {
@@ -237,13 +238,13 @@ fn losses_of(header: &BackupHeader) -> Losses {
     Losses::from_wire(header.corrupt_jobs, &header.corrupt_ids, &header.corrupt_tables)
 }
 
-/// Creates a file in the same folder, which only its owner can read.
+/// Creates a temporary file in the same directory as `file`, readable only by its owner.
 pub(super) fn new_draft(file: &Path) -> anyhow::Result<NamedTempFile> {
     let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
     Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(directory)?)
 }
 
-/// Reads the copy as a restore would.
+/// Verifies the copy by reading it as a restore would. Rejects an incomplete copy if `args` require a complete one.
 fn verify(file: &mut File, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
     file.rewind()?;
     let headers = backup::read(file, |_, _, _| Ok(()))?;
@@ -255,6 +256,7 @@ fn verify(file: &mut File, args: &Backup) -> anyhow::Result<Vec<BackupHeader>> {
     Ok(headers)
 }
 
+/// Syncs the draft and renames it to `path`. Only a complete copy may replace an existing file, and only with `force`.
 fn put_in_place(draft: NamedTempFile, path: &Path, headers: &[BackupHeader], force: bool) -> anyhow::Result<()> {
     draft.as_file().sync_all()?;
     let defect = first_defect(headers);
@@ -275,7 +277,7 @@ fn first_defect(headers: &[BackupHeader]) -> Option<String> {
     headers.iter().zip(1..).find_map(|(header, group)| defect(header, group))
 }
 
-/// Says why the copy of a group may have less than an earlier backup.
+/// Returns the reason why this group's copy may contain less than an earlier backup, if there is one.
 fn defect(header: &BackupHeader, group: u64) -> Option<String> {
     if header.source() == BackupSource::None || !losses_of(header).is_empty() {
         Some(format!("the copy lacks data of group {group}"))
@@ -286,7 +288,7 @@ fn defect(header: &BackupHeader, group: u64) -> Option<String> {
     }
 }
 
-/// Returns the nodes as they were at the start. Errors of the file begin with `place`.
+/// Copies all groups into `file`, and returns the cluster's status at the start. `place` is the prefix for I/O errors.
 async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<Snapshot, Failure> {
     let snapshot = target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?;
     let health = &snapshot.health;
@@ -313,14 +315,14 @@ async fn copy_all(target: &Target, file: &mut File, place: &str) -> Result<Snaps
     }
 }
 
-/// A node to copy from, and what to ask it for.
+/// A node to copy from, and the request to send it.
 struct Source {
     name: String,
     api: String,
     request: BackupRequest,
 }
 
-/// Appends one group. Returns false if no node has a replica that can be read.
+/// Appends the copy of one group to `file`. Returns false if no node has a readable replica.
 async fn copy(
     target: &Target,
     quorum_timeout: Duration,
@@ -337,7 +339,8 @@ async fn copy(
             if try_sources(target, &sources, file, place, room, &mut failures).await? {
                 return Ok(true);
             }
-            // A node that is only busy may make a complete copy later, so that is no reason for an incomplete one.
+            // A node that is merely busy may deliver a complete copy later. Settle for an incomplete copy only if every
+            // source is corrupt or down.
             let is_down = |failure: &SourceFailure| failure.code == Some(Code::Unavailable);
             let is_all_corrupt = failures.iter().all(|failure| failure.is_corrupt() || is_down(failure));
             let Some(corrupt) = failures.iter().find(|failure| is_all_corrupt && failure.is_corrupt()) else {
@@ -351,6 +354,7 @@ async fn copy(
         }
         Err(_) => {}
     }
+    // There is no quorum or no intact replica, so fall back to the replica with the newest log.
     let sources = replicas(&target.ask_with_timeout(STATUS_TIMEOUT).await.reached()?);
     if try_sources(target, &sources, file, place, room, &mut failures).await? {
         return Ok(true);
@@ -362,7 +366,7 @@ async fn copy(
     Ok(false)
 }
 
-/// Why a node has sent no copy.
+/// The reason why a node failed to send a copy.
 #[derive(PartialEq)]
 struct SourceFailure {
     node: String,
@@ -381,7 +385,7 @@ fn no_node_can(failures: &[SourceFailure]) -> Failure {
     format!("no node can make a backup: {}", texts.join("; ")).into()
 }
 
-/// Asks one source after the other, and returns whether one has sent everything.
+/// Tries each source in turn. Returns true as soon as one has sent its whole copy.
 async fn try_sources(
     target: &Target,
     sources: &[Source],
@@ -403,6 +407,7 @@ async fn try_sources(
             }
             return Ok(true);
         };
+        // A local write error would recur with any source. After other errors, discard the partial copy and go on.
         if why.is::<io::Error>() {
             return Err(format!("{place}: {why}").into());
         }
@@ -418,8 +423,8 @@ async fn try_sources(
     Ok(false)
 }
 
-/// The nodes that have entries of a group, the best source first.
-/// Those with equal logs are asked for a whole copy, and then for one without corrupt jobs, before an older log is taken.
+/// Returns the nodes that have log entries for the group, best source first. Among nodes with equal logs, we first ask
+/// each for a full copy and then for a copy without corrupt jobs. Only then do we move on to an older log.
 fn replicas(snapshot: &Snapshot) -> Vec<Source> {
     let all = Vec::from_iter(snapshot.nodes.iter().filter_map(|row| Some((row, selected_replica(row.status()?)))));
     let usable = all.iter().filter(|(_, own)| has_data(own) && !own.second_copy);
@@ -437,7 +442,7 @@ fn replicas(snapshot: &Snapshot) -> Vec<Source> {
     sources.collect()
 }
 
-/// Appends an empty database for a group.
+/// Appends an empty database in place of a group that could not be copied.
 fn leave_out(target: &Target, snapshot: &Snapshot, group: GroupId, file: &mut File) -> anyhow::Result<()> {
     let health = &snapshot.health;
     let groups = health.groups();
@@ -461,7 +466,7 @@ fn leave_out(target: &Target, snapshot: &Snapshot, group: GroupId, file: &mut Fi
     Ok(())
 }
 
-/// If no node has sent its settings, those of the caller's cluster file are recorded.
+/// Encodes a group's header. If the node sent no settings, records those of the caller's cluster file instead.
 fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
     if let Some(file) = target.file.as_ref().filter(|_| header.group <= 1 && header.cluster_file.is_empty()) {
         header.cluster_file = file.to_toml();
@@ -469,7 +474,7 @@ fn preface(target: &Target, mut header: BackupHeader) -> Vec<u8> {
     backup::preface(&header)
 }
 
-/// The followers with the most complete log first, and the leader last.
+/// Returns the undamaged members: first the followers, starting with the most complete log, and then the leader.
 fn in_order(members: &MembersReply) -> Vec<&Member> {
     let mut order: Vec<&Member> = members.members.iter().filter(|member| !member.damaged).collect();
     order.sort_by_key(|member| (member.node == members.leader, Reverse(member.match_index)));
@@ -488,7 +493,7 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Roo
         anyhow::bail!("expected a header first");
     };
     if source.request.with_log {
-        header.set_source(BackupSource::Replica); // A node of release 0.2.0 does not say so.
+        header.set_source(BackupSource::Replica); // Nodes of release 0.2.0 don't set this.
     }
     room.check(file, header.bytes)?;
     let (progress, mut done, total) = (ProgressLine::new(&target.caller), 0, header.bytes);
@@ -507,7 +512,7 @@ async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Roo
     Ok(())
 }
 
-/// Waits for `work`, and says so if it takes long: on a terminal, with the time so far.
+/// Awaits `work`, and tells the user if it takes long. On a terminal, the message includes the elapsed time.
 pub async fn patiently<T>(caller: &Caller, what: &str, work: impl Future<Output = T>) -> T {
     let (mut work, progress, start) = (std::pin::pin!(work), ProgressLine::new(caller), Instant::now());
     while progress.is_shown() {

@@ -1,4 +1,4 @@
-//! Verbs that save the data of a cluster, and bring it back.
+//! Commands that back up, restore and recover the data of a cluster.
 
 pub mod backup;
 pub mod recover;

@@ -1,4 +1,4 @@
-//! `release`: lets a cluster that was restored with `--hold` begin to work.
+//! `release`: ends the hold on a cluster that was restored with `--hold`, so that it starts working.
 
 use clap::Args;
 use raftdeck_admin::{
@@ -57,7 +57,7 @@ impl Change for Release {
     }
 }
 
-/// Returns whether the group was held.
+/// Sends the request to one group. Returns true if the group was held.
 async fn ask(target: &Target, group: GroupId, request: EndHoldRequest) -> Result<bool, Failure> {
     let client = Target { group: Some(group), ..target.clone() }.client_of_caller()?;
     let reply = client.end_hold(request, CALL_TIMEOUT).await.map_err(|error| format!("group {}: {error}", group.0))?;

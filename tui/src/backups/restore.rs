@@ -1,10 +1,10 @@
-//! `restore`: prepares the data directories of a new cluster with the state of a backup, or of a snapshot of etcd.
+//! `restore`: prepares the data directories of a new cluster from a backup or an etcd snapshot.
 //!
-//! Without `--data`, it prepares all nodes of a folder, as `up` creates it; `up` then starts them. With `--data` it prepares
-//! one node of any cluster file, so that it can be called on each machine.
+//! Without `--data`, it prepares all nodes of a local cluster directory, which `up` can then start. With `--data`, it
+//! prepares a single node of any cluster file, and is meant to be run on each machine.
 //!
-//! Invariants: nothing is written over existing data, and the new cluster never has the id of the one that was backed up. It
-//! keeps the settings that protect data, unless the operator drops them (`settings`).
+//! Invariants: existing data is never overwritten, and the new cluster never has the same id as the old one. The new
+//! cluster keeps the settings that protect data, unless the operator drops them (see `settings`).
 
 mod etcd;
 mod origin;
@@ -109,22 +109,23 @@ impl Change for Restore {
 struct Plan {
     file: ClusterFile,
     nodes: Vec<(NodeEntry, PathBuf)>,
-    /// The folder that gets the cluster file.
+    /// The local cluster directory to write the cluster file to, if any.
     cluster_dir: Option<PathBuf>,
 }
 
-/// A backup that fits the directories for which it is meant.
+/// A backup that has been verified and checked against its target directories.
 pub struct Checked {
     plan: Plan,
     backup: PathBuf,
     headers: Vec<BackupHeader>,
     notes: Vec<String>,
     of_etcd: Option<etcd::Converted>,
-    /// The copy of stdin is deleted when this is dropped.
+    /// The temporary copy of stdin, which is deleted on drop.
     _of_stdin: Option<NamedTempFile>,
     start: Instant,
 }
 
+/// Verifies the backup, plans the new cluster, and checks that the two are compatible. Writes no node data.
 async fn check_all(cluster_args: &ClusterArgs, args: &Restore, out: &Out) -> Result<Checked, Failure> {
     let start = Instant::now();
     let of_stdin = if args.file == Path::new("-") { Some(copy_stdin()?) } else { None };
@@ -217,7 +218,7 @@ fn forecast_line(forecast: RestoreForecast, is_held: bool, has_all_groups: bool)
     }
 }
 
-/// A restore reads its backup several times, which a pipe does not allow.
+/// Copies stdin to a temporary file, because a restore reads the backup several times.
 fn copy_stdin() -> Result<NamedTempFile, Failure> {
     if io::stdin().is_terminal() {
         return Err(Failure::Usage("expected a backup on stdin: redirect it, or name a file".into()));
@@ -227,7 +228,7 @@ fn copy_stdin() -> Result<NamedTempFile, Failure> {
     Ok(copy)
 }
 
-/// Runs `work` on a thread that may block.
+/// Runs `work` on a blocking thread, and tells the user if it takes long.
 pub async fn blocking<T: Send + 'static>(
     what: &str,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
@@ -241,7 +242,7 @@ fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
     backup::read(file, |_, _, _| Ok(())).map_err(failed)
 }
 
-/// Refuses a new cluster that protects less than the old one did, and warns of other differences.
+/// Fails if the new cluster would protect its data less than the old one did. Warns about other differences.
 async fn check_settings(
     args: &Restore,
     source: &Path,
@@ -250,7 +251,7 @@ async fn check_settings(
     out: &Out,
 ) -> Result<(), Failure> {
     let mut losses = old.map(|old| settings::losses(old, &plan.file)).unwrap_or_default();
-    // Handlers that the operator names replace those of the backup.
+    // Handlers given on the command line deliberately replace those in the backup.
     losses.retain(|loss| args.new.handlers.is_none() || !matches!(loss, settings::Loss::Handler(_)));
     if old.is_none() && plan.file.tls.is_none() {
         let path = source.to_owned();
@@ -277,7 +278,7 @@ fn count_users(path: &Path) -> Result<usize, BackupError> {
     Ok(backup::count_users(&files)?)
 }
 
-/// The node of the cluster file that --cluster names, for a command with --data.
+/// Loads the `--cluster` file and looks up a node in it, for commands that were given `--data`.
 pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFile, NodeEntry), Failure> {
     let path = cluster_args.cluster.as_ref();
     let path =
@@ -287,7 +288,7 @@ pub fn node_of_file(cluster_args: &ClusterArgs, name: &str) -> Result<(ClusterFi
     Ok((file, node))
 }
 
-/// Refuses a node that cannot begin a new cluster.
+/// Fails if the node is set to join an existing cluster, and thus can't bootstrap a new one.
 pub fn check_founder(node: &NodeEntry) -> Result<(), Failure> {
     if !node.joins {
         return Ok(());
@@ -297,7 +298,7 @@ pub fn check_founder(node: &NodeEntry) -> Result<(), Failure> {
         .into())
 }
 
-/// Refuses a cluster file with the id of the old cluster: their nodes could talk to each other.
+/// Fails if the cluster file reuses the old cluster's id, since old and new nodes could then talk to each other.
 pub fn check_id(file: &ClusterFile, old: &str) -> Result<(), Failure> {
     if file.cluster_id != old {
         return Ok(());
@@ -313,8 +314,8 @@ impl Plan {
         Ok(Plan { file, nodes: vec![(node, data.to_owned())], cluster_dir: None })
     }
 
-    /// All nodes of a folder become founders. A new folder gets as many nodes as the old cluster had voters or, with
-    /// several groups, nodes, and the settings of `old`.
+    /// Plans to restore into a local cluster directory, with all its nodes as initial members. A new directory gets the
+    /// settings of `old`, and one node per voter of the old cluster (or per node, if there were several groups).
     fn for_directory(
         cluster_args: &ClusterArgs,
         args: &Restore,
@@ -327,7 +328,7 @@ impl Plan {
         } else {
             let nodes = u8::try_from(header.voters.max(header.nodes).max(header.replicas)).unwrap_or(u8::MAX);
             let usual = old.map(|old| old.groups).unwrap_or_default();
-            // A backup of one group names no number of replicas.
+            // A single-group backup doesn't record a replica count.
             let replicas = if header.replicas == 0 { usual.replicas } else { header.replicas as usize };
             let groups = GroupSettings { count: header.groups as usize, replicas, ..usual };
             let mut file = args.new.file(nodes.clamp(1, NODES_MAX as u8), groups)?;
@@ -345,7 +346,7 @@ impl Plan {
         Ok(Plan { file: cluster_dir.file, nodes, cluster_dir: Some(dir) })
     }
 
-    /// Fails if a node cannot be prepared. It creates no directory.
+    /// Checks that every node can be prepared, without creating any directory.
     fn check(&self) -> Result<(), Failure> {
         for (node, data) in &self.nodes {
             restore::founders(&self.file, node.id)?;
@@ -356,7 +357,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Prepares all directories or none. The cluster file comes last: without it, `up` starts nothing.
+    /// Prepares all data directories or none. Writes the cluster file last, since `up` starts nothing without it.
     fn execute(&self, backup: &Path, is_held: bool) -> Result<BTreeMap<GroupId, RestoreForecast>, String> {
         let mut forecasts = BTreeMap::new();
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
@@ -392,7 +393,7 @@ impl Plan {
     }
 }
 
-/// Opens or creates a data directory, unless it has the data of a node.
+/// Opens or creates a data directory. Fails if it already contains a node's data.
 fn open_new(data: &Path) -> Result<Directory, String> {
     let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
     let directory = Directory::open(data).map_err(|error| failed(&error))?;

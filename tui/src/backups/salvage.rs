@@ -1,23 +1,23 @@
-//! What `recover` and a backup without a quorum share: the choice among running replicas, and the words for what is lost.
+//! Helpers shared by `recover` and by backups without a quorum: choosing a running replica, and describing lost data.
 
 use raftdeck_replica::storage::rescue::salvage::Losses;
 use raftdeck_shared::{plain::plain, wire::GroupStatus};
 use raftdeck_text::count;
 
-/// The maximum of ids in a line, unless the command cannot be repeated.
+/// Print at most this many ids per line. The limit does not apply if the user cannot rerun the command.
 pub(super) const IDS_SHOWN: usize = 5;
 
-/// Whether a node can salvage its replica.
+/// Returns true if the replica has both log entries and its state, so that it can be salvaged.
 pub(super) fn has_data(replica: &GroupStatus) -> bool {
     replica.last > 0 && !replica.lacks_state
 }
 
-/// The greatest is the best source. As in an election, the newest log has most of what was committed.
+/// Ranks a replica as a source; higher is better. As in an election, the newest log has the most committed entries.
 pub(super) fn rank(replica: &GroupStatus) -> impl Ord + use<> {
     (!replica.second_copy, has_data(replica), replica.generation, replica.last_term, replica.last)
 }
 
-/// The node whose log goes furthest beyond that of a source, among those that have lost their state.
+/// Among the replicas that have lost their state, returns the one whose log extends furthest beyond that of `source`.
 pub(super) fn longer_log<'a>(
     source: &GroupStatus,
     replicas: impl Iterator<Item = (u64, &'a GroupStatus)>,
@@ -27,7 +27,7 @@ pub(super) fn longer_log<'a>(
     longer.max_by_key(|(_, its)| end(its))
 }
 
-/// Names the records that a copy lacks, in up to two lines.
+/// Describes the records that a copy lacks, with one line for each kind of loss.
 pub(super) fn loss_lines(losses: &Losses, ids_max: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let ids = Vec::from_iter(losses.jobs.iter().take(ids_max).map(|job| job.0.to_string()));

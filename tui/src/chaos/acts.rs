@@ -1,8 +1,9 @@
-//! What an operator does to the nodes of a throwaway cluster: replaces disks, and drains, adds and removes nodes.
+//! Operator actions ("acts") on a throwaway cluster: replacing disks, and draining, adding and removing nodes.
 //!
-//! An act begins before the faults of its round and is finished after them, so the faults hit its moves and resyncs.
+//! An act begins before the faults of its round and finishes after them, so that the faults hit replica moves and
+//! resyncs in progress.
 //!
-//! Invariant: a disk is replaced only while all groups are whole, so each has a majority of disks left.
+//! Invariant: a disk is only replaced while all groups are fully healthy, so every group keeps a majority of its disks.
 
 use std::{
     collections::BTreeMap,
@@ -32,26 +33,26 @@ use raftdeck_shared::{
 
 use super::plan::{Act, Kind};
 
-/// A node of an overloaded machine gets this time to answer.
+/// Timeout for a node's status, long enough for an overloaded machine.
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause after a command has failed.
+/// How long to wait before retrying a failed command.
 const PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) struct Operator {
     /// The cluster as it is now.
     pub(super) target: Target,
-    /// Time for each step.
+    /// The timeout for each step.
     timeout: Duration,
-    /// The nodes that the cluster began with.
+    /// The cluster's initial nodes.
     founders: Vec<NodeId>,
-    /// The nodes on which each group began.
+    /// The initial nodes of each group, except group 1.
     first_nodes: Vec<Vec<String>>,
-    /// The number of the newest node.
+    /// The highest node number used so far.
     newest: u64,
 }
 
-/// An act with its nodes.
+/// An act, and the nodes chosen for it.
 pub(super) struct Begun {
     act: Act,
     nodes: Vec<String>,
@@ -86,7 +87,7 @@ impl Operator {
         self.target.local("chaos")
     }
 
-    /// Chooses the nodes of an act. Returns none if the cluster is too small for it.
+    /// Chooses the nodes for an act. Returns `None` if the act isn't possible at the cluster's current size.
     pub(super) fn choose(&mut self, act: Act) -> Option<Begun> {
         let file = self.target.file.as_ref()?;
         let all: Vec<String> = file.nodes.iter().map(|node| node.name.clone()).collect();
@@ -105,7 +106,8 @@ impl Operator {
                 self.newest += 1;
                 vec![format!("n{}", self.newest)]
             }
-            // Mostly the node that was added: once a founder is removed, no node with a new disk takes itself for one.
+            // Usually remove the added node. Once an initial node is gone, a node with a new disk no longer considers
+            // itself an initial node.
             Kind::Remove if all.len() > self.founders.len() && act.hits_any => any,
             Kind::Remove if all.len() > self.founders.len() => all.last().into_iter().cloned().collect(),
             _ => Vec::new(),
@@ -113,7 +115,7 @@ impl Operator {
         (!nodes.is_empty()).then_some(Begun { act, nodes })
     }
 
-    /// Does the part of an act that precedes the faults.
+    /// Performs the part of an act that comes before the faults.
     pub(super) async fn begin(&mut self, Begun { act, nodes }: &Begun) -> Result<(), Failure> {
         self.await_whole().await?;
         match act.kind {
@@ -130,7 +132,7 @@ impl Operator {
         }
     }
 
-    /// Does the rest of an act, and waits until all groups are whole again.
+    /// Performs the rest of an act, and waits until all groups are fully healthy again.
     pub(super) async fn finish(&mut self, Begun { act, nodes }: &Begun) -> Result<(), Failure> {
         if act.kind == Kind::Remove {
             self.remove(&nodes[0]).await?;
@@ -163,22 +165,22 @@ impl Operator {
         self.reload()
     }
 
-    /// Kills a node, deletes its data, and starts it again. Its log stays, as `NAME.log`.
+    /// Kills a node, deletes its data, and restarts it. Its log file is kept as `NAME.log`.
     fn replace_disk(&self, name: &str, keeps_id: bool) -> Result<(), Failure> {
         let directory = self.directory()?;
         let node = directory.node(name)?;
         while directory.process(node).is_some() {
-            let _ = directory.kill(name); // It fails if the process takes long to end.
+            let _ = directory.kill(name); // Fails if the process is slow to exit.
         }
         fs::rename(directory.log(node), directory.dir.join(format!("{name}.log")))?;
         directory.wipe(node, !keeps_id)?;
         if !keeps_id {
-            let _ = fs::remove_file(directory.dir.join(format!("{name}.generation"))); // It may not be written yet.
+            let _ = fs::remove_file(directory.dir.join(format!("{name}.generation"))); // May not exist yet.
         }
         Ok(directory.start(node, None).map(drop)?)
     }
 
-    /// Runs a command until it succeeds. Each continues where an earlier call has stopped.
+    /// Retries a command until it succeeds or times out. These commands resume where an earlier attempt stopped.
     async fn insist(&mut self, line: &str) -> Result<(), Failure> {
         let (command, dir) = (Command::parse(line.split(' '))?, self.directory()?.dir.clone());
         let run = async || {
@@ -194,7 +196,7 @@ impl Operator {
         Target { caller: Caller::Silent, ..self.target.clone() }
     }
 
-    /// Reads the cluster file again, if the nodes run in a folder.
+    /// Reloads the cluster file, if this is a local cluster.
     pub(super) fn reload(&mut self) -> Result<(), Failure> {
         if let Some(directory) = &self.target.directory {
             self.target = Target {
@@ -210,7 +212,7 @@ impl Operator {
     }
 }
 
-/// Waits until all members answer, each group is ok, and each replica has what was committed before.
+/// Waits until the cluster is fully healthy: all members respond, all groups are ok, and all replicas have caught up.
 pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<Snapshot, Failure> {
     let mut commits = BTreeMap::new();
     poll::until(timeout, async || {
@@ -223,17 +225,18 @@ pub(super) async fn whole(target: &Target, timeout: Duration) -> Result<Snapshot
     .await
 }
 
-/// Asks all nodes, and gives those of an overloaded machine the time to answer.
+/// Fetches the status of all nodes, with a timeout that allows for an overloaded machine.
 pub(super) async fn look(target: &Target) -> Snapshot {
     target.ask_with_timeout(STATUS_TIMEOUT).await.snapshot()
 }
 
-/// Pauses after a look that began at `asked`. The slower the machine, the less of it goes into looks.
+/// Sleeps in proportion to how long the poll that began at `asked` took, so that we poll a slow machine less often.
 pub(super) async fn rest(asked: Instant) {
     tokio::time::sleep((2 * asked.elapsed()).min(STATUS_TIMEOUT)).await;
 }
 
-/// Says why a cluster is not whole. `commits` keeps what each group had committed when it was first seen with a leader.
+/// Returns the reason why the cluster is not fully healthy, if any. `commits` remembers each group's commit index when
+/// it was first seen healthy; its replicas must catch up to that index.
 fn gap(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Option<String> {
     let members: Vec<_> = snapshot.nodes.iter().filter(|row| !snapshot.is_removed(row.id)).collect();
     if let Some(row) = members.iter().find(|row| !row.answers()) {
@@ -265,7 +268,7 @@ fn gap(snapshot: &Snapshot, commits: &mut BTreeMap<u64, u64>) -> Option<String> 
     None
 }
 
-/// Repeats `work` until it succeeds, and returns its last error when the time is over.
+/// Retries `work` until it succeeds. Returns the last error on timeout.
 pub(super) async fn retry<T>(timeout: Duration, work: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     poll::until(timeout, async || match work().await {
         Ok(done) => Ok(Seen::Done(done)),

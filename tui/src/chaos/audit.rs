@@ -1,6 +1,6 @@
-//! Reads finished jobs again, long after their end: a group that has lost its data or has run a job again shows it only so.
+//! Rereads jobs long after they finished. This is the only way to notice that a group lost its data or reran a job.
 //!
-//! Retention must not look like a loss, so this needs a cluster that is known to keep [`KEPT_PER_GROUP`] jobs.
+//! The cluster must be known to keep [`KEPT_PER_GROUP`] finished jobs, or we would mistake retention for data loss.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,16 +16,16 @@ use tonic::Code;
 
 use super::acts::retry;
 
-/// Jobs are audited and forgotten when there are so many.
+/// Once this many finished jobs have accumulated, we audit and forget them.
 pub(super) const JOBS_MAX: usize = 20_000;
 
-/// Far more finished jobs than one audit covers, and than end while it runs.
+/// The retention needed per group. It far exceeds the jobs in one audit plus those that finish during the audit.
 pub(super) const KEPT_PER_GROUP: u64 = 10 * JOBS_MAX as u64;
 
-/// The time at which each job has finished, by id.
+/// Maps job ids to their finish times.
 pub(super) type Finished = BTreeMap<u64, u64>;
 
-/// Returns the violations.
+/// Audits the given jobs, and returns any violations.
 pub(super) async fn run(clients: &Clients, finished: Finished, timeout: Duration) -> Vec<String> {
     let mut groups: BTreeMap<GroupId, Finished> = BTreeMap::new();
     for (id, at_ms) in finished {
@@ -46,6 +46,7 @@ pub(super) async fn run(clients: &Clients, finished: Finished, timeout: Duration
 }
 
 async fn of_group(client: &Client, mut unseen: Finished) -> Result<Vec<String>, Failure> {
+    // List the jobs in bulk first, and tick off those that are unchanged.
     let mut before_id = unseen.keys().last().map_or(0, |id| id + 1);
     while unseen.keys().next().is_some_and(|id| *id < before_id) {
         let request = ListRequest { before_id, limit: 1_000, allow_empty: true, ..ListRequest::default() };
@@ -57,6 +58,7 @@ async fn of_group(client: &Client, mut unseen: Finished) -> Result<Vec<String>, 
         }
         before_id = if page.more { page.next_before } else { 0 };
     }
+    // Fetch the rest one by one, to tell lost jobs from jobs that ran again.
     let (mut gone, mut changed) = (Vec::new(), Vec::new());
     for (id, at_ms) in unseen {
         match client.get(JobId(id), 0, CALL_TIMEOUT).await.map(|reply| reply.job) {

@@ -1,4 +1,4 @@
-//! The timeline of a run as an SVG picture: faults, leaders, throughput and latency over the same seconds.
+//! Draws the timeline of a run as SVG, with faults, leaders, throughput and latency on a shared time axis.
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
@@ -9,7 +9,7 @@ use super::{
     run::{Fault, Record, since},
 };
 
-/// Left of the plots are their labels.
+/// The width of the left margin, which holds the labels.
 const LEFT: f64 = 110.0;
 const PLOT: f64 = 1050.0;
 const WIDTH: f64 = LEFT + PLOT + 20.0;
@@ -18,10 +18,10 @@ const ROW: f64 = 18.0;
 const PLOT_HEIGHT: f64 = 110.0;
 const GAP: f64 = 34.0;
 
-/// Most points of a curve.
+/// Maximum number of points in a curve.
 const POINTS_MAX: u64 = 350;
 
-/// The range of the latency plot: from 1 ms to 10 s, in powers of ten.
+/// The latency plot is logarithmic and spans this many powers of ten, from 1 ms to 10 s.
 const LATENCY_DECADES: f64 = 4.0;
 
 pub(super) fn draw(record: &Record) -> String {
@@ -42,7 +42,7 @@ pub(super) fn draw(record: &Record) -> String {
 struct Chart {
     svg: String,
     seconds: f64,
-    /// The top of what is drawn next.
+    /// The top edge of the next element to draw.
     y: f64,
 }
 
@@ -52,7 +52,7 @@ impl Chart {
     }
 
     fn add(&mut self, element: std::fmt::Arguments<'_>) {
-        let _ = writeln!(self.svg, "{element}"); // A String takes everything.
+        let _ = writeln!(self.svg, "{element}"); // Writing to a String can't fail.
     }
 
     fn title(&mut self, text: &str) {
@@ -79,7 +79,7 @@ impl Chart {
         }
     }
 
-    /// A row for each kind of fault. The numbers are those of the table below the picture.
+    /// Draws a row for each kind of fault. The numbers refer to the table below the chart.
     fn faults(&mut self, faults: &[Fault]) {
         self.title("Faults");
         for kind in Kind::FAULTS.into_iter().chain(Kind::LASTING).chain(Kind::ACTS) {
@@ -91,7 +91,7 @@ impl Chart {
             self.row_label(kind.name(), self.y);
             let mut last_end = Duration::ZERO;
             for (place, fault) in of_kind {
-                // Faults of one command line each, set at the same time, share a bar.
+                // Overlapping faults of the same kind appear as one bar, so only label the first.
                 let number = if fault.from < last_end { String::new() } else { (place + 1).to_string() };
                 last_end = fault.to;
                 let tip = format!("{}: {} ({} to {})", place + 1, fault.command, since(fault.from), since(fault.to));
@@ -102,7 +102,7 @@ impl Chart {
         self.y += GAP;
     }
 
-    /// A row for each node: when it led, and when its process was killed.
+    /// Draws a row for each node, showing when it was the leader and when it was killed.
     fn leaders(&mut self, record: &Record) {
         self.title("Leader, by term; gray: killed; red: no leader");
         for node in &record.nodes {
@@ -122,7 +122,7 @@ impl Chart {
         self.y += GAP;
     }
 
-    /// Behind all plots: the times without a leader.
+    /// Returns the background shading for periods without a leader.
     fn outages(&self, record: &Record, bottom: f64) -> String {
         let mut svg = String::new();
         for (from, to, _) in record.leaderships().filter(|(_, _, leader)| leader.is_none()) {
@@ -153,7 +153,7 @@ impl Chart {
         svg
     }
 
-    /// The length of the stretches that a curve has a point for, in whole seconds.
+    /// Returns the number of seconds that each point of a curve covers.
     fn stretch(&self) -> u64 {
         (self.seconds as u64).div_ceil(POINTS_MAX).max(1)
     }
@@ -214,14 +214,14 @@ impl Chart {
         self.y += PLOT_HEIGHT + GAP;
     }
 
-    /// A line across the plot, with its label.
+    /// Draws a labelled horizontal grid line.
     fn level(&mut self, part: f64, label: &str) {
         let y = self.y + PLOT_HEIGHT * (1.0 - part);
         self.add(format_args!("<path class=\"grid\" d=\"M{LEFT} {y:.1}H{}\"/>", LEFT + PLOT));
         self.row_label(label, y - 9.0);
     }
 
-    /// Points are seconds and parts of the height.
+    /// Draws a curve. Each point is a time in seconds and a fraction of the plot's height.
     fn curve(&mut self, class: &str, points: &[(u64, f64)]) {
         let point = |(second, part): &(u64, f64)| {
             let (x, y) = (self.x(Duration::from_secs(*second)), self.y + PLOT_HEIGHT * (1.0 - part));

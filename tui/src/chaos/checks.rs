@@ -1,6 +1,6 @@
-//! The load of `chaos` beside its jobs, each with its promise: schedules, keys and locks.
+//! The workloads that `chaos` runs besides jobs: schedules, keys and locks. Each checks its own guarantees.
 //!
-//! A call that fails proves nothing, so only replies are judged. No check compares the clocks of two nodes.
+//! A failed call proves nothing, so we only check successful replies. No check compares the clocks of two nodes.
 
 use std::{
     cell::{Cell, RefCell},
@@ -31,10 +31,10 @@ use super::acts::retry;
 
 const SCHEDULES: usize = 3;
 
-/// Far less than the time for which the history of a schedule reaches back.
+/// How often to check a schedule's history. This is far shorter than the period that the history covers.
 const FIRES_LOOK_EACH: Duration = Duration::from_secs(10);
 
-/// A schedule ends by itself this long after the run, if this program cannot remove it.
+/// Schedules expire this long after the run, in case we fail to remove them.
 const SCHEDULE_SPARE: Duration = Duration::from_secs(600);
 
 const KEYS: usize = 32;
@@ -43,17 +43,17 @@ const CONTENDERS: usize = 3;
 
 const LOCK_TTL: Duration = Duration::from_secs(5);
 
-/// A holder relies on its lock for so long after it has asked for the lease. The rest is the margin that any client needs.
+/// How long a holder relies on its lock after requesting the lease. The rest of the TTL is the usual safety margin.
 const LOCK_TRUSTED: Duration = Duration::from_secs(4);
 
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// How much was checked.
+/// Counts of what was checked.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct Checked {
-    /// Jobs that have waited for another one.
+    /// Jobs that depended on another job.
     pub(super) children: u64,
-    /// Jobs that were read again long after their end.
+    /// Jobs that were reread long after they finished.
     pub(super) audited: u64,
     pub(super) fires: u64,
     pub(super) puts: u64,
@@ -72,7 +72,7 @@ impl fmt::Display for Checked {
 }
 
 pub(super) struct Checks {
-    /// Of schedules and keys; new for each run.
+    /// The prefix of our schedules and keys, unique to this run.
     name: String,
     clients: Clients,
     targets: watch::Receiver<Target>,
@@ -83,7 +83,7 @@ pub(super) struct Checks {
     lock: Cell<Holder>,
 }
 
-/// The job of each time of a schedule, as far as its history reaches.
+/// Maps each fire time in a schedule's history to the job that it created.
 #[derive(Default)]
 struct Fires(BTreeMap<u64, u64>);
 
@@ -98,12 +98,13 @@ struct Written {
 #[derive(Clone, Copy, Default)]
 struct Holder {
     token: i64,
-    /// None: it has let go.
+    /// When the holder stops relying on the lock, or `None` if it has released the lock.
     until: Option<Instant>,
 }
 
 impl Fires {
-    /// Returns the number of new fires. `jobs` are the newest of the schedule's queue, listed before the history was read.
+    /// Checks that no time fired twice or was forgotten, and returns the number of new fires. `jobs` are the newest
+    /// jobs in the schedule's queue, and must be listed before reading `history`.
     fn judge(&mut self, jobs: &[u64], history: &[ScheduleFire]) -> Result<u64, String> {
         let now: BTreeMap<u64, u64> =
             history.iter().filter_map(|fire| Some((fire.scheduled_at_ms, fire.job?))).collect();
@@ -125,7 +126,7 @@ impl Fires {
 }
 
 impl Written {
-    /// Puts without a reply may have been done, too, and later.
+    /// Returns true if `found` reflects all acknowledged puts. Unacknowledged puts may also have applied, even late.
     fn is_in(&self, found: Option<&KeyValue>) -> bool {
         let Some(found) = found else { return self.puts == 0 };
         let is_newest = found.mod_revision == self.revision && found.value == self.value.as_bytes();
@@ -134,7 +135,7 @@ impl Written {
 }
 
 impl Holder {
-    /// Judges the next holder, which relies on the lock at the time `now`.
+    /// Checks that the next holder, which got `token` at `now`, doesn't overlap with this one and has a higher token.
     fn judge(self, token: i64, now: Instant) -> Result<(), String> {
         match self.until.filter(|until| *until > now) {
             Some(until) => {
@@ -159,13 +160,13 @@ impl Checks {
         }
     }
 
-    /// Runs until it is dropped.
+    /// Runs all workloads until the future is dropped.
     pub(super) async fn run(&self, length: Duration, rate: u32) {
         let schedules = join_all((0..SCHEDULES).map(|number| self.run_schedule(number, length)));
         tokio::join!(schedules, self.write_keys(rate), join_all((0..CONTENDERS).map(|_| self.contend())));
     }
 
-    /// Checks schedules and keys a last time, and removes them.
+    /// Checks the schedules and keys one last time, and removes them.
     pub(super) async fn finish(&self, timeout: Duration) -> Result<(), Failure> {
         for number in 0..SCHEDULES {
             let client = self.clients.borrow().clone();
@@ -219,7 +220,7 @@ impl Checks {
         }
         loop {
             sleep(FIRES_LOOK_EACH).await;
-            let _ = self.check_fires(number).await; // The next look sees the same.
+            let _ = self.check_fires(number).await; // The next check will catch up.
         }
     }
 
@@ -236,7 +237,7 @@ impl Checks {
         Ok(())
     }
 
-    /// Runs `step` again and again, with a client for the nodes that the cluster has at the time.
+    /// Runs `step` repeatedly, creating a new client whenever the cluster's nodes change.
     async fn with_keys(&self, pause: Duration, step: impl AsyncFn(&Keys, usize) -> Result<(), Failure>) {
         let (mut targets, mut number) = (self.targets.clone(), 0);
         loop {
@@ -250,7 +251,7 @@ impl Checks {
         }
     }
 
-    /// Reads each key before it writes it again.
+    /// Writes the keys in rotation, checking each key's current value before overwriting it.
     async fn write_keys(&self, rate: u32) {
         let newest = Cell::new(0);
         self.with_keys(Duration::from_secs(4) / rate, async |keys, number| {
@@ -287,7 +288,7 @@ impl Checks {
         Ok(())
     }
 
-    /// Takes the lock whenever it is free. Some holders never give it back, so that its lease has to end.
+    /// Takes the lock whenever it is free. Sometimes abandons the lock instead of releasing it, to test lease expiry.
     async fn contend(&self) {
         let key = format!("{}/lock", self.name);
         self.with_keys(PAUSE, async |keys, number| {

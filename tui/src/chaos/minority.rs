@@ -1,6 +1,7 @@
-//! `chaos --broken-minority`: faults that last, and the checks that the healthy majority keeps serving, and that the others return.
+//! `chaos --broken-minority`: keeps a minority of nodes broken. Checks that the healthy majority keeps serving, and
+//! that the broken nodes recover afterwards.
 //!
-//! A new kind of fault is a variant of [`Defect`]. The option and the seed take their choices from that list.
+//! To add a kind of fault, add a variant to [`Defect`]. Both the option and the random draw use its variants.
 
 use std::{
     cell::{Cell, RefCell},
@@ -30,13 +31,13 @@ use super::{
     plan::{self, Kind},
 };
 
-/// A fault ends after a minute, also if this program is killed. So it is injected again at this interval.
+/// How often to reinject the faults. They expire after a minute, so that they end even if this program is killed.
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The pause between two probes of a group.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The bits that flip in each file of a corrupt disk, at each renewal.
+/// Maximum number of bits to flip in each file of a corrupt disk, per renewal.
 const FLIPS_MAX: usize = 100;
 
 /// A way in which a node stays broken.
@@ -63,26 +64,26 @@ impl Defect {
     }
 }
 
-/// The option with its values.
+/// The settings for `--broken-minority`.
 #[derive(Clone, Debug)]
 pub(super) struct Minority {
-    /// What the seed draws from; empty for all.
+    /// The defects to draw from. Empty means all of them.
     pub(super) defects: Vec<Defect>,
-    /// The time in which each group must acknowledge a write.
+    /// Each group must acknowledge a write within this time.
     pub(super) max_outage: Duration,
-    /// Only the files of a cluster that this run has made may be corrupted.
+    /// Whether this run created the cluster. If not, we must not corrupt its files.
     pub(super) is_throwaway: bool,
 }
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Drawn {
     pub(super) lasting: Vec<plan::Planned>,
-    /// Faults of other nodes, for when the broken ones are back.
+    /// Faults to inject on other nodes once the broken ones have recovered.
     pub(super) afterwards: Vec<plan::Planned>,
 }
 
 impl Minority {
-    /// Draws faults for as many nodes as each group can lose, wherever its replicas are.
+    /// Draws faults for as many nodes as every group can afford to lose, regardless of replica placement.
     pub(super) fn draw(&self, seed: u64, snapshot: &Snapshot) -> Result<Drawn, Failure> {
         if !self.is_throwaway && self.defects.contains(&Defect::CorruptDisk) {
             return Err("--broken-minority corrupt-disk: expected a temporary cluster; add --nodes".into());
@@ -115,7 +116,7 @@ impl Minority {
         Drawn { lasting: faults.collect(), afterwards: healthy.iter().take(count).map(cut).collect() }
     }
 
-    /// The options that repeat the run.
+    /// Returns the command-line options that reproduce these settings.
     pub(super) fn options(&self) -> String {
         let values = self.defects.iter().filter_map(ValueEnum::to_possible_value);
         let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
@@ -124,7 +125,7 @@ impl Minority {
     }
 }
 
-/// Injects a fault, or gives it a new end.
+/// Injects a fault, or extends it if it is already active.
 pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
     if let Some(node) = line.strip_prefix(plan::FLIP) {
         let directory = ClusterDirectory::open(&target.local("a corrupt disk")?.dir)?;
@@ -135,7 +136,7 @@ pub(super) async fn inject(target: &Target, line: &str) -> Result<(), Failure> {
     injected.map_err(|why| format!("{line}: {}", why.message()).into())
 }
 
-/// Keeps faults active until it is dropped. Returns only if one cannot be renewed.
+/// Keeps renewing the faults until the future is dropped. Only returns if a renewal fails.
 pub(super) async fn renew(target: &Target, faults: &[plan::Planned]) -> Failure {
     loop {
         sleep(RENEW_INTERVAL).await;
@@ -147,16 +148,17 @@ pub(super) async fn renew(target: &Target, faults: &[plan::Planned]) -> Failure 
     }
 }
 
-/// Writes to each group, one request at a time. The load cannot show an outage, because it pauses while jobs are open.
+/// Detects outages by writing to each group, one request at a time. The main load can't do this, because it pauses
+/// while jobs are unfinished.
 #[derive(Default)]
 pub(super) struct Probes {
-    /// The longest time that a write took, with its retries.
+    /// The longest time that a write took, including retries.
     pub(super) longest_outage: Cell<Duration>,
     pub(super) violations: RefCell<Vec<String>>,
 }
 
 impl Probes {
-    /// Probes all groups for `length`, and each at least once. `queues` has a queue of each group that has queues.
+    /// Probes every group for `length`, and at least once. `queues` must have one queue per group that holds jobs.
     pub(super) async fn run(
         &self,
         target: &Target,

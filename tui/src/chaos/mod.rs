@@ -1,8 +1,8 @@
-//! `chaos`: faults from a seed on a real cluster, while jobs are submitted; a verdict and a report.
+//! `chaos`: injects seeded random faults into a real cluster under load, then prints a verdict and writes a report.
 //!
-//! `plan` draws the faults, `run` injects them and checks what happens, and `report` and `chart` show it. `acts` changes
-//! disks and members. `checks` has the load of schedules, keys and locks, and `audit` reads finished jobs again.
-//! `minority` has the faults that do not heal.
+//! `plan` draws the faults, `run` injects them and checks the outcome, and `report` and `chart` present it. `acts`
+//! replaces disks and changes the membership. `checks` exercises schedules, keys and locks, and `audit` rereads
+//! finished jobs. `minority` implements long-lasting faults.
 
 mod acts;
 mod audit;
@@ -37,7 +37,7 @@ use self::{
     run::Settings,
 };
 
-/// Short leases: jobs of a killed node soon continue elsewhere.
+/// We use short job leases, so that the jobs of a killed node soon resume elsewhere.
 const LEASE_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, Args)]
@@ -80,7 +80,7 @@ pub struct Chaos {
     report: Option<PathBuf>,
 }
 
-/// The cluster that gets the faults.
+/// The cluster to inject faults into.
 #[derive(Clone, Copy, Debug)]
 pub enum Subject {
     Running,
@@ -140,7 +140,7 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<(), Fa
             file.groups = groups;
             file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
             let own = Temporary::create("chaos", context.cluster_args.dir.as_deref(), &file)?;
-            // Nodes that are only slow get more time in the run.
+            // If all nodes are running but slow to start, carry on. The run waits for them again.
             let is_running = || own.directory.file.nodes.iter().all(|node| own.directory.process(node).is_some());
             let start =
                 async { own.start().await.map(drop).or_else(|why| if is_running() { Ok(()) } else { Err(why) }) };
@@ -163,7 +163,7 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<(), Fa
         minority: args.minority(),
     };
     out.note(&format!("chaos with seed {seed} for {}", format_duration(args.length)))?;
-    // A folder that cannot be written is noticed before the run.
+    // Create the report file now, so that an unwritable directory fails before the run.
     fs::write(&path, "").with_context(|| path.display().to_string())?;
     let record = run::run(&target, &settings, &mut signals, out).await;
     let record = record.inspect_err(|_| drop(fs::remove_file(&path)))?;
@@ -205,7 +205,7 @@ impl Chaos {
         }
     }
 
-    /// The command line that injects the same faults again.
+    /// Returns the command line that reproduces this run's faults.
     fn again(&self, seed: u64) -> String {
         let options =
             [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas), ("slower", self.slower)];

@@ -1,24 +1,24 @@
-//! Draws faults from a seed, as the command lines that inject them.
+//! Draws random faults from a seed. Each fault is represented by the command lines that inject it.
 //!
-//! A round depends only on the seed, its number, the nodes and the leader: what happened in earlier rounds does not change it.
+//! A round depends only on the seed, the round number, the nodes and the leader, and not on earlier rounds.
 
 use std::time::Duration;
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 
-/// Some faults that are active at the same time.
+/// A set of faults that are active at the same time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Round {
     pub faults: Vec<Planned>,
     pub lasts: Duration,
-    /// The time without faults after it.
+    /// How long to run without faults after the round.
     pub calm: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Planned {
     pub kind: Kind,
-    /// The words after `raftdeck`, without the duration.
+    /// The command lines, without the leading `raftdeck` and without a duration.
     pub commands: Vec<String>,
 }
 
@@ -42,14 +42,14 @@ pub(super) enum Kind {
     Remove,
 }
 
-/// An act of an operator. Its nodes follow from `choice` and from the members at the time.
+/// An operator action. The nodes it affects are derived from `choice` and the membership at that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Act {
     pub kind: Kind,
     pub choice: usize,
-    /// The id file beside the data directory stays.
+    /// When replacing a disk, keep the id file next to the data directory.
     pub keeps_id: bool,
-    /// The node that is removed may be any.
+    /// When removing a node, pick any node instead of the newest.
     pub hits_any: bool,
 }
 
@@ -65,10 +65,10 @@ impl Kind {
         Kind::Clock,
     ];
 
-    /// The faults that only a broken minority has.
+    /// The faults that are only used for a broken minority.
     pub(super) const LASTING: [Kind; 3] = [Kind::FullDisk, Kind::HangingDisk, Kind::CorruptDisk];
 
-    /// In the order of their first turn.
+    /// The acts, in the order in which they first occur.
     pub(super) const ACTS: [Kind; 5] = [Kind::DrainedDisks, Kind::NewDisk, Kind::Add, Kind::Remove, Kind::Drain];
 
     pub(super) fn name(self) -> &'static str {
@@ -97,7 +97,7 @@ impl Kind {
     }
 }
 
-/// Draws a round. `can_restart`: killed nodes can be started again, so nodes are killed, too.
+/// Draws a round. Nodes are only killed if `can_restart` says that we can start them again.
 pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str>, can_restart: bool) -> Round {
     let mut random = StdRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
     let mut order: Vec<&str> = nodes.iter().map(String::as_str).collect();
@@ -111,7 +111,7 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
     let mut kinds: Vec<Kind> = Kind::FAULTS.into_iter().filter(is_possible).collect();
     kinds.shuffle(&mut random);
     kinds.truncate(if random.random_bool(0.3) { 2 } else { 1 });
-    // The other fault could not be injected on a node that was killed before.
+    // Order kills last, since we can't inject another fault on a dead node.
     kinds.sort_by(|a, b| b.cmp(a));
     let faults = kinds.into_iter().map(|kind| Planned { kind, commands: commands(kind, &order, &mut random) });
     Round {
@@ -121,7 +121,7 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
     }
 }
 
-/// Draws the act of a round. Each kind has its turn, and then there are some rounds in which any act or none comes.
+/// Draws the act for a round. Each cycle runs every kind once, followed by rounds with a random act or none.
 pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
     let mut random = StdRng::seed_from_u64(!seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
     let all = Kind::ACTS.len() as u64;
@@ -135,17 +135,17 @@ pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
     })
 }
 
-/// Begins the one fault that is no command, but a statement of scenarios.
+/// The prefix of the bit flip fault. Unlike the other faults, it is a scenario statement rather than a command.
 pub(super) const FLIP: &str = "flip ";
 
-/// The first node of the order is the one that is hit.
+/// Returns the command lines for a fault. The first node in `order` is the victim.
 pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<String> {
     let (victim, others) = (order[0], &order[1..]);
     let peers = if random.random_bool(0.5) { others } else { &others[..others.len().min(1)] };
     let mut ms = |from: u32, to: u32| format!("{}ms", random.random_range(from..to));
     match kind {
         Kind::Kill => {
-            // Sometimes a majority, or all of them, as in a power cut.
+            // Sometimes kill several nodes, up to all of them, as in a power cut.
             let dies = if random.random_bool(0.25) { random.random_range(1..=order.len()) } else { 1 };
             order[..dies].iter().map(|node| format!("kill {node}")).collect()
         }
@@ -169,7 +169,7 @@ pub(super) fn commands(kind: Kind, order: &[&str], random: &mut StdRng) -> Vec<S
             peers.iter().map(|peer| format!("link {victim} {peer} --flap {period}")).collect()
         }
         Kind::SlowDisk => vec![format!("disk {victim} --stall {}", ms(20, 1_500))],
-        // With `--full` the node would exit, which is no harder for the others than a kill.
+        // Don't use `--full`. The node would exit, which tests the others no more than a kill does.
         Kind::FullDisk => vec![format!("disk {victim} --low")],
         Kind::HangingDisk => vec![format!("disk {victim} --stall 10m")],
         Kind::CorruptDisk => vec![format!("{FLIP}{victim}")],

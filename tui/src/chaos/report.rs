@@ -1,4 +1,4 @@
-//! The report of a run: one HTML file without links to others, to be attached to a ticket.
+//! Renders the report of a run as a self-contained HTML file, suitable for attaching to a ticket.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -26,7 +26,7 @@ polyline.a { stroke: #1d4ed8 } polyline.b { stroke: #d97706 } circle.c { fill: #
 tspan.a { fill: #1d4ed8 } tspan.b { fill: #b45309 } tspan.c { fill: #c1121f }
 ";
 
-/// `repeat` is the command line that runs the same faults again.
+/// Renders the report. `repeat` is the command line that reproduces the faults.
 pub(super) fn html(record: &Record, verdict: &Verdict, repeat: &str) -> String {
     let (class, result) = match verdict.violations.len() {
         0 => ("passed", "passed".to_owned()),
@@ -78,7 +78,7 @@ fn summary(record: &Record, verdict: &Verdict) -> String {
     format!("<table>\n{}</table>\n", rows.iter().map(row).collect::<String>())
 }
 
-/// `2026-01-31 12:00:00.000 UTC`
+/// Formats a timestamp like `2026-01-31 12:00:00.000 UTC`.
 fn date(at_ms: u64) -> String {
     let seconds = i64::try_from(at_ms / 1000).unwrap_or_default();
     let date = OffsetDateTime::from_unix_timestamp(seconds).map_or_else(|_| String::new(), |at| at.date().to_string());
@@ -93,7 +93,7 @@ fn faults(record: &Record) -> String {
             Some(why) => ("-".to_owned(), format!("<br>not injected: {}", xml(why))),
             None => (format!("{:.1} s", (*to - *from).as_secs_f64()), String::new()),
         };
-        // The round of a fault ends with the first heal after it.
+        // A fault's round ends with the first heal after the fault began.
         let heal = record.heals.iter().find(|heal| heal.at >= *from);
         let leader = match heal.map(|heal| heal.leader_after) {
             Some(Some(after)) => format!("{} ms", ms(after)),

@@ -1,13 +1,14 @@
-//! A run of `chaos`, which is a series of rounds: some faults, then none, and killed nodes start again. What is checked:
-//! - the promises of jobs (`load`, `audit`), and of schedules, keys and locks (`checks`);
-//! - no node ends by itself;
-//! - after each round, killed nodes come back, and each group elects a leader within a stated time;
-//! - after each act of an operator, and at the end, all groups are whole; at the end, their replicas have the same state.
+//! Runs `chaos` as a series of rounds. Each round injects faults, heals them and restarts killed nodes. We check that:
+//! - jobs (`load`, `audit`), schedules, keys and locks (`checks`) keep their guarantees;
+//! - no node exits by itself;
+//! - after each round, killed nodes come back and every group elects a leader in time;
+//! - all groups are fully healthy after each operator action and at the end;
+//! - at the end, all replicas of a group have the same state.
 //!
-//! With a broken minority there is one round, which lasts until the last job has ended.
+//! With a broken minority there is only one round, which lasts until the last job has finished.
 //!
 //! Invariants:
-//! - however the run ends, its faults are healed and killed nodes are started;
+//! - however the run ends, its faults are healed and killed nodes are restarted;
 //! - disks and members change only in a throwaway cluster.
 
 use std::{
@@ -50,13 +51,13 @@ use super::{
     plan::{self, Kind, Planned, Round},
 };
 
-/// The pause between two questions to the nodes for their leader; longer with several groups.
+/// How often to poll the nodes for their leader. We poll less often if there are several groups.
 const LOOK_EACH: Duration = Duration::from_millis(250);
 
-/// The same while a leader is awaited.
+/// The poll interval while waiting for a leader to be elected.
 const LEADER_LOOK_EACH: Duration = Duration::from_millis(50);
 
-/// Faults end by themselves this long after their round, if this program cannot heal them.
+/// Faults expire this long after their round, in case we fail to heal them.
 const SPARE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
@@ -65,19 +66,19 @@ pub(super) struct Settings {
     pub(super) length: Duration,
     /// Jobs per second.
     pub(super) rate: u32,
-    /// After each round, a leader is elected within this time.
+    /// A leader must be elected within this time after each round.
     pub(super) leader_within: Duration,
-    /// The time for everything else that the cluster must do by itself.
+    /// The timeout for everything else that the cluster must do by itself.
     pub(super) recover_within: Duration,
     pub(super) is_throwaway: bool,
     pub(super) minority: Option<Minority>,
 }
 
-/// What happened, for the report. Times are since the start.
+/// Everything that happened in a run, for the report. Times are relative to the start.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) cluster: String,
-    /// All that it ever had.
+    /// All nodes that were ever in the cluster.
     pub(super) nodes: Vec<String>,
     pub(super) first_nodes: usize,
     pub(super) groups: usize,
@@ -86,10 +87,10 @@ pub(super) struct Record {
     pub(super) length: Duration,
     pub(super) faults: Vec<Fault>,
     pub(super) heals: Vec<Heal>,
-    /// Changes of the leader: its name and its term, or none.
+    /// Leader changes, each with the new leader's name and term, or `None` if there was no leader.
     pub(super) leaders: Vec<(Duration, Option<(String, u64)>)>,
     pub(super) submits: Vec<Submit>,
-    /// When jobs have ended.
+    /// The times at which jobs finished.
     pub(super) ends: Vec<Duration>,
     /// Measured only with a broken minority.
     pub(super) longest_outage: Option<Duration>,
@@ -104,7 +105,7 @@ pub(super) struct Fault {
     pub(super) command: String,
     pub(super) from: Duration,
     pub(super) to: Duration,
-    /// Why it was not injected.
+    /// The reason why the fault could not be injected, if it failed.
     pub(super) refused: Option<String>,
 }
 
@@ -112,14 +113,14 @@ pub(super) struct Fault {
 #[derive(Debug)]
 pub(super) struct Heal {
     pub(super) at: Duration,
-    /// None: no leader was elected in time.
+    /// How long it took to elect a leader, or `None` if that timed out.
     pub(super) leader_after: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Submit {
     pub(super) at: Duration,
-    /// None: no answer.
+    /// The latency, or `None` if there was no reply.
     pub(super) took: Option<Duration>,
 }
 
@@ -143,7 +144,7 @@ pub(super) struct Verdict {
     pub(super) violations: Vec<String>,
 }
 
-/// Runs on a cluster until the time is over, or a signal arrives.
+/// Runs chaos against a cluster until the time is up or a signal arrives.
 pub(super) async fn run(
     target: &Target,
     settings: &Settings,
@@ -190,6 +191,7 @@ pub(super) async fn run(
     let working = async {
         let faults = async {
             let Some(minority) = &settings.minority else { return jobs.during(&checks, rounds.run()).await };
+            // Broken minority: check that the majority keeps serving while the faults last.
             rounds.inject_lasting(&lasting).await?;
             let queues = queues(record.groups);
             let probe_for = |length| probes.run(target, record.groups, &queues, length, minority.max_outage);
@@ -203,16 +205,18 @@ pub(super) async fn run(
                 done = serving => done?,
                 why = minority::renew(target, &lasting) => rounds.violated(format!("cannot renew {}", why.message())),
             }
+            // Heal the minority, and keep probing while it recovers.
             rounds.repair().await;
             rounds.await_leaders().await?;
             tokio::select! {
-                // The probes end only with a violation.
+                // The probes only return on a violation.
                 probed = probe_for(Duration::MAX) => return probed,
                 back = whole(target, settings.recover_within) => if let Err(why) = back {
                     rounds.violated(format!("a broken node has not come back: {}", why.message()));
                     return Ok(());
                 },
             }
+            // Cut off healthy nodes, to show that the recovered ones can take their place in a quorum.
             rounds.inject_lasting(&afterwards).await?;
             probe_for(Duration::ZERO).await
         };
@@ -249,7 +253,7 @@ pub(super) async fn run(
     Ok(Record { nodes, faults, heals, submits, ends, totals, checked, violations, length: start.elapsed(), ..record })
 }
 
-/// Returns a queue of each group that has queues.
+/// Returns one queue name for each group that holds jobs.
 fn queues(groups: usize) -> Vec<String> {
     let names = (0..100 * groups).rev().map(|number| format!("chaos-{number}"));
     names.map(|name| (group_of_queue(&name, groups), name)).collect::<BTreeMap<_, _>>().into_values().collect()
@@ -273,7 +277,7 @@ async fn watch_leader(
     }
 }
 
-/// Notes the times of the load, and audits its finished jobs.
+/// Drives the job load, records its timings, and audits finished jobs.
 struct Jobs<'a> {
     load: Load,
     clients: &'a Clients,
@@ -287,13 +291,13 @@ struct Jobs<'a> {
     audits: FuturesUnordered<LocalBoxFuture<'a, Vec<String>>>,
     audited: u64,
     out: &'a Out,
-    /// The violations of the load that were printed.
+    /// How many of the load's violations we have printed so far.
     told: usize,
     violations: Vec<String>,
 }
 
 impl Jobs<'_> {
-    /// Runs the whole load until `work` is done.
+    /// Runs all workloads until `work` completes.
     async fn during(
         &mut self,
         checks: &Checks,
@@ -306,7 +310,7 @@ impl Jobs<'_> {
         }
     }
 
-    /// Submits no more jobs, and checks that the open ones end while the minority is broken.
+    /// Stops submitting, and checks that the remaining jobs finish while the minority is still broken.
     async fn drain(&mut self) {
         self.load.stop();
         self.follow(Some(self.settings.recover_within)).await;
@@ -316,7 +320,7 @@ impl Jobs<'_> {
         }
     }
 
-    /// Runs until no more jobs are submitted and all have ended, or until there was no news for `time_limit`.
+    /// Processes load events until the load has stopped and all jobs have finished, or `time_limit` passes in silence.
     async fn follow(&mut self, time_limit: Option<Duration>) {
         loop {
             tokio::select! {
@@ -342,7 +346,7 @@ impl Jobs<'_> {
             News::Gone { .. } | News::Waited | News::Violation(_) => {}
         }
         for what in &self.load.violations[std::mem::replace(&mut self.told, self.load.violations.len())..] {
-            let _ = self.out.note(&format!("{:>6}  {what}", since(self.start.elapsed()))); // The verdict has it, too.
+            let _ = self.out.note(&format!("{:>6}  {what}", since(self.start.elapsed()))); // Also in the verdict.
         }
         if self.finished.len() >= audit::JOBS_MAX {
             self.audit();
@@ -367,20 +371,20 @@ impl Jobs<'_> {
 
 struct Rounds<'a> {
     operator: Operator,
-    /// The load gets new clients when members change: the port of a removed node may soon be that of another program.
+    /// Publishes membership changes to the workloads, since another program may soon reuse a removed node's port.
     targets: watch::Sender<Target>,
     clients: watch::Sender<Arc<Client>>,
     settings: &'a Settings,
-    /// All that the cluster ever had.
+    /// All nodes that were ever in the cluster.
     nodes: Vec<String>,
-    /// The nodes that were told to die, and were not started since.
+    /// The nodes that we tried to kill and have not restarted yet.
     killed: BTreeSet<String>,
-    /// No act has failed.
+    /// Whether operator actions are allowed. They need a throwaway cluster, and stop after the first failure.
     may_act: bool,
     start: Instant,
     out: &'a Out,
     faults: Vec<Fault>,
-    /// The faults from here on have not ended.
+    /// The index in `faults` of the first fault that is still active.
     first_active: usize,
     heals: Vec<Heal>,
     violations: Vec<String>,
@@ -440,12 +444,12 @@ impl<'a> Rounds<'a> {
         self.faults.push(Fault { kind: act.kind(), command, from, to: from, refused: None });
         let done = self.operator.begin(act).await;
         self.after(act, done)?;
-        // A node that has just started takes no fault yet.
+        // Wait for the nodes to respond, since a node that has just started can't accept faults yet.
         self.start_nodes().await;
         Ok(())
     }
 
-    /// Takes note of the end of a part of an act, which may have changed the members.
+    /// Handles the result of one part of an act, and publishes any membership change that it made.
     fn after(&mut self, act: &Begun, done: Result<(), Failure>) -> Result<(), Failure> {
         let target = self.operator.target.clone();
         if target.members != self.targets.borrow().members {
@@ -468,7 +472,7 @@ impl<'a> Rounds<'a> {
             if command.duration().is_some() {
                 command.set_duration(round.lasts + SPARE);
             }
-            // A kill that has failed may still take effect.
+            // Record the kill up front, since it may take effect even if the command fails.
             self.killed.extend(line.strip_prefix("kill ").map(str::to_owned));
             let refused = command.run(&self.operator.target).await.err().map(|failure| failure.message().to_owned());
             let why = refused.as_ref().map(|why| format!(": not injected, {why}")).unwrap_or_default();
@@ -478,7 +482,7 @@ impl<'a> Rounds<'a> {
         Ok(())
     }
 
-    /// A run without these faults would prove nothing, so one that is refused is an error.
+    /// Injects long-lasting faults. Fails if any is refused, since the run would prove nothing without them.
     async fn inject_lasting(&mut self, faults: &[Planned]) -> Result<(), Failure> {
         for Planned { kind, commands } in faults {
             for line in commands {
@@ -491,19 +495,19 @@ impl<'a> Rounds<'a> {
         Ok(())
     }
 
-    /// Ends the active faults, and starts killed nodes.
+    /// Heals the active faults and restarts killed nodes.
     async fn repair(&mut self) {
         if let Ok(heal) = Command::parse(["heal"]) {
-            let _ = heal.run(&self.operator.target).await; // Fails if every node is down: then none has a fault.
+            let _ = heal.run(&self.operator.target).await; // Fails if all nodes are down, leaving no faults.
         }
         self.start_nodes().await;
         let (to, all) = (self.start.elapsed(), self.faults.len());
         self.faults[std::mem::replace(&mut self.first_active, all)..].iter_mut().for_each(|fault| fault.to = to);
     }
 
-    /// Starts the nodes of the folder that do not run, and waits until all answer.
+    /// Starts any local nodes that aren't running, and waits until all nodes respond.
     async fn start_nodes(&mut self) {
-        let _ = self.operator.reload(); // An act that was interrupted may have changed the file.
+        let _ = self.operator.reload(); // An interrupted act may have changed the cluster file.
         let Some(directory) = self.operator.target.directory.clone() else { return };
         let mut started = BTreeSet::new();
         let all_answer = poll::until(self.settings.recover_within, async || {
@@ -533,7 +537,8 @@ impl<'a> Rounds<'a> {
         }
     }
 
-    /// Nodes that do not answer have no time to elect a leader, as on an overloaded machine: that time does not count.
+    /// Waits for every group to elect a leader. Time during which no majority responds doesn't count against
+    /// `leader_within`, since nodes on an overloaded machine have no chance to hold an election.
     async fn await_leaders(&mut self) -> Result<(), Failure> {
         let (healed, at) = (Instant::now(), self.start.elapsed());
         let Settings { leader_within, recover_within, .. } = *self.settings;
@@ -570,7 +575,7 @@ impl<'a> Rounds<'a> {
         Ok(())
     }
 
-    /// All groups are whole, and their replicas have the same state.
+    /// Checks that all groups are fully healthy, and that their replicas have the same state.
     async fn check_nodes(&mut self) {
         if let Err(why) = self.operator.await_whole().await {
             self.violated(format!("at the end: {}", why.message()));
@@ -589,7 +594,7 @@ impl<'a> Rounds<'a> {
     }
 
     fn violated(&mut self, what: String) {
-        let _ = self.say(&what); // The next line fails, too.
+        let _ = self.say(&what); // A write error will resurface on the next line we print.
         self.violations.push(what);
     }
 
@@ -598,7 +603,7 @@ impl<'a> Rounds<'a> {
     }
 }
 
-/// A time since the start: `1:05`.
+/// Formats a time since the start, like `1:05`.
 pub(super) fn since(time: Duration) -> String {
     format!("{}:{:02}", time.as_secs() / 60, time.as_secs() % 60)
 }
@@ -630,7 +635,7 @@ impl fmt::Display for Verdict {
 }
 
 impl Record {
-    /// Each leader and its period; none: there was no leader.
+    /// Returns the start, end and leader of each period. The leader is `None` for periods without one.
     pub(super) fn leaderships(&self) -> impl Iterator<Item = (Duration, Duration, Option<&(String, u64)>)> {
         let ends = self.leaders.iter().skip(1).map(|(from, _)| *from).chain([self.length]);
         self.leaders.iter().zip(ends).map(|((from, leader), to)| (*from, to, leader.as_ref()))

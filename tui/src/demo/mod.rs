@@ -1,7 +1,7 @@
-//! `demo`: a temporary cluster with faults enabled, some jobs a second, one of each other thing, and the console.
+//! `demo`: opens the console on a temporary cluster with faults enabled, a steady job load, and sample data.
 //!
-//! Invariant: however it ends (done, failed, interrupted), its nodes are stopped, their tabs are closed and its folder is removed
-//! ([`Temporary`]). After SIGKILL, only the folder is left.
+//! Invariant: whether the demo finishes, fails or is interrupted, its nodes are stopped, their tabs are closed and its
+//! directory is removed (see [`Temporary`]). After SIGKILL, only the directory remains.
 
 mod narration;
 mod own_tmux;
@@ -44,15 +44,16 @@ const HINT_SLOW: &str = "Try this: p stops time, ] steps on, x cuts off, w write
 /// Jobs per second.
 const RATE: u32 = 5;
 
-/// How long the check at the end waits for a leader, at normal speed.
+/// How long the final check waits for a leader, at normal speed.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Long enough to outlast an election on a busy machine, and for most jobs to finish without a renewal. Short enough that the
-/// jobs of a killed node continue elsewhere while the operator still watches.
+/// The job lease. It is long enough to outlast an election on a busy machine, and for most jobs to finish without a
+/// renewal. It is short enough that the user sees the jobs of a killed node resume elsewhere.
 pub(super) const LEASE_MS: u64 = 6_000;
 
-/// The demo is usually an unoptimized build that shares a laptop with a compiler, so a node may get no CPU time for longer than
-/// the default election timeout. A killed leader is still replaced quickly, because its followers see their connections close.
+/// Relaxed timeouts. The demo is often an unoptimised build on a laptop that is also compiling, so a node may be
+/// starved of CPU for longer than the default election timeout. A killed leader is still replaced quickly, because its
+/// followers see their connections close.
 const TIMING: Timing = Timing {
     tick_ms: 50,
     heartbeat_ms: 200,
@@ -98,6 +99,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
         file.timing = TIMING;
         file.executor.lease_ms = LEASE_MS;
     }
+    // If an outer demo process started us inside its tmux, hand it the summary to print.
     if let Some(outer) = Outer::find()? {
         let shown = async {
             let terminal = args.place.find(Some(TMUX.name), &file.cluster_id, out)?;
@@ -106,6 +108,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
         return outer.hand_over(&shown.await.unwrap_or_else(|failure| Summary::of_failure(&failure)));
     }
     let terminal = find_terminal(&args.place, &file.cluster_id, out)?;
+    // Without a terminal, or with `--json`, narrate a scripted demo instead of opening the console.
     if !io::stdout().is_terminal() || out.json {
         let nodes = create(&file, terminal.as_ref())?;
         if let Some(attach) = terminal.and_then(|terminal| terminal.attach()) {
@@ -123,7 +126,8 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<(), F
     summary.print(out)
 }
 
-/// Unlike `up`, the demo opens tabs only on request. Only tmux arranges panes around the console, so it is preferred for them.
+/// Finds the terminal in which to show the nodes. Unlike `up`, the demo only opens tabs on request. For panes we prefer
+/// tmux, since no other terminal arranges them around the console.
 fn find_terminal(place: &TabArgs, cluster_id: &str, out: &Out) -> Result<Option<Terminal>, Failure> {
     match (place.chosen(), place.shape()) {
         (Some(named), _) => place.find(Some(&named), cluster_id, out),
@@ -137,7 +141,7 @@ fn find_terminal(place: &TabArgs, cluster_id: &str, out: &Out) -> Result<Option<
     }
 }
 
-/// Creates the cluster, and opens all its tabs before any node starts, so that their timers begin together.
+/// Creates the cluster. Opens all tabs before starting any node, so that the nodes' timers start together.
 fn create(file: &ClusterFile, terminal: Option<&Terminal>) -> Result<Temporary, Failure> {
     let nodes = Temporary::create_demo(file)?;
     if let Some(terminal) = terminal {
@@ -148,7 +152,7 @@ fn create(file: &ClusterFile, terminal: Option<&Terminal>) -> Result<Temporary, 
     Ok(nodes)
 }
 
-/// Starts the cluster, and runs the console on it.
+/// Starts the cluster and runs the console on it.
 async fn show(
     args: &Demo,
     mut file: ClusterFile,
@@ -157,7 +161,7 @@ async fn show(
     signals: &mut Signals,
 ) -> Result<Summary, Failure> {
     if args.slow {
-        // The sessions and claims of workers would bury the presenter's jobs in the logs.
+        // Disable the executors, since their sessions and claims would bury the presenter's jobs in the logs.
         file.executor.concurrency = 0;
     }
     let nodes = create(&file, terminal)?;
@@ -165,7 +169,7 @@ async fn show(
     let ledger = Arc::new(Ledger::default());
     let read_timeout = file.timing.stretch(FINAL_READ_TIMEOUT);
     let reader = Reader::new(target.clone(), target.client()?, read_timeout);
-    // In slow motion, the only jobs are those of the presenter, so that each entry can be followed.
+    // In slow motion we submit no jobs of our own, so that the audience can follow each log entry.
     let workload = if args.slow {
         signals.or("demo", nodes.start_without_leader()).await?;
         None
@@ -185,7 +189,7 @@ async fn show(
         ledger: Some(Arc::clone(&ledger)),
         ..console_args.clone()
     };
-    // The console ends by the same signals, and restores the terminal first.
+    // No need to watch for signals here. The console handles them itself, and restores the terminal before it returns.
     let length = args.seconds.map_or(Duration::MAX, Duration::from_secs);
     tokio::time::timeout(length, raftdeck_console::run(&target, console_args)).await.unwrap_or(Ok(()))?;
     drop(workload);

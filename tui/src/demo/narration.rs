@@ -1,5 +1,5 @@
-//! The demo without a terminal. It prints what happens, kills the leader on the way, and fails unless every acknowledged job ends
-//! as it was meant to.
+//! The demo without a terminal. It prints events as they happen and kills the leader partway through. It fails unless
+//! every acknowledged job finishes with the expected outcome.
 
 use std::{
     sync::Arc,
@@ -24,13 +24,13 @@ use raftdeck_text::count;
 use super::RATE;
 use crate::Streams;
 
-/// Length without a terminal, unless set.
+/// The default length of the demo, in seconds.
 const SECONDS_DEFAULT: u64 = 20;
 
-/// A new leader is elected within this time, also at classroom speed.
+/// Timeout for electing a new leader, long enough for slow motion.
 const NEXT_LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The topics that the demo prints: the leader and the reasons for its change, not every entry.
+/// The topics to print. They cover leader changes and their causes, but not individual log entries.
 const TOPICS: [Topic; 6] =
     [Topic::Leadership, Topic::Votes, Topic::Replication, Topic::Links, Topic::Faults, Topic::Node];
 
@@ -61,7 +61,7 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
     let directory = target.local("demo")?;
     let start = Instant::now();
     let say = async |text: String| {
-        // The receiver ends only together with the script.
+        // The receiver lives as long as the script.
         let _ = sender.notice(format!("demo: {text}")).await;
     };
     let snapshot = target.ask().await.snapshot();
@@ -89,7 +89,7 @@ async fn script(target: &Target, length: Duration, sender: EventSender) -> Resul
     }
     let until_restart = (length / 2).saturating_sub(start.elapsed());
     tokio::time::sleep(until_restart).await;
-    // Not on another thread: after an interrupt, that could start a node when the others are stopped already.
+    // Restart on this thread. After an interrupt, another thread could start the node after the others have stopped.
     let started = directory.restart_node(&name)?;
     ready::one(directory, directory.node(&name)?, &started).await?;
     say(format!("{name} is back, pid {}", started.process.pid)).await;

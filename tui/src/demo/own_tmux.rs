@@ -1,7 +1,7 @@
-//! Runs the demo inside a tmux that is started for it, where the user's terminal has no tabs or panes to offer.
+//! Runs the demo in a dedicated tmux server, for terminals that can't provide tabs or panes.
 //!
-//! The outer process starts tmux with the same command line, and waits. The screen of tmux vanishes at its end, so the inner
-//! process leaves its summary in a file, and the outer one prints it.
+//! The outer process starts tmux, which reruns the same command line as the inner process. The tmux screen disappears
+//! on exit, so the inner process writes its summary to a file and the outer process prints it.
 
 use std::{
     env,
@@ -24,19 +24,19 @@ use tokio::process::Command;
 
 use super::summary::Summary;
 
-/// Gives the inner process the directory of the outer one.
+/// The environment variable that passes the outer process's directory to the inner process.
 const DIR_VARIABLE: &str = "RAFTDECK_DEMO_OUTER";
 
 const SUMMARY_FILE: &str = "summary";
 
-/// The link of the inner process to the outer one.
+/// The inner process's handle to the outer process.
 pub(super) struct Outer {
-    /// Locked until this process ends.
+    /// The summary file, which stays locked while the inner process runs.
     summary: File,
 }
 
 impl Outer {
-    /// Returns `None` unless this is the inner process. That process ends with the outer one.
+    /// Returns `None` unless this is the inner process. If it is, also arranges for it to exit with the outer process.
     pub(super) fn find() -> Result<Option<Outer>, Failure> {
         let Some(dir) = env::var_os(DIR_VARIABLE).map(PathBuf::from) else { return Ok(None) };
         let summary = File::create(dir.join(SUMMARY_FILE))?;
@@ -79,7 +79,7 @@ fn command(dir: &Path, shape: Shape) -> Result<Command, Failure> {
         ("status-right", "Ctrl-B 0: console"),
     ];
     let mut tmux = Command::new("tmux");
-    // The user's configuration could restore sessions, or keep windows open.
+    // Ignore the user's tmux configuration, which could restore sessions or keep windows open.
     tmux.env_remove("TMUX").args(["-f", "/dev/null", "-L", &format!("raftdeck-demo-{}", std::process::id())]);
     for (option, value) in options {
         tmux.args(["set-option", "-g", option, value, ";"]);
@@ -91,7 +91,7 @@ fn command(dir: &Path, shape: Shape) -> Result<Command, Failure> {
     Ok(tmux)
 }
 
-/// To tmux, a word that ends with a semicolon ends a command.
+/// Escapes a trailing semicolon, which tmux would otherwise treat as the end of a command.
 fn literal(word: OsString) -> OsString {
     let mut bytes = word.into_vec();
     if bytes.ends_with(b";") {

@@ -1,4 +1,4 @@
-//! The steady jobs of the demo: those of a web shop, with its workers. They only pretend, and contact nothing.
+//! The demo's steady load: the jobs and workers of a pretend web shop. The handlers contact no real services.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use super::LEASE_MS;
 
 const FIRST_ORDER: u64 = 1_000;
 
-/// Submits and runs this many jobs a second, and enters each into the ledger, until the result is dropped.
+/// Submits and runs `rate` jobs per second, and records each in the ledger. Stops when the returned set is dropped.
 pub(crate) fn start(client: Arc<Client>, ledger: Arc<Ledger>, rate: u32) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for name in ["shop-1", "shop-2"] {
@@ -38,7 +38,7 @@ async fn submit(client: Arc<Client>, ledger: Arc<Ledger>, rate: u32) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for job in (FIRST_ORDER..).flat_map(jobs_of_order) {
         ticks.tick().await;
-        // The operator may break the cluster at any time. A submit that fails has promised nothing.
+        // Ignore failed submits. The user may break the cluster at any time, and only acknowledged jobs count.
         if let Ok(submitted) = client.submit(job, CALL_TIMEOUT).await {
             ledger.add(submitted.id, submitted.index);
         }
@@ -63,7 +63,7 @@ fn jobs_of_order(order: u64) -> [NewJob; 4] {
     ]
 }
 
-/// Takes between `min_ms` and twice as long.
+/// Simulates work by sleeping for between `min_ms` and twice that.
 async fn work(job: &Job, min_ms: u64) {
     sleep(Duration::from_millis(min_ms + job.id * 37 % min_ms)).await;
 }

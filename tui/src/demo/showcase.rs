@@ -1,5 +1,5 @@
-//! What the demo has beside its steady jobs, so that each list of the console shows something: a schedule, a limit, a worker that
-//! reports its progress, a pipeline, a key, and a lock for which two clients take turns.
+//! Sample activity that gives every list in the demo's console something to show: a schedule, a queue limit, a worker
+//! that reports progress, a job pipeline, a key, and a lock that two clients take turns holding.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,20 +19,20 @@ use tokio::{task::JoinSet, time::sleep};
 
 use super::LEASE_MS;
 
-/// The queue of the worker, which runs fewer jobs at a time than arrive.
+/// The worker's queue. Its limit is lower than the number of jobs that arrive at once.
 const QUEUE: &str = "video";
 const RUNNING_MAX: u32 = 2;
 
 const FRAMES: u64 = 20;
 const FRAME: Duration = Duration::from_millis(200);
 
-/// A pipeline has so many jobs for the worker, and one that waits for them. The next begins when it has ended.
+/// The number of encoding jobs in a pipeline. One more job waits for them. A pipeline ends before the next one starts.
 const PARTS: usize = 6;
 const PIPELINE_EVERY: Duration = Duration::from_secs(16);
 
 const LOCK_HELD_FOR: Duration = Duration::from_secs(8);
 
-/// Runs until the result is dropped.
+/// Starts the sample activity, which runs until the returned set is dropped.
 pub(crate) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
     let (client, keys) = (Arc::new(target.client()?), target.keys()?);
     let mut tasks = JoinSet::new();
@@ -63,7 +63,7 @@ pub(crate) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
     Ok(tasks)
 }
 
-/// The cluster refuses a job until a worker has registered its handler.
+/// Waits until workers have registered `handlers`, since the cluster refuses jobs for unknown handlers.
 async fn wait_for_handlers(client: &Client, handlers: &[&str]) -> Result<(), Failure> {
     poll::until(CALL_TIMEOUT, async || -> Result<_, Failure> {
         let workers = client.workers(CALL_TIMEOUT).await?.workers;
@@ -88,7 +88,7 @@ async fn encode(job: Job) -> Outcome {
     Ok(format!(r#"{{"frames":{FRAMES},"codec":"av1"}}"#).into())
 }
 
-/// The operator may break the cluster at any time, so a failure only ends this round.
+/// Submits pipelines forever. A failure only skips one pipeline, since the user may break the cluster at any time.
 async fn submit_pipelines(client: Arc<Client>) {
     let job = |handler: &str, payload: String| NewJob {
         handler: handler.into(),

@@ -1,4 +1,4 @@
-//! What the demo prints when its console has ended.
+//! The summary that the demo prints after the console exits.
 
 use raftdeck_admin::{failure::Failure, jobs::text::count_jobs, load::ledger::Tally, out::Out};
 use raftdeck_shared::plain::plain;

@@ -1,5 +1,5 @@
-//! A lesson as Markdown, for a handout. Its figures are those of the simulator, or of real nodes if it needs them;
-//! the answers are on the last page.
+//! Renders a lesson as a Markdown handout, with the answers at the end. The values in the text come from playing the
+//! lesson in the simulator, or on real nodes if the lesson requires them.
 
 use std::sync::mpsc;
 
@@ -46,7 +46,7 @@ struct Page {
     answers: String,
     steps: usize,
     questions: usize,
-    /// Whether the text ends within a list of commands, or of choices.
+    /// Whether the text currently ends inside an open code block of commands.
     in_commands: bool,
 }
 

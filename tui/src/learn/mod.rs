@@ -1,4 +1,5 @@
-//! `learn`: lessons about Raft. A lesson is a scenario with texts and questions; `docs/reference/scenarios.md` describes the language.
+//! `learn`: interactive lessons about Raft. A lesson is a scenario with explanations and questions. The language is
+//! described in `docs/reference/scenarios.md`.
 
 pub mod handout;
 
@@ -69,10 +70,10 @@ impl Execute for WithConsole<Learn> {
 /// The seed of simulated lessons.
 const SEED: u64 = 1;
 
-/// The size of a picture.
+/// The size of an `--svg` picture, in columns and rows.
 const SIZE: (u16, u16) = (80, 24);
 
-/// How long a slow reader stops before a step.
+/// How long a simulated slow reader pauses before each step.
 const READING: Duration = Duration::from_secs(30);
 
 const TABLE: Table<5> = Table {
@@ -122,7 +123,7 @@ async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<(), 
     }
 }
 
-/// Opens the console with the lesson, on a cluster that lasts as long.
+/// Opens the lesson in the console, on a temporary cluster.
 async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     raftdeck_console::need_terminal("raftdeck learn NAME --print")?;
     support::check(&entry.scenario).map_err(|error| format!("{}: {error}", entry.name))?;
@@ -137,7 +138,7 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints these lessons as JSON, or else all of them by section.
+/// Prints `lessons` as JSON. As text, prints all lessons by section instead.
 fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
     let row = |entry: &Entry| {
         Row::new(&entry.name)
@@ -148,10 +149,10 @@ fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
             .field("runs_on", entry.runs_on())
     };
     let mut sections = library::sections()?;
-    // The course is printed last, so that it stays on a small screen.
+    // Print the course section last, so that it doesn't scroll off a small screen.
     sections.rotate_left(1);
     out.print(&Vec::from_iter(lessons.iter().map(Entry::to_json)), || {
-        // The sections are parts of one table, so that their columns line up.
+        // Format all sections as one table, so that their columns line up.
         let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
         let table = TABLE.text(out.columns, &rows);
         let mut table = table.lines();
@@ -165,10 +166,10 @@ fn list(lessons: &[Entry], out: &Out) -> Result<(), Failure> {
     })
 }
 
-/// Lessons that run on real clusters at the same time. They mostly wait for timers.
+/// Maximum number of lessons to check concurrently on real clusters. They spend most of their time waiting for timers.
 const CLUSTERS_MAX: usize = 4;
 
-/// Runs lessons as tests, and prints how each of them ended.
+/// Runs lessons as tests, and prints the result of each.
 async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out) -> Result<(), Failure> {
     let (all, mut failed) = (lessons.len(), 0);
     let tests = lessons.into_iter().map(|entry| async move {
@@ -195,7 +196,7 @@ async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out
     if failed == 0 { Ok(()) } else { Err(format!("{failed} of {} failed", count(all, "lesson")).into()) }
 }
 
-/// Runs a lesson in the simulator, for a reader who never stops, and for a slow one.
+/// Runs a lesson in the simulator twice: without pauses, and with the pauses of a slow reader.
 fn simulated(entry: &Entry) -> Result<(), PlayError> {
     for scenario in [&entry.scenario, &entry.scenario.with_pauses(READING)] {
         play(scenario, SEED, |_, _, _| {})?;
@@ -207,7 +208,7 @@ fn simulation(entry: &Entry) -> Simulation {
     simulation::of_scenario(entry.scenario.with_moments(), SEED, format!("raftdeck learn {} --sim", entry.name))
 }
 
-/// Shows the lesson in the simulator: in the console, or as a transcript.
+/// Runs the lesson in the simulator. Shows it in the console if there is a terminal, or else prints a transcript.
 async fn simulate(entry: &Entry, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
     if io::stdout().is_terminal() && io::stdin().is_terminal() {
         return Ok(raftdeck_console::learn_simulated(simulation(entry), &entry.lesson, console_args).await?);

@@ -1,10 +1,10 @@
-//! Checks a scenario file before any of it runs.
+//! Validates a scenario file before running any of it.
 
 use raftdeck_admin::{command::verbs::Verbs, failure::Failure, out::Out};
 use raftdeck_scenario::statement::{Scenario, Statement};
 use raftdeck_shared::plain::plain;
 
-/// Parses a scenario, with its lines for the command line, and warns of statements that would be skipped.
+/// Parses a scenario, including the `raftdeck` commands in it, and warns about statements that would be skipped.
 pub(crate) fn parse(name: &str, text: &str, verbs: &Verbs, out: &Out) -> Result<Scenario, Failure> {
     for warning in Scenario::warnings(text) {
         out.warn(&plain(&format!("{name}: {warning}")));

@@ -1,4 +1,4 @@
-//! `scenario`: runs a scenario on the running cluster, and judges it.
+//! `scenario`: plays a scenario on a running cluster, and checks its expectations.
 
 pub(crate) mod check;
 
@@ -34,7 +34,7 @@ pub struct RunScenario {
     scenario: Option<String>,
 }
 
-/// A scenario, and the cluster on which it is to run.
+/// A parsed scenario, and the status of the cluster to run it on.
 pub struct Loaded {
     name: String,
     scenario: Scenario,
@@ -51,7 +51,7 @@ impl Change for WithConsole<RunScenario> {
     const STATUSES: Statuses = Statuses::Unused;
 
     type Facts = Option<Arc<Loaded>>;
-    /// Without a scenario, the built-in ones are listed.
+    /// `None` if no scenario was named, in which case we list the built-in ones.
     type Plan = Option<Arc<Loaded>>;
 
     fn risk(&self) -> Risk {
@@ -141,7 +141,7 @@ async fn run(target: &Target, loaded: &Loaded, verbs: &Verbs, out: &Out) -> Resu
     let mut signals = Signals::listen().map_err(|error| format!("scenario: {error}"))?;
     let lines_out = out.clone();
     let print = move |line: &Line| {
-        let _ = lines_out.note(&line.text); // A closed pipe does not end the scenario.
+        let _ = lines_out.note(&line.text); // Keep playing even if stdout is closed.
     };
     let played = async {
         play(target, verbs.clone(), scenario.lines.clone(), print).await.map_err(|error| format!("{name}: {error}"))
@@ -163,7 +163,7 @@ fn destroys_data(scenario: &Scenario) -> bool {
     })
 }
 
-/// Checks that the running cluster is one that the scenario is written for.
+/// Checks that the running cluster has the groups, nodes and speed that the scenario expects.
 fn fits(scenario: &Scenario, snapshot: &Snapshot) -> Result<(), String> {
     for line in &scenario.lines {
         let Some(Statement::Cluster { nodes, timing, groups, .. }) = line.command else { continue };

@@ -1,10 +1,10 @@
-//! `raftdeck sim`: a simulated cluster, the same for the same seed.
+//! `raftdeck sim`: runs a simulated cluster. The same seed always gives the same run.
 //!
-//! With a file it plays a scenario and prints its transcript. Without a file it runs many seeds with random faults, on all
-//! cores, and prints a summary. A seed that breaks an invariant is reduced to the faults that it needs, and printed as the command that
-//! runs it again.
+//! Given a file, it plays that scenario and prints the transcript. Otherwise it runs many seeds with random faults on
+//! all cores, and prints a summary. If a seed violates an invariant, we shrink the run to the faults needed to trigger
+//! the violation, and print a command that reproduces it.
 //!
-//! On a terminal, the console shows the scenario, or the one seed, instead.
+//! On a terminal, a scenario or a single seed is shown in the console instead.
 
 pub(crate) mod simulation;
 
@@ -84,12 +84,12 @@ fn groups(text: &str) -> Result<usize, String> {
     count.or((text == "any").then_some(ANY_GROUPS)).ok_or_else(|| format!("expected 1 to {GROUPS_MAX}, or any"))
 }
 
-/// Failing seeds that are reduced: each takes many runs.
+/// Maximum number of failing seeds to shrink, since shrinking takes many runs.
 const SHRUNK_MAX: usize = 3;
 
 const PROGRESS_EACH: Duration = Duration::from_secs(5);
 
-/// Runs to reduce one seed.
+/// Maximum number of runs to spend on shrinking one seed.
 const SHRINK_TRIES_MAX: usize = 200;
 
 async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<(), Failure> {
@@ -127,10 +127,11 @@ fn options(args: &Sim) -> SwarmOptions {
     }
 }
 
+/// Runs a range of seeds with random faults, and prints a summary. Fails if any seed violates an invariant.
 fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failure> {
     let started = Instant::now();
     let options = options(args);
-    // Seeds that are done, those of them that broke an invariant, and the time of the last report.
+    // The number of finished seeds, the number of failed seeds, and when we last reported progress.
     let progress = Mutex::new((0_u64, 0_u64, started));
     let outcomes = run_seeds(seeds.clone(), &options, |outcome| {
         let (done, broken, reported_at) = &mut *progress.lock().expect("no holder panics");
@@ -166,7 +167,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failu
         violations.push(json!({
             "seed": seed,
             "law": violation,
-            "faults": outcome.counts.injected.len(), // that took effect
+            "faults": outcome.counts.injected.len(), // Only those that took effect.
             "needed": needed.map(|needed| needed.len()),
             "again": again,
         }));
@@ -200,6 +201,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>, out: &Out) -> Result<(), Failu
     failure.map_or(Ok(()), |why| Err(why.into()))
 }
 
+/// Returns the command line that reproduces a seed.
 fn again(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {
     let groups = match args.groups {
         1 => String::new(),

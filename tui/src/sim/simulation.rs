@@ -1,4 +1,4 @@
-//! Hands runs of the simulator to the console.
+//! Wraps simulator runs so that the console can show them.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use raftdeck_cluster::history::simulation::Simulation;
 use raftdeck_scenario::statement::Scenario;
 use raftdeck_sim::{SwarmOptions, show_scenario, show_seed};
 
-/// `again` is the command that runs it without a screen.
+/// Wraps a scenario. `again` is the command line that reproduces the run.
 pub(crate) fn of_scenario(scenario: Scenario, seed: u64, again: String) -> Simulation {
     let run = Arc::new(move |observer: &_| show_scenario(&scenario, seed, observer));
     Simulation { run, source: "scenario", seed, again }

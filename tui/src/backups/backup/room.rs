@@ -1,4 +1,4 @@
-//! Refuses a backup that would fill its disk, or take the space of a node on the same disk.
+//! Refuses a backup that would fill its disk, or use up space that a node on the same disk needs.
 
 use std::{fs::File, io};
 
@@ -8,12 +8,13 @@ use raftdeck_shared::{
     wire::{DiskSpace, MB},
 };
 
-/// A node may have another view of the mounts, so its disk is recognized by its free space. Its measurement is up to a second old.
+/// We assume that a node shares our disk if its free space matches ours within this tolerance. Paths can't tell us,
+/// since the node may see different mounts. The node's measurement is up to a second old.
 const SAME_DISK_TOLERANCE_BYTES: u64 = 256 * MB;
 
 #[derive(Debug, Default)]
 pub(super) struct Room {
-    /// A node on the same disk, and the space that stays free for it.
+    /// The name of a node on the same disk, and the number of bytes to keep free for it.
     neighbour: Option<(String, u64)>,
 }
 
@@ -26,7 +27,7 @@ impl Room {
 
     fn beside(free_bytes: u64, disks: impl Iterator<Item = (String, DiskSpace)>) -> Room {
         let neighbours = disks.filter(|(_, disk)| disk.free_bytes.abs_diff(free_bytes) <= SAME_DISK_TOLERANCE_BYTES);
-        // With only its limit left, the node would refuse the next submit.
+        // Keep 1.5 times the node's free space limit. At exactly the limit, the node would refuse the next submit.
         let kept = neighbours.map(|(node, disk)| (node, disk.limit_bytes.saturating_add(disk.limit_bytes / 2)));
         Room { neighbour: kept.max_by_key(|(_, bytes)| *bytes) }
     }
@@ -52,7 +53,7 @@ impl Room {
     }
 }
 
-/// Some network file systems report no size.
+/// Returns the free space on the file's disk, or `u64::MAX` for network file systems that report no size.
 fn free_bytes(file: &File) -> io::Result<u64> {
     let disk = rustix::fs::fstatvfs(file)?;
     Ok(if disk.f_blocks == 0 { u64::MAX } else { disk.f_bavail.saturating_mul(disk.f_frsize) })

@@ -1,7 +1,7 @@
-//! `backup --keep`: dated files in a folder, of which the oldest are deleted.
+//! `backup --keep`: writes dated files to a directory, and deletes the oldest ones.
 //!
-//! Invariant: a backup is deleted only after a newer one is on the disk, and only if its name is one that this cluster's series gives.
-//! The last backup before the cluster started empty, or any group was recovered, is never deleted.
+//! Invariant: a backup is deleted only after a newer one is on disk, and only if its name belongs to this cluster's
+//! series. We never delete the last backup taken before the cluster restarted empty, or before a group was recovered.
 
 use std::{
     fs::{self, DirBuilder},
@@ -20,26 +20,26 @@ use tempfile::NamedTempFile;
 
 use super::DRAFT_PREFIX;
 
-/// The end of a name, with zeros for its digits. Such names sort by their time.
+/// The pattern of a file name's suffix, with zeros in place of digits. The names sort chronologically.
 const SUFFIX_SHAPE: &str = "0000-00-00T000000.000Z.backup";
 
-/// A draft that has not changed for this long was left by a process that was killed.
+/// A draft that has not been modified for this long is assumed to be left over from a killed process.
 const ABANDONED_AFTER: Duration = Duration::from_secs(12 * 60 * 60);
 
-/// Creates the folder if needed, and a draft in it.
+/// Creates the directory if needed, deletes abandoned drafts in it, and returns a new draft.
 pub(super) fn new_draft(directory: &Path) -> anyhow::Result<NamedTempFile> {
     anyhow::ensure!(!directory.is_file(), "--keep needs a folder, and this is a file");
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     for entry in fs::read_dir(directory)?.flatten() {
         let age = entry.metadata().and_then(|metadata| metadata.modified()).ok().and_then(|at| at.elapsed().ok());
         if entry.file_name().to_string_lossy().starts_with(DRAFT_PREFIX) && age > Some(ABANDONED_AFTER) {
-            let _ = fs::remove_file(entry.path()); // The backup matters more than the space.
+            let _ = fs::remove_file(entry.path()); // Failing to free space must not stop the backup.
         }
     }
     Ok(tempfile::Builder::new().prefix(DRAFT_PREFIX).tempfile_in(directory)?)
 }
 
-/// Returns the header of each group, as far as they can be read.
+/// Returns the header of each group in a backup, stopping at the first unreadable one.
 fn headers_of(path: &Path) -> Vec<BackupHeader> {
     let mut headers = Vec::new();
     let Ok(mut file) = fs::File::open(path) else { return headers };
@@ -53,7 +53,8 @@ fn headers_of(path: &Path) -> Vec<BackupHeader> {
     headers
 }
 
-/// Whether `next` may lack the history of an earlier backup. Releases up to 0.4.0 recorded no origin, but that of `next` has its time.
+/// Returns true if `next` may lack the history in `earlier`. Releases up to 0.4.0 recorded no origin. For their
+/// backups, we use the timestamp in the origin of `next` to check whether that origin is newer.
 fn begins_anew(earlier: &BackupHeader, next: &BackupHeader) -> bool {
     let is_other_origin = match earlier.origin {
         0 => earlier.jobs > 0 && next.origin > Origin::new(0, earlier.at_ms, NodeId(0)).id,
@@ -62,7 +63,7 @@ fn begins_anew(earlier: &BackupHeader, next: &BackupHeader) -> bool {
     is_other_origin || next.index < earlier.index
 }
 
-/// The backups of one cluster in a folder.
+/// The backups of one cluster in a directory.
 pub(super) struct Series {
     directory: PathBuf,
     prefix: String,
@@ -71,7 +72,7 @@ pub(super) struct Series {
 
 impl Series {
     pub(super) fn new(directory: &Path, cluster_id: &str, keep: usize) -> Series {
-        // The id comes from a node, and must not lead out of the folder.
+        // The id comes from a node, so make sure it can't escape the directory.
         let name = cluster_id.replace(|c: char| c == '/' || c.is_control(), "_");
         Series { directory: directory.to_owned(), prefix: format!("{name}-"), keep }
     }
@@ -80,7 +81,7 @@ impl Series {
         self.directory.join(format!("{}{}T{}Z.backup", self.prefix, day(at_ms), clock(at_ms).replace(':', "")))
     }
 
-    /// Deletes the oldest files. The one that was just `written` stays, even if the clock has gone back.
+    /// Deletes the oldest files. Always keeps the newly `written` file, even if the clock has gone backwards.
     pub(super) fn prune(&self, written: &Path) -> anyhow::Result<()> {
         let mut others = Vec::new();
         for entry in fs::read_dir(&self.directory)? {

@@ -1,5 +1,5 @@
-//! `recover NODE --set-aside`: lists the data that a node has given up, and writes it to a backup. The node may run.
-//! `--merge --to` does the same for all files of several nodes.
+//! `recover NODE --set-aside`: lists the data that a node has set aside, and can export it as a backup. The node may be
+//! running. `--merge --to` does the same for all the files of several nodes.
 
 use std::{io::Write as _, path::Path};
 
@@ -27,14 +27,14 @@ use crate::backups::{
     salvage::{IDS_SHOWN, loss_lines},
 };
 
-/// The node writes this file beside data that comes from release 0.2.0.
+/// A marker file that the node writes next to data from release 0.2.0.
 const PER_GROUP_MARKER: &str = "keep-finished-per-group";
 
 /// The files to read.
 pub(super) struct Export {
     pub(super) file: ClusterFile,
     pub(super) name: String,
-    /// That of the node is the first.
+    /// The data directories. The named node's own directory comes first.
     pub(super) directories: Vec<Directory>,
     pub(super) scope: Scope,
 }
@@ -44,7 +44,7 @@ impl Export {
         Export { file, name, directories: vec![directory], scope: Scope::SetAside }
     }
 
-    /// The last entry that the node has acknowledged. Files that were set aside are not expected to reach it.
+    /// Returns the last index that the node acknowledged. Returns `None` for set-aside files, which need not reach it.
     fn acknowledged(&self, group: GroupId) -> Option<Index> {
         if self.scope != Scope::All {
             return None;
@@ -54,7 +54,7 @@ impl Export {
         acknowledged_in_mark(&mark, self.file.groups.count)?.get(group.position()).copied()
     }
 
-    /// Whether there are files of any group.
+    /// Returns true if at least one group has files to export.
     pub(super) fn has_files(&self) -> Result<bool, Failure> {
         for group in GroupId::all(self.file.groups.count) {
             if self.scope == Scope::All || set_aside::has(&self.directories[0], group)? {
@@ -65,12 +65,13 @@ impl Export {
     }
 }
 
-/// What was read of one group, as JSON and as text.
+/// A report on the export of one group, as JSON and as text.
 struct GroupExport {
     json: Value,
     text: String,
 }
 
+/// Exports every group and prints a report. Writes the backup to `to` if it is given and any data was readable.
 pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), Failure> {
     let Export { file, name, directories, .. } = export;
     let mut file = file.clone();
@@ -126,7 +127,8 @@ pub(super) fn run(export: &Export, to: Option<&Path>, out: &Out) -> Result<(), F
     if to.is_some() && !has_data { Err("no backup was written".into()) } else { Ok(()) }
 }
 
-/// Also takes the settings of the log into `file`, because a restored cluster follows the file in its backup.
+/// Exports one group into `copy` and describes the result. Also merges the settings from the log into `file`, because a
+/// restored cluster uses the cluster file in its backup.
 fn describe(
     export: &Export,
     group: GroupId,
@@ -144,7 +146,7 @@ fn describe(
     if group == GroupId::FIRST
         && let Ok(settings) = ClusterSettings::parse(logged)
     {
-        // Where the two differ, counting for each group keeps more jobs.
+        // If the file and the log disagree, prefer per-group retention, which keeps more jobs.
         let counts_per_group = file.jobs.keep_finished_per == Some(RetentionScope::Group);
         *file = settings.laid_over(file);
         if counts_per_group {

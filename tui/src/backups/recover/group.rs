@@ -1,4 +1,4 @@
-//! `recover --group`: continues groups that have lost their quorum, while the nodes that are left run.
+//! `recover --group`: recovers groups that have lost their quorum, while the surviving nodes keep running.
 
 use std::time::Duration;
 
@@ -32,28 +32,28 @@ use crate::backups::{
     salvage::{IDS_SHOWN, has_data, longer_log, loss_lines, rank},
 };
 
-/// A busy node may have the newest log, so it gets more time than for `status`.
+/// Timeout for a node's status. It is longer than for the `status` command, since a busy node may have the newest log.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Time for a node to learn of the new generation, and for the group to elect it.
+/// Timeout for each step, such as a node learning of the new generation, or the group electing that node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How one group is to continue.
+/// The plan for recovering one group.
 struct Plan {
     request: RecoverRequest,
     name: String,
     api: String,
-    /// The replica that the node has now.
+    /// The chosen node's current replica.
     own: GroupStatus,
-    /// The replicas that may have more.
+    /// The nodes whose replicas may have data that the source lacks.
     lost: Vec<String>,
-    /// The running replica with the newest log, if the group is to continue from something else.
+    /// The running replica with the newest log, if we are recovering from a different source.
     passed_over: Option<(String, GroupStatus)>,
-    /// A replica without its state whose log is longer, and its last entry.
+    /// The name and last index of a replica that has lost its state, but has a longer log than the source.
     other_log: Option<(String, u64)>,
 }
 
-/// The plan of each group, with what its trial has kept.
+/// The plan for each group, and what its trial run was able to keep.
 pub(super) struct Tried(Vec<(Plan, RecoverReply)>);
 
 pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Failure> {
@@ -66,7 +66,7 @@ pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Fa
     if ids[0] != GroupId::FIRST && !snapshot.health.first().state.can_commit() {
         return Err("group 1 cannot commit, and must record the recovery: add it, as in --group 1,N".into());
     }
-    // An announcement cannot be taken back, so all sources are tried first.
+    // Announcing a recovery can't be undone, so do a trial run for every group first.
     let mut trials = Vec::new();
     for plan in &mut plans {
         trials.push(try_out(target, &snapshot, args, plan).await?);
@@ -95,7 +95,8 @@ async fn gather(target: &Target) -> Result<Snapshot, Failure> {
     Ok(snapshot.map_err(|why| format!("{}; start the nodes that are left first", why.message()))?)
 }
 
-/// Tries a plan without changing anything. If it fails or would leave out corrupt jobs, a better equal replica takes its place.
+/// Does a trial run of a plan, which changes nothing. If the trial fails or would drop corrupt jobs, tries the other
+/// replicas with an equal log, and replaces `chosen` with the one that loses least.
 async fn try_out(
     target: &Target,
     snapshot: &Snapshot,
@@ -112,7 +113,7 @@ async fn try_out(
     let (mut kept, mut whys) = first.map_or_else(|why| (None, vec![why]), |kept| (Some(kept), Vec::new()));
     for other in Vec::from_iter(equals) {
         let losses = kept.as_ref().map(losses_of);
-        // The followers of a leader that cannot commit would refuse.
+        // Stop if nothing is lost. Also stop if we chose a leader that can't commit, as its followers would refuse.
         if losses.as_ref().is_some_and(Losses::is_empty) || is_stuck_leader(chosen, &chosen.own) {
             break;
         }
@@ -142,7 +143,8 @@ async fn try_out(
     Err(format!("group {group}: {name} has {jobs}, and an equal replica failed: {failed}; {how}").into())
 }
 
-/// The inner error is a failure of this replica. The outer one means that the group may have a leader, so that no replica is used.
+/// Does a trial run on one replica. An inner error means that this replica failed. An outer error means that the group
+/// may still have a leader, in which case no replica may be used.
 async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Failure>, Failure> {
     let has_no_leader =
         || until(target, plan, "still hears a leader", |own| !own.in_touch || is_stuck_leader(plan, own));
@@ -154,11 +156,13 @@ async fn trial(target: &Target, plan: &Plan) -> Result<Result<RecoverReply, Fail
     Ok(tried)
 }
 
-/// The node decides; this only ends the wait for it.
+/// Returns true if the chosen node is a leader that can't commit. This only ends our wait; the node itself decides
+/// whether to allow the recovery.
 fn is_stuck_leader(plan: &Plan, own: &GroupStatus) -> bool {
     own.leader == plan.request.node && own.commit_stalled_ms > 0
 }
 
+/// Plans the recovery of a group from `node`, or from the best replica if no node is named.
 fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) -> Result<Plan, Failure> {
     let health = &snapshot.health;
     let groups = health.groups();
@@ -215,7 +219,7 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
         trial: false,
         log_node: longer.map(|(node, _)| node),
     };
-    // A replica that answers, is whole, and has no more than this one hides nothing.
+    // Nothing is lost with a replica that is reachable, undamaged, and no further ahead than the source.
     let is_covered = |node: u64| {
         let has_no_more = |its: &GroupStatus| has_data(its) && !its.damaged && rank(its) <= rank(own);
         source == RecoverySource::Replica && replicas().any(|(status, its)| status.node == node && has_no_more(its))
@@ -231,7 +235,7 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
     Ok(Plan { request, name, api, own: own.clone(), lost, passed_over, other_log })
 }
 
-/// Of equal sources, the one that the group would keep anyway.
+/// Ranks a replica as a source. Between equal logs, prefers the replica that the group would keep anyway.
 fn preference(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use<> {
     let is_placed = group.replicas.iter().any(|node| node.0 == status.node);
     (rank(own), own.leader == status.node, is_placed, !status.draining.contains(&status.node))
@@ -244,7 +248,7 @@ async fn ask_node(target: &Target, plan: &Plan, trial: bool) -> Result<RecoverRe
     Ok(reply.map_err(|status| format!("{name}: {}", one_node::why(&status)))?.into_inner())
 }
 
-/// Returns when the group can commit again.
+/// Recovers the group, and waits until it can commit again.
 async fn execute(target: &Target, plan: &Plan) -> Result<RecoverReply, Failure> {
     let request = &plan.request;
     if GroupId(request.group) != GroupId::FIRST {
@@ -257,7 +261,7 @@ async fn execute(target: &Target, plan: &Plan) -> Result<RecoverReply, Failure> 
     Ok(kept)
 }
 
-/// Waits for the replica on the chosen node.
+/// Waits until the replica on the chosen node satisfies `holds`.
 async fn until(
     target: &Target,
     plan: &Plan,
@@ -276,7 +280,7 @@ async fn until(
     .await
 }
 
-/// Prints what the group continues with, and what may be missing.
+/// Prints which data the recovered group keeps, and what may be missing.
 fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<(), Failure> {
     let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = kept;
     let Plan { request, name, own, passed_over, other_log, .. } = plan;
@@ -284,7 +288,7 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool, out: &Out) -> Result<
     let used_log = other_log.as_ref().filter(|(_, its_last)| its_last == last).map(|(node, _)| node);
     let lost = Vec::from_iter(plan.lost.iter().filter(|node| Some(*node) != used_log).map(String::as_str));
     let (group, source) = (request.group, request.source());
-    let holds_jobs = group > 1 || own.replicas.is_empty(); // A single group has no table.
+    let holds_jobs = group > 1 || own.replicas.is_empty(); // A lone group has no placement table.
     let json = json!({
         "group": group, "node": name, "generation": request.generation, "last": last, "lost_members": lost,
         "recovered": is_done, "corrupt_jobs": corrupt_jobs, "corrupt_ids": corrupt_ids, "corrupt_tables": corrupt_tables,

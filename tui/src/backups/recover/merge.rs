@@ -20,7 +20,7 @@ pub(super) fn open_all(others: &[PathBuf]) -> Result<Vec<Directory>, Failure> {
     Ok(others.iter().map(|path| Directory::open(path)).collect::<Result<_, _>>()?)
 }
 
-/// The node's own directory is the first.
+/// Merges `directories` into the first one, which must be the node's own, and prints the outcome for each group.
 pub(super) fn run(
     file: &ClusterFile,
     node: &NodeEntry,

@@ -1,8 +1,10 @@
-//! `recover`: the way back when most nodes of a cluster are lost for good. A node that is left becomes a new cluster of one.
-//! `group` continues single groups instead, `export` writes a backup of what nodes have left, and `merge` rebuilds a state from several nodes.
+//! `recover`: disaster recovery for a cluster that has permanently lost a majority of its nodes. By default, a
+//! surviving node becomes a new single-node cluster. Alternatively, `group` recovers individual groups, `export` writes
+//! the remaining data to a backup, and `merge` rebuilds a node's state from the files of several nodes.
 //!
-//! What only the lost nodes had is lost. So the command first says what the node has, and changes something only if that is
-//! accepted. The new cluster has another id: lost nodes that return can neither join nor disturb it.
+//! Data that only the lost nodes had is gone. The command therefore first reports what the survivor has, and changes
+//! nothing until the operator accepts the loss. The new cluster gets a new id, so that lost nodes can neither join nor
+//! disturb it if they come back.
 
 mod export;
 mod group;
@@ -92,7 +94,7 @@ impl Change for Recover {
             return Err(format!("{} exists", to.display()).into());
         }
         let recovery = find_recovery(context, self).await?;
-        // A refusal comes with the report, because the operator needs that to decide.
+        // Print the report even when refusing, because the operator needs it to decide.
         if let Some(why) = recovery.refusal(self)? {
             recovery.report(&context.out)?;
             return Err(why.into());
@@ -133,7 +135,7 @@ impl Change for Recover {
 
 pub struct Surveyed {
     recovery: Recovery,
-    /// What is left, if a preview is shown.
+    /// A summary of the surviving data. Empty unless a preview is shown.
     report: String,
 }
 
@@ -144,7 +146,7 @@ enum Recovery {
     NewCluster(Box<NewCluster>),
 }
 
-/// The cluster that one surviving node begins.
+/// A new cluster to be formed from one surviving node.
 struct NewCluster {
     cluster_id: String,
     file: ClusterFile,
@@ -169,7 +171,7 @@ impl Recovery {
         })
     }
 
-    /// Prints what is left, without changing it.
+    /// Prints a report of the surviving data, without changing anything.
     fn report(&self, out: &Out) -> Result<(), Failure> {
         match self {
             Recovery::Groups(groups) => groups.report(out),
@@ -188,13 +190,13 @@ impl Recovery {
     }
 }
 
-/// Finds out which recovery the arguments mean, and checks that it is possible.
+/// Determines which kind of recovery the arguments ask for, and checks that it is possible.
 async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Failure> {
     let cluster_args = &context.cluster_args;
     let Some(name) = args.node.as_ref().filter(|_| args.group.is_empty()) else {
         return Ok(Recovery::Groups(group::try_all(&context.target()?, args).await?));
     };
-    // The node may have left the cluster file.
+    // An export doesn't look the node up, because it may have been removed from the cluster file.
     let only_exports = args.set_aside || (args.merge.is_some() && args.to.is_some());
     if let Some(data) = args.data.as_ref().filter(|data| only_exports && data.is_dir()) {
         let file = Target::find(cluster_args)?.file.ok_or("--data needs the cluster's file: name it with --cluster")?;
@@ -236,6 +238,7 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
         }
         return Ok(Recovery::Merge { file, node: Box::new(node), directories });
     }
+    // The remaining case is a new single-node cluster, which is only possible with a single group.
     if (GroupFiles { files: &directory, group: GroupId(2) }).size(STATE)?.is_some() {
         let how = "start the nodes that are left, and name the groups without a quorum with --group";
         return Err(format!("this cluster has several groups: {how}").into());
@@ -283,7 +286,7 @@ async fn begin(new: &NewCluster, out: &Out) -> Result<(), Failure> {
     report(survivor, file, node, Some(cluster_id), out)
 }
 
-/// Refuses while another node of the folder runs: the old cluster may be alive.
+/// Fails if another node in the cluster directory is running, since the old cluster may then still be alive.
 async fn check_silent(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> Result<(), Failure> {
     let others: Vec<&NodeEntry> = cluster_dir.file.nodes.iter().filter(|node| node.id != survivor.id).collect();
     let answers = join_all(others.iter().map(|node| ready::identify(cluster_dir, node))).await;
@@ -296,7 +299,7 @@ async fn check_silent(cluster_dir: &ClusterDirectory, survivor: &NodeEntry) -> R
     }
 }
 
-/// Prints what the node has, and what is or would be lost.
+/// Prints what the survivor has, and what is or would be lost.
 fn report(
     survivor: &Survivor,
     file: &ClusterFile,

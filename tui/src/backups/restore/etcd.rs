@@ -1,4 +1,4 @@
-//! Turns a snapshot of etcd into a backup, which is then restored as any other.
+//! Converts an etcd snapshot into a backup, which can then be restored like any other.
 
 use std::{
     fs::File,
@@ -18,7 +18,7 @@ use raftdeck_text::count;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-/// A snapshot does not say how many members its cluster had.
+/// The number of nodes to assume, since a snapshot doesn't say how many members its cluster had.
 const NODES: u32 = 3;
 
 pub(super) struct Converted {
@@ -28,16 +28,16 @@ pub(super) struct Converted {
     leases: usize,
     users: usize,
     bytes: u64,
-    /// Without the values that stay on disk.
+    /// The memory needed, not counting values that stay on disk.
     memory_bytes: u64,
-    /// Those that are only history.
+    /// The number of past versions, not counting each key's current one.
     changes: u64,
 }
 
-/// A snapshot is converted in memory. This is twice the largest size that etcd recommends.
+/// Maximum snapshot size, since we convert in memory. This is twice the largest size that etcd recommends.
 const SNAPSHOT_BYTES_MAX: u64 = 16 << 30;
 
-/// Returns `None` if the file is no database of etcd.
+/// Converts the file at `path`. Returns `None` if it is not an etcd database.
 pub(super) fn convert(path: &Path) -> anyhow::Result<Option<Converted>> {
     let mut start = Vec::new();
     File::open(path)?.take(64).read_to_end(&mut start)?;
@@ -77,7 +77,7 @@ impl Converted {
         format!("{keys} of etcd at revision {}, {leases} and {users}", self.revision)
     }
 
-    /// What the operator must do before clients can use the new cluster.
+    /// Returns notes on what the operator must do before clients can use the new cluster.
     pub(super) fn notes(&self, file: &ClusterFile) -> Vec<String> {
         let (mb, limit) = (self.bytes / 1_000_000, file.keys.store_mb);
         let has_port = file.nodes.iter().any(|node| node.etcd.is_some());

@@ -1,4 +1,4 @@
-//! The backup from which `init --from` derives a cluster file that `restore` accepts.
+//! Supports `init --from`, which reads a backup and derives a cluster file that `restore` will accept.
 
 use std::path::{Path, PathBuf, absolute};
 
@@ -11,14 +11,14 @@ use raftdeck_shared::{
 use super::{blocking, check, check_id, etcd, gaps, settings};
 
 pub struct Origin {
-    /// It is absolute, so that `scp` takes no part of it for a host or an option.
+    /// The backup's path. It is absolute, so that `scp` can't mistake it for a host or an option.
     pub path: PathBuf,
     headers: Vec<BackupHeader>,
     settings: Option<ClusterFile>,
 }
 
 impl Origin {
-    /// Checks the whole file, so that a corrupt one is not copied to any machine.
+    /// Reads and verifies the whole backup, so that the operator doesn't copy a corrupt file to the machines.
     pub async fn read(path: &Path) -> Result<Origin, Failure> {
         let file = path.to_owned();
         let read = move || {
@@ -34,12 +34,12 @@ impl Origin {
         &self.headers[0].cluster_id
     }
 
-    /// Returns the port of an address that the old nodes may have had.
+    /// Returns the port that the old nodes used for an optional address, if any of them had one.
     pub fn port(&self, address: fn(&NodeEntry) -> Option<&Address>) -> Option<u16> {
         self.settings.as_ref()?.nodes.iter().find_map(address).map(Address::port)
     }
 
-    /// Gives the new cluster the groups and the settings of the old one. Its timing stays, because it suits the new network.
+    /// Copies the old cluster's groups and settings into `file`, except for the timing, which suits the new network.
     pub fn pass_on(&self, file: &mut ClusterFile, with_handlers: bool) -> Result<(), Failure> {
         check_id(file, self.cluster_id())?;
         let header = &self.headers[0];
@@ -56,7 +56,7 @@ impl Origin {
         Ok(())
     }
 
-    /// Returns lines for the operator: what the backup lacks, and what the new nodes will run.
+    /// Returns notes for the operator on what the backup lacks and what the new nodes will run.
     pub fn notes(&self, file: &ClusterFile) -> Vec<String> {
         let (_, missing) = gaps(&self.headers);
         let has_users = self.headers[0].source() != BackupSource::None;

@@ -1,4 +1,4 @@
-//! The settings of the cluster that was backed up: which of them a new cluster takes over, and which it must not lose.
+//! Carries the settings of a backed-up cluster over to a new one, and detects important settings that would be lost.
 
 use std::{collections::BTreeSet, fmt, path::Path};
 
@@ -12,7 +12,7 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{count, shell_line};
 
-/// Returns the cluster file in a backup. One of format 1 has none.
+/// Returns the cluster file stored in a backup. Backups in format 1 have none.
 pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
     let parsed =
         (!header.cluster_file.is_empty()).then(|| ClusterFile::from_toml_unchecked(&header.cluster_file)).transpose();
@@ -22,8 +22,8 @@ pub(super) fn of(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
     })
 }
 
-/// Gives a new cluster on this machine the settings of the old one, except those that options have set. Addresses, certificates
-/// and the permission to inject faults are never taken over.
+/// Copies the old cluster's settings to a new local cluster, except those already set by command-line options.
+/// Addresses, certificates and the permission to inject faults are never copied.
 pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers: bool) {
     if old.tls.is_some() {
         new.tls = Some(TlsSettings { certificates: certificates::DIRECTORY.into(), ..TlsSettings::default() });
@@ -46,25 +46,25 @@ pub(super) fn take_over(old: &ClusterFile, new: &mut ClusterFile, with_handlers:
     }
 }
 
-/// Something that the old cluster had, and the new one lacks.
+/// A setting or protection that the old cluster had and the new one lacks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Loss {
     Tls,
-    /// The backup has no settings, but its users show that there was TLS.
+    /// The backup has no settings, but contains this many users, which shows that the cluster used TLS.
     Users(usize),
     LogCompaction {
         setting: String,
         old: u64,
         new: u64,
     },
-    /// `keep_finished` counted for each group.
+    /// `keep_finished` applied per group in the old cluster, but would now apply to the whole cluster.
     RetentionScope,
     SizeBound(u64),
     Handler(String),
 }
 
 impl Loss {
-    /// Whether it stops a restore. Jobs without their handler only wait.
+    /// Returns true if this loss blocks a restore. A missing handler doesn't, since its jobs simply wait.
     pub(super) fn is_refused(&self) -> bool {
         !matches!(self, Loss::Handler(_))
     }
@@ -121,7 +121,7 @@ fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64)
     ]
 }
 
-/// The disk space that the finished jobs of one group get on a node.
+/// Returns the disk space that a node allows for the finished jobs of one group.
 pub(super) fn finished_bytes_max(file: &ClusterFile, node: &NodeEntry, data: &Path) -> Option<u64> {
     let budget = memory::budget(file);
     let of_node = match file.jobs.keep_finished_mb {
@@ -136,7 +136,7 @@ pub(super) fn finished_bytes_max(file: &ClusterFile, node: &NodeEntry, data: &Pa
     Some(of_node / budget.replicas_with_jobs())
 }
 
-/// Lines for the operator. Each handler is shown, because the nodes will run what the backup says.
+/// Describes the new settings for the operator. Lists every handler, because nodes will run whatever the backup says.
 pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: bool) -> Vec<String> {
     let JobSettings { keep_finished, keep_finished_days, queues, .. } = &new.jobs;
     let scope = if counts_per_group(new) { " in each group" } else { "" };
@@ -175,7 +175,7 @@ pub(super) fn describe(old: Option<&ClusterFile>, new: &ClusterFile, has_users: 
     lines
 }
 
-/// The names of the settings in a file that depend on its machines or their clients, and are never taken over.
+/// Returns the names of the settings in `file` that are specific to its machines or clients. These are never copied.
 fn machine_settings(file: &ClusterFile) -> BTreeSet<&'static str> {
     let tls = file.tls.as_ref();
     let settings = [
