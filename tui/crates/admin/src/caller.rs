@@ -1,4 +1,5 @@
-//! Who runs a command. This decides where its output goes, and whether it may use the terminal and the signals of the process.
+//! Who is running a command. The caller determines where output goes, and whether the command may use the process's
+//! terminal and signals.
 
 use std::{
     fmt::Debug,
@@ -12,12 +13,12 @@ use crate::failure::print_to_stderr;
 
 #[derive(Clone, Debug, Default)]
 pub enum Caller {
-    /// The command owns the process, with its stdin, stdout, stderr and signals.
+    /// The command has the process to itself, including stdin, stdout, stderr and signals.
     #[default]
     CommandLine,
-    /// The console, or another command, takes the output.
+    /// The console or another command captures the output.
     Capturing(Arc<dyn Sink>),
-    /// Nobody reads the output, as in a lesson.
+    /// The output is discarded, as in a lesson.
     Silent,
 }
 
@@ -26,19 +27,19 @@ impl Caller {
         matches!(self, Caller::CommandLine)
     }
 
-    /// The label of a fault, which every console shows.
+    /// Returns the label to attach to injected faults, which consoles show as their origin.
     pub fn label(&self) -> &'static str {
         if self.is_command_line() { "raftdeck command line" } else { "console" }
     }
 
-    /// Tells the console which step has begun, so that it can say what is left if it ends early.
+    /// Tells the console that a step has begun, so that it can report what remains if the command ends early.
     pub fn begin_step(&self, text: String) {
         if let Caller::Capturing(sink) = self {
             sink.progress(text);
         }
     }
 
-    /// Shows a line that is no part of the result, such as a warning. The command line prints it to stderr.
+    /// Shows a line that is not part of the result, such as a warning. On the command line it goes to stderr.
     pub fn tell(&self, line: &str) {
         match self {
             Caller::CommandLine => print_to_stderr(line),
@@ -48,18 +49,18 @@ impl Caller {
     }
 }
 
-/// Takes the output of a command in place of a terminal.
+/// Receives the output of a command instead of a terminal.
 pub trait Sink: Debug + Send + Sync {
-    /// Appends output. It may block the command until the reader has caught up.
+    /// Appends output. May block the command until the reader has caught up.
     fn write(&self, bytes: &[u8]);
 
-    /// Replaces the line that says how far the command is. An empty text removes it.
+    /// Replaces the progress line. An empty string removes it.
     fn progress(&self, text: String);
 
-    /// Takes a step of a submit, to follow its job through the logs.
+    /// Reports a step of a submit, so that the console can follow the job through the logs.
     fn submit_step(&self, _: Step) {}
 
-    /// The width that tables have to fit, if there is one.
+    /// Returns the maximum width of tables, if there is one.
     fn columns(&self) -> Option<usize> {
         None
     }

@@ -1,4 +1,4 @@
-//! How a call ends that does not succeed: with one line on stderr and an exit code.
+//! The error type of commands. A failure is reported as one line on stderr and an exit code.
 
 use std::{
     fmt::Display,
@@ -14,7 +14,7 @@ pub enum Failure {
     Refused(String),
     /// The arguments are wrong: exit code 2.
     Usage(String),
-    /// The reader of the output has gone, as in `raftdeck watch | head`. That is no error: exit code 0.
+    /// The output pipe was closed, as in `raftdeck watch | head`. This is not an error: exit code 0.
     ReaderGone,
 }
 
@@ -38,25 +38,25 @@ impl Failure {
     }
 }
 
-/// Prints a line to stderr. If that is closed, nothing else can be done.
+/// Prints a line to stderr. Ignores errors, since there is nowhere left to report them.
 pub fn print_to_stderr(message: &str) {
     let line = format!("{}\n", plain(message));
     let _ = io::stderr().lock().write_all(line.as_bytes());
 }
 
-/// Any other error is a refusal, in one line with its causes.
+/// Converts any other error into a refusal, formatted on one line together with its causes.
 impl<E: Display> From<E> for Failure {
     fn from(error: E) -> Self {
         Failure::Refused(format!("{error:#}"))
     }
 }
 
-/// Returns the error of clap in one line: what is wrong, and the hint, without the usage.
+/// Condenses a clap error to one line, keeping the message and the hint but dropping the usage text.
 pub fn usage_line(error: &clap::Error) -> String {
     let text = error.to_string();
     let body = text.split("\nUsage:").next().unwrap_or_default().split("\nFor more information").next();
     let lines = body.unwrap_or_default().lines().map(str::trim).filter(|line| !line.is_empty());
     let line = lines.collect::<Vec<_>>().join(" ");
-    // The words of Rust for a number that does not parse.
+    // Replace Rust's message for an unparsable number with a friendlier one.
     line.strip_prefix("error: ").unwrap_or(&line).replace("invalid digit found in string", "expected a number")
 }

@@ -1,13 +1,14 @@
 //! The commands and lists that the command line and the console share.
 //!
-//! Each noun has a directory with its list and its commands: [`jobs`], [`queues`], [`schedules`], [`workers`], [`keys`],
-//! [`cluster`], [`nodes`], [`members`], [`groups`], [`faults`], [`problems`], [`config`], [`users`], [`certificates`] and [`audit`].
+//! Each kind of object has a module with its list and its commands: [`jobs`], [`queues`], [`schedules`], [`workers`],
+//! [`keys`], [`cluster`], [`nodes`], [`members`], [`groups`], [`faults`], [`problems`], [`config`], [`users`],
+//! [`certificates`] and [`audit`].
 //!
 //! They are built on these modules:
 //!
 //! - [`command`]: how a command is declared, parsed, previewed and run;
 //! - [`list`]: how a list is declared, read and printed;
-//! - [`connect`]: finds the cluster, and asks its nodes;
+//! - [`connect`]: finds the cluster and queries its nodes;
 //! - [`launch`]: starts and stops nodes on this machine, in the background or in tabs;
 //! - [`caller`], [`out`], [`progress`]: where the output of a command goes;
 //! - [`failure`], [`signals`]: how a command ends.

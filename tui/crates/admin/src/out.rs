@@ -1,7 +1,7 @@
 //! The output of a command: text, or JSON values with `--json`, never both.
 //!
-//! Each write is flushed, so that a pipe gets each line at once. If the pipe is closed, the command ends silently
-//! ([`Failure::ReaderGone`]); any other error on stdout is a failure, so that a full disk never looks like success.
+//! Every write is flushed, so that a pipe receives each line immediately. If the pipe is closed, the command ends
+//! silently ([`Failure::ReaderGone`]). Any other write error is a failure, so a full disk never looks like success.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -14,9 +14,9 @@ pub struct Out {
     pub caller: Caller,
     /// Print one JSON value per line instead of text.
     pub json: bool,
-    /// Stdout is a terminal with colours, and NO_COLOR is not set.
+    /// Whether to use colours. This requires a colour terminal on stdout, and that NO_COLOR is not set.
     pub color: bool,
-    /// Width of the terminal. None if stdout is not a terminal: then nothing is left out.
+    /// The terminal's width. `None` if stdout is not a terminal, in which case nothing is truncated.
     pub columns: Option<usize>,
 }
 
@@ -32,7 +32,7 @@ impl Out {
         Out { caller, json, color: !json && !no_color && is_terminal, columns }
     }
 
-    /// Prints `value` with `--json`, else the text.
+    /// Prints `value` as JSON if `--json` was given, and otherwise the text from `words`.
     pub fn print(&self, value: &impl Serialize, words: impl FnOnce() -> String) -> Result<(), Failure> {
         self.line(&match self.json {
             true => serde_json::to_string(value).map_err(|e| format!("cannot write JSON: {e}"))?,
@@ -40,12 +40,12 @@ impl Out {
         })
     }
 
-    /// Prints a line of text; nothing with `--json`.
+    /// Prints a line of text, unless `--json` was given.
     pub fn note(&self, words: &str) -> Result<(), Failure> {
         if self.json { Ok(()) } else { self.line(words) }
     }
 
-    /// Prints a warning to stderr, also with `--json`.
+    /// Prints a warning to stderr, even with `--json`.
     pub fn warn(&self, warning: &str) {
         self.caller.tell(&format!("warning: {warning}"));
     }

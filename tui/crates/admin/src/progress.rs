@@ -1,4 +1,4 @@
-//! The line on a terminal or in the console that says how far a long command is. It is overwritten, and removed at the end.
+//! The progress line of a long-running command. It is redrawn in place, and removed when the command ends.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
@@ -10,27 +10,27 @@ use raftdeck_shared::plain::plain;
 
 use crate::{caller::Caller, jobs::text::progress_bar};
 
-/// A shorter command shows nothing.
+/// The delay before the line first appears, so that quick commands show none.
 const SILENT_MAX: Duration = Duration::from_millis(500);
 
 const REDRAW_EVERY: Duration = Duration::from_millis(100);
 
-/// Wider lines would wrap, and could not be overwritten.
+/// Maximum line width. A longer line could wrap, and we could then no longer overwrite it.
 const CHARS_MAX: usize = 79;
 
-/// Goes to the start of the line, and erases it.
+/// The escape sequence that moves to the start of the line and erases it.
 const ERASE: &str = "\r\x1b[K";
 
 #[derive(Debug)]
 pub struct ProgressLine {
     caller: Caller,
-    /// There is none if nobody would see it.
+    /// `None` if nobody would see the line.
     line: Option<Mutex<Line>>,
 }
 
 #[derive(Debug)]
 struct Line {
-    /// When it may be drawn next.
+    /// The earliest time for the next redraw.
     due: Instant,
     is_drawn: bool,
 }
@@ -62,7 +62,7 @@ impl ProgressLine {
         }
     }
 
-    /// Shows `retrying jobs [###-------] 3/10`.
+    /// Shows a count with a progress bar, like `retrying jobs [###-------] 3/10`.
     pub fn count(&self, what: &str, done: u64, total: Option<u64>) {
         self.show(|| {
             format!("{what} {}", total.map_or_else(|| done.to_string(), |total| progress_bar(done, total.max(done))))
@@ -76,7 +76,7 @@ impl ProgressLine {
         }
     }
 
-    /// Removes the line, so that something else can be printed. The next change draws it again at once.
+    /// Erases the line, so that something else can be printed. The next update redraws it immediately.
     pub fn clear(&self) {
         if let Some(mut line) = self.line().filter(|line| line.is_drawn) {
             *line = Line { due: Instant::now(), is_drawn: false };

@@ -1,4 +1,4 @@
-//! The signals that end a command which has to clean up first.
+//! Signal handling for commands that must clean up before they exit.
 
 use std::{
     io,
@@ -12,12 +12,12 @@ use crate::{caller::Caller, failure::Failure};
 
 static IGNORES_INTERRUPT: AtomicBool = AtomicBool::new(false);
 
-/// While another program has the terminal, Ctrl-C reaches this process too, but is meant only for that program.
+/// Sets whether to ignore SIGINT. While another program uses the terminal, its Ctrl-C also reaches this process.
 pub fn ignore_interrupt(ignores: bool) {
     IGNORES_INTERRUPT.store(ignores, Ordering::Relaxed);
 }
 
-/// SIGINT, SIGTERM and SIGHUP. Created before the command starts anything that it has to clean up.
+/// Listens for SIGINT, SIGTERM and SIGHUP. Create it before starting anything that will need cleaning up.
 #[derive(Debug)]
 pub struct Signals(Option<Handlers>);
 
@@ -25,7 +25,7 @@ pub struct Signals(Option<Handlers>);
 struct Handlers {
     interrupt: Signal,
     terminate: Signal,
-    /// `None` under `nohup`: a handler would end its protection, also for child processes.
+    /// `None` under `nohup`. Installing a handler would undo its protection, for child processes too.
     hangup: Option<Signal>,
 }
 
@@ -38,12 +38,13 @@ impl Signals {
         })))
     }
 
-    /// Listens only on the command line. Any other caller owns the signals itself, and stops a command by dropping it.
+    /// Listens only if the caller is the command line. Other callers handle signals themselves, and stop a command by
+    /// dropping its future.
     pub fn of(caller: &Caller) -> io::Result<Signals> {
         if caller.is_command_line() { Signals::listen() } else { Ok(Signals(None)) }
     }
 
-    /// Waits for one of them, and says what it means.
+    /// Waits for a signal, and returns a description of it.
     pub async fn next(&mut self) -> &'static str {
         let Some(handlers) = &mut self.0 else { return std::future::pending().await };
         loop {
@@ -57,7 +58,7 @@ impl Signals {
         }
     }
 
-    /// Runs the `work` of a command until a signal arrives.
+    /// Runs `work` to completion, or fails if a signal arrives first.
     pub async fn or<T, E: Into<Failure>>(
         &mut self,
         command: &str,

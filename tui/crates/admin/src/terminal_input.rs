@@ -1,16 +1,16 @@
-//! Decides who reads the terminal. The console must not, while an editor runs in it or `kitty @` waits for its reply.
+//! Arbitrates terminal input. The console must stop reading it while an editor runs or `kitty @` awaits a reply.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// This variable is set for a child process of the console. Such a process cannot stop the console from reading.
+/// The environment variable that marks a child process of the console. A child can't stop the console from reading.
 pub(crate) const TAKEN_VARIABLE: &str = "RAFTDECK_IN_CONSOLE";
 
 static INPUT: Mutex<()> = Mutex::new(());
 
-/// The next reader holds this while it waits. A mutex is not fair, and the console locks the input again at once.
+/// Held while waiting for `INPUT`. Mutexes aren't fair, so the console would otherwise relock `INPUT` straight away.
 static TURNSTILE: Mutex<()> = Mutex::new(());
 
-/// Blocks until no other thread reads the terminal. None does until the result is dropped.
+/// Blocks until no other thread is reading the terminal, and keeps the others out until the guard is dropped.
 pub fn lock() -> MutexGuard<'static, ()> {
     let _next = TURNSTILE.lock().unwrap_or_else(PoisonError::into_inner);
     INPUT.lock().unwrap_or_else(PoisonError::into_inner)

@@ -1,7 +1,7 @@
-//! The trait of a command that changes something: it reads facts, makes a plan, and applies that plan.
+//! The trait for commands that change something. They work in three steps: read facts, make a plan, apply the plan.
 //!
-//! Every caller takes these steps in this order. `--dry-run` stops after the plan, and an open confirmation of the console
-//! repeats the plan as the cluster changes. So a preview and a run cannot disagree about what the command itself refuses.
+//! Every caller runs these steps in the same order. `--dry-run` stops after planning, and the console's confirmation
+//! dialog replans whenever the cluster changes. A preview and a real run thus always agree on what the command refuses.
 
 use std::{fmt::Debug, time::Duration};
 
@@ -15,7 +15,7 @@ use super::{
 use crate::{connect::InGroup, failure::Failure};
 
 pub trait Change: clap::Args + Clone + Debug + Send + Sync + 'static {
-    /// The roles to which the console offers it. The nodes check each request themselves.
+    /// The roles to which the console offers this command. The nodes still authorise each request themselves.
     const ROLES: Roles;
 
     const IMPACT: Impact;
@@ -26,26 +26,26 @@ pub trait Change: clap::Args + Clone + Debug + Send + Sync + 'static {
 
     const SHOWN: Shown = Shown::Message;
 
-    /// What the plan needs besides the statuses of the nodes. With `()`, the console opens its confirmation at once.
+    /// The input for planning, besides the node statuses. If it is `()`, the console asks for confirmation immediately.
     ///
-    /// Facts hold no connection, because the console reads and applies on different runtimes.
+    /// Facts must not hold connections, because the console calls `read` and `apply` on different runtimes.
     type Facts: Send + Sync + 'static;
 
     type Plan;
 
     /// Reads the facts, without changing anything.
     ///
-    /// A fact without which the change can still be made is read through [`Context::for_warning`], [`Context::for_preview`] or
-    /// [`Context::for_hint`], so that it cannot stop a script.
+    /// Read optional facts through [`Context::for_warning`], [`Context::for_preview`] or [`Context::for_hint`], so that
+    /// failing to get them doesn't stop a script.
     fn read(&self, context: &Context) -> impl Future<Output = Result<Self::Facts, Failure>>;
 
-    /// Decides what to do and describes it, or refuses. It must be pure and cheap, because the console calls it for each frame.
+    /// Plans and describes the change, or refuses it. Must be pure and cheap, since the console calls it every frame.
     fn plan(&self, cluster: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure>;
 
-    /// Carries out the plan and waits until that is done. Dropping the future stops it.
+    /// Carries out the plan and waits for it to complete. Dropping the future cancels it.
     ///
-    /// It may share the process with the console, so it reaches the terminal and the signals only through its
-    /// [`Caller`](crate::caller::Caller). It has a thread of its own there, which it may block.
+    /// The command may share a process with the console, so it must only access the terminal and signals through its
+    /// [`Caller`](crate::caller::Caller). The console gives it a dedicated thread, which it may block.
     fn apply(&self, plan: Self::Plan, context: &Context) -> impl Future<Output = Result<Outcome, Failure>>;
 
     fn risk(&self) -> Risk {
@@ -56,47 +56,47 @@ pub trait Change: clap::Args + Clone + Debug + Send + Sync + 'static {
         Adjustable::default()
     }
 
-    /// Returns what events and recordings name instead of its arguments, if those may contain secrets.
+    /// Returns the text that events and recordings should show instead of the arguments, if those may contain secrets.
     fn subject(&self) -> Option<&str> {
         None
     }
 
-    /// Refuses arguments that work only in a shell.
+    /// Rejects arguments that only work in a shell.
     fn check_in_console(&self, _: &Snapshot) -> Result<(), Failure> {
         Ok(())
     }
 }
 
-/// The arguments that a caller may still set after a change was parsed or built.
+/// The arguments that a caller can still modify after the command has been parsed or built.
 #[derive(Debug, Default)]
 pub struct Adjustable<'a> {
-    /// The arguments in which the word `leader` stands for a node.
+    /// The arguments that name nodes, where the word `leader` is resolved to the current leader.
     pub nodes: Vec<&'a mut String>,
-    /// Unless it names a group, the console puts in the one that it shows.
+    /// The `--group` option. If it isn't set, the console fills in the group that it is showing.
     pub group: Option<&'a mut InGroup>,
-    /// `--for`, which the arrow keys change in an open confirmation. The facts must not depend on it.
+    /// The `--for` option, which the arrow keys adjust in the confirmation dialog. The facts must not depend on it.
     pub duration: Option<&'a mut Duration>,
-    /// A `--force` that accepts the loss of the quorum. The facts must not depend on it.
+    /// The `--force` option, if it accepts the loss of the quorum. The facts must not depend on it.
     pub force: Option<&'a mut bool>,
 }
 
-/// What is at stake with the given arguments.
+/// How risky a command is with its given arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Risk {
     /// The command only lists something, so read-only mode allows it.
     ReadOnly,
-    /// It takes nothing away, so the console runs it at once unless its plan has warnings.
+    /// The command destroys nothing, so the console only asks for confirmation if the plan has warnings.
     Harmless,
     /// The console asks for a confirmation.
     Ordinary,
 }
 
-/// Whether a plan needs the status of every node. Asking for those waits for a node that hangs.
+/// Whether planning needs the status of every node. Fetching the statuses is slow if a node hangs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Statuses {
     /// The plan ignores its [`Snapshot`].
     Unused,
-    /// The plan is also made if no node answers, as for a command that starts one.
+    /// The plan uses the statuses, but also works if no node responds, as when starting a node.
     Optional,
     Required,
 }

@@ -1,4 +1,4 @@
-//! Runs a command that declares `Runs::InChild` in a new process of this program. There is no shell: the words are its arguments.
+//! Runs a `Runs::InChild` command in a child process of this program. The words are passed directly, without a shell.
 
 use std::process::Stdio;
 
@@ -14,7 +14,7 @@ use crate::{
     out::Out,
 };
 
-/// Asks a process to end when it is dropped.
+/// Sends SIGTERM to a process when dropped.
 struct Terminate(Option<Process>);
 
 impl Drop for Terminate {
@@ -23,7 +23,7 @@ impl Drop for Terminate {
     }
 }
 
-/// Passes on all that the command prints, also its error. If the future is dropped, the process is asked to end.
+/// Runs the command and forwards its stdout and stderr to the caller. Dropping the future terminates the process.
 ///
 /// # Errors
 /// The process could not be started, or its exit status is not 0.
@@ -47,7 +47,7 @@ pub async fn run(target: &Target, words: &[String]) -> Result<(), Failure> {
     }
 }
 
-/// Passes on whole lines, so that those of two pipes do not mix.
+/// Forwards a pipe line by line, so that stdout and stderr don't get mixed within a line.
 async fn forward(pipe: impl AsyncRead + Unpin, out: &Out) {
     let mut pipe = BufReader::new(pipe);
     let mut line = Vec::new();

@@ -1,21 +1,21 @@
-//! What may follow in a command line that is being typed.
+//! Completion and usage hints for a partially typed command line.
 
 use clap::Arg;
 use raftdeck_text::shell_line;
 
 use super::verbs::{Verbs, split};
 
-/// Help for the last word of a line.
+/// Hints for the last word of a line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hints {
-    /// The usage of the verb, and what it does.
+    /// The command's usage line and description.
     pub usage: Vec<String>,
-    /// What the word may become, each with its meaning.
+    /// The candidate words, each with a description.
     pub words: Vec<(String, String)>,
 }
 
 impl Hints {
-    /// The line with its last word completed as far as all possible words agree, or else with the first of them.
+    /// Completes the last word to the candidates' common prefix. If that adds nothing, uses the first candidate.
     pub fn complete(&self, line: &str) -> Option<String> {
         let (before, typed) = last_word(line);
         let (first, _) = self.words.first()?;
@@ -27,19 +27,19 @@ impl Hints {
         })
     }
 
-    /// Offers those of some words that fit the end of a line.
+    /// Builds hints from those `words` that start with the line's last word.
     pub fn offer(usage: Vec<String>, words: impl IntoIterator<Item = (String, String)>, line: &str) -> Hints {
         let words = words.into_iter().map(|(word, meaning)| (shell_line(&[word]), meaning));
         Hints { usage, words: words.filter(|(word, _)| word.starts_with(last_word(line).1)).collect() }
     }
 }
 
-/// Splits before the last word, or before the last item of a list.
+/// Splits a line before its last word, or before the last item of a comma-separated list.
 fn last_word(line: &str) -> (&str, &str) {
     line.split_at(line.rfind([' ', ',']).map_or(0, |at| at + 1))
 }
 
-/// `names` returns the known names of a kind of thing, such as `node` or `queue`.
+/// Returns the hints for `line`. `names` lists the known names of a kind of object, such as `node` or `queue`.
 pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> Hints {
     let (before, typed) = line.split_at(line.rfind(' ').map_or(0, |at| at + 1));
     let words = split(before).unwrap_or_else(|_| before.split_whitespace().map(str::to_owned).collect());
@@ -49,6 +49,7 @@ pub fn hints(verbs: &Verbs, line: &str, names: &dyn Fn(&str) -> Vec<String>) -> 
     let usage =
         vec![usage.replace("Usage: ", "").replace("raftdeck ", "").replace('\n', " or"), text(parser.get_about())];
 
+    // Count the positional arguments so far, and check whether the last option still awaits its value.
     let (mut awaited, mut given) = (None, 0);
     for word in &words[named..] {
         let option =

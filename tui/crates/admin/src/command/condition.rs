@@ -1,22 +1,22 @@
-//! The old value that the operator has confirmed, for requests that cannot carry a condition to the node.
+//! Checks that a value hasn't changed since the operator confirmed it, for requests that the node can't check itself.
 
 use super::context::Context;
 use crate::failure::Failure;
 
-/// What a command expects to find before it changes it.
+/// The value that a command expects to find before making its change.
 ///
-/// The value is read again just before the request. This covers the time for which the question was open, but not the round
-/// trip between that read and the write. Where a request has a condition of its own, as those on keys have, use that.
+/// We reread the value just before sending the request. This detects changes made while the confirmation was open, but
+/// not between that read and the write. If a request supports its own condition, as key requests do, use that instead.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Condition<T> {
-    /// Nothing was asked, as on the command line.
+    /// Apply unconditionally, because nobody was asked to confirm.
     #[default]
     Always,
     Unchanged(T),
 }
 
 impl<T: PartialEq> Condition<T> {
-    /// Expects the value that the preview has shown, if a person has confirmed that preview.
+    /// Expects the value shown in the preview, but only if a person confirmed that preview.
     pub fn if_confirmed(shown: Option<T>, context: &Context) -> Condition<T> {
         match shown {
             Some(shown) if context.is_confirmed() => Condition::Unchanged(shown),
@@ -24,7 +24,7 @@ impl<T: PartialEq> Condition<T> {
         }
     }
 
-    /// Fails if `current` differs from the confirmed value. Without such a value, nothing is read.
+    /// Fails if `current` differs from the confirmed value. Doesn't await `current` if there is no such value.
     pub async fn check(&self, what: &str, current: impl Future<Output = Result<T, Failure>>) -> Result<(), Failure> {
         match self {
             Condition::Unchanged(confirmed) if *confirmed != current.await? => Err(changed_meanwhile(what)),
@@ -33,7 +33,7 @@ impl<T: PartialEq> Condition<T> {
     }
 }
 
-/// Returns the refusal of a command whose question is out of date.
+/// Returns the error for a command whose confirmation is out of date.
 pub fn changed_meanwhile(what: &str) -> Failure {
     Failure::Refused(format!("{what} changed after the question was asked; nothing was done"))
 }

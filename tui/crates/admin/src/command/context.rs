@@ -1,4 +1,4 @@
-//! What a command runs with: its cluster, its output, and how much its caller needs the facts of a preview.
+//! The context in which a command runs: its cluster, its output, and which optional facts its caller needs.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -14,17 +14,17 @@ use crate::{
     out::Out,
 };
 
-/// A fact for a warning delays a script by at most this long.
+/// How long a script waits for a fact that may lead to a warning.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A fact for a hint delays any command by at most this long.
+/// How long any command waits for a fact that only serves as a hint.
 const HINT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How much the caller needs a fact without which the change could still be made.
+/// How much the caller needs an optional fact, i.e. one that the change itself doesn't depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
     Unused,
-    /// The command goes on without the fact after an error, or after this time.
+    /// Try to read the fact, but carry on without it after an error or this timeout.
     Optional(Duration),
     Required,
 }
@@ -38,21 +38,21 @@ pub(crate) struct Needs {
 impl Needs {
     pub(crate) const SCRIPT: Needs = Needs { warning: Need::Optional(WARNING_TIMEOUT), preview: Need::Unused };
 
-    /// A dry run and a confirmation of the console exist to show the facts.
+    /// Dry runs and the console's confirmations require all facts, since their purpose is to show them.
     pub(crate) const ALL: Needs = Needs { warning: Need::Required, preview: Need::Required };
 }
 
 #[derive(Clone, Debug)]
 pub struct Context {
-    /// The options that name the cluster, for a command that works on its files.
+    /// The command-line options that select the cluster, for commands that work on its files.
     pub cluster_args: ClusterArgs,
     pub out: Out,
-    /// The command line looks for the cluster only on demand, because some commands need none.
+    /// The target cluster. It is resolved lazily, because some commands don't need one.
     found: Arc<OnceLock<Target>>,
-    /// The command line is about to change that cluster.
+    /// Whether the command line is about to change the cluster.
     is_change: bool,
     needs: Needs,
-    /// Why a fact for a warning could not be read.
+    /// The error from reading a fact for a warning, if that failed.
     missing_fact: Arc<OnceLock<String>>,
     is_confirmed: bool,
 }
@@ -70,7 +70,7 @@ impl Context {
         }
     }
 
-    /// Returns the context for a cluster that was found already. Output goes to the caller of the target.
+    /// Creates a context for an already resolved target. Output goes to the target's caller.
     pub fn of_target(target: &Target, json: bool) -> Context {
         Context {
             cluster_args: target.location.clone(),
@@ -91,13 +91,13 @@ impl Context {
         Context { is_confirmed: true, ..self.clone() }
     }
 
-    /// Whether a person has seen the plan and said yes. Only then must a change fail if its facts are out of date: scripts that
-    /// race each other have confirmed nothing.
+    /// Returns true if a person has seen and confirmed the plan. Only then must a change fail if its facts are stale.
+    /// Concurrent scripts have confirmed nothing, and shouldn't fail because of each other.
     pub fn is_confirmed(&self) -> bool {
         self.is_confirmed
     }
 
-    /// Reads a fact from which a warning may follow. A script that cannot have it runs anyway, and is told so.
+    /// Reads a fact that may lead to a warning. If the read fails in a script, the command goes ahead and says so.
     pub async fn for_warning<T>(
         &self,
         read: impl Future<Output = Result<T, impl Into<Failure>>>,
@@ -111,7 +111,7 @@ impl Context {
         }
     }
 
-    /// Reads a fact that only describes the change, unless nobody would see it.
+    /// Reads a fact that only serves to describe the change. Skips the read if no preview will be shown.
     pub async fn for_preview<T>(
         &self,
         read: impl Future<Output = Result<T, impl Into<Failure>>>,
@@ -122,7 +122,7 @@ impl Context {
         }
     }
 
-    /// Reads a fact that nobody misses, such as the names among which a typo is looked up.
+    /// Reads a fact that is merely nice to have, such as names to suggest for a typo. Ignores errors.
     pub async fn for_hint<T>(&self, read: impl Future<Output = Result<T, impl Into<Failure>>>) -> Option<T> {
         read_fact(Need::Optional(HINT_TIMEOUT), read).await.unwrap_or_default()
     }
@@ -148,7 +148,7 @@ impl Context {
         Ok(Target { caller: self.out.caller.clone(), ..target.clone() })
     }
 
-    /// Returns the target of a trial, which must not break the installed cluster by accident.
+    /// Returns the target, but never falls back to the installed cluster, which an experiment must not break.
     pub fn named_target(&self) -> Result<Target, Failure> {
         if self.found.get().is_none() {
             let named = Target::find_named(&self.cluster_args)?;
@@ -168,7 +168,7 @@ impl Context {
         Ok(target)
     }
 
-    /// Names the cluster, if the command has asked for it.
+    /// Returns the cluster's name, if the command has resolved its target.
     pub fn cluster_name(&self) -> Option<String> {
         self.found.get().map(Target::name)
     }

@@ -1,4 +1,4 @@
-//! The trait of a command that only reads, and what it has in common with a [`Change`](super::Change).
+//! The trait for read-only commands, and the types that it shares with [`Change`](super::Change).
 
 use raftdeck_shared::{identity::Role, ids::GroupId};
 use serde::Serialize;
@@ -14,50 +14,51 @@ pub type Roles = &'static [Role];
 
 pub const ANYBODY: Roles = &Role::ALL;
 
-/// A command that changes no cluster: its arguments, who may run it, and how it runs.
+/// A command that doesn't change any cluster. The implementing type holds the command's arguments.
 pub trait Execute: clap::Args + Send + Sync + 'static {
-    /// The roles to which the console offers it. The nodes check each request themselves.
+    /// The roles to which the console offers this command. The nodes still authorise each request themselves.
     const ROLES: Roles;
 
-    /// Whether it changes anything. Read-only mode follows from this alone, so it must never get a default.
+    /// Whether the command changes anything. Read-only mode relies on this alone, so never give it a default.
     const IMPACT: Impact;
 
     const RUNS: Runs = Runs::InProcess;
 
     const SHOWN: Shown = Shown::Page;
 
-    /// Returns the same command for the group that the console shows, if it reads one group and names none.
+    /// Returns a copy of the command that reads the given group. Returns `None` if the command doesn't take a group, or
+    /// already names one.
     fn in_group(&self, _: GroupId) -> Option<Self> {
         None
     }
 
-    /// Runs it and waits until it is done. Dropping the future stops it.
+    /// Runs the command to completion. Dropping the future cancels it.
     ///
-    /// It may share the process with the console, so it reaches the terminal and the signals only through its
-    /// [`Caller`](crate::caller::Caller). It has a thread of its own there, which it may block.
+    /// The command may share a process with the console, so it must only access the terminal and signals through its
+    /// [`Caller`](crate::caller::Caller). The console gives it a dedicated thread, which it may block.
     fn run(&self, context: &Context) -> impl Future<Output = Result<Outcome, Failure>>;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Impact {
-    /// It changes no existing cluster. It may write new files, or start a throwaway cluster.
+    /// Doesn't change any existing cluster, but may write new files or start a throwaway cluster.
     ReadOnly,
-    /// It changes, starts or stops the cluster. The kind is its mark on the timeline of the console.
+    /// Changes, starts or stops the cluster. The kind determines its marker on the console's timeline.
     Changes(ActionKind),
-    /// It changes a cluster that `--cluster` or `--connect` names, and otherwise uses a throwaway one.
+    /// Changes the cluster if `--cluster` or `--connect` names one, and otherwise uses a throwaway cluster.
     ChangesIfNamed,
 }
 
 /// How the console runs a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runs {
-    /// It runs in the process of the console, and the operator can stop it.
+    /// In the console's process. The operator can cancel it.
     InProcess,
-    /// It runs there to its end, because half of it would leave the nodes in a state that nobody asked for.
+    /// In the console's process, but can't be cancelled, since stopping halfway would leave the nodes in a bad state.
     Uninterrupted,
-    /// It supervises nodes or the simulator, and needs a process of its own to be stopped by a signal.
+    /// In a child process, so that a signal can stop it. Used by commands that supervise nodes or the simulator.
     InChild,
-    /// The console refuses it, for this reason.
+    /// Not at all. The console refuses it with this reason.
     InShellOnly(&'static str),
 }
 
@@ -66,17 +67,17 @@ pub enum Runs {
 pub enum Shown {
     Message,
     Page,
-    /// It opens a page, and stops when the operator leaves that page.
+    /// As a page of live output. The command stops when the operator leaves the page.
     Followed,
 }
 
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// For people.
+    /// The output for humans.
     pub text: String,
-    /// For programs, one value per line.
+    /// The output for programs, with one JSON value per line.
     pub json: String,
-    /// What failed, if only a part of it was done.
+    /// The error message, if the command only partially succeeded.
     pub failed: Option<String>,
 }
 
@@ -89,7 +90,7 @@ impl Outcome {
         Outcome { text, json, failed: None }
     }
 
-    /// Prints what a command has done. Fails if a part of it failed.
+    /// Prints the outcome. Returns an error if part of the command failed.
     pub fn print(self, out: &Out) -> Result<(), Failure> {
         let text = if out.json { &self.json } else { &self.text };
         if !text.is_empty() {
@@ -98,7 +99,7 @@ impl Outcome {
         self.failed.map_or(Ok(()), |why| Err(why.into()))
     }
 
-    /// The outcomes for several things, of which some may have failed.
+    /// Combines the outcomes for several objects, some of which may have failed.
     pub(crate) fn of_each(outcomes: Vec<Result<Outcome, String>>) -> Outcome {
         let (mut done, mut failed) = (Vec::new(), Vec::new());
         for outcome in outcomes {

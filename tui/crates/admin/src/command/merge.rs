@@ -1,4 +1,4 @@
-//! The option of the commands that otherwise replace a whole definition.
+//! The `--merge` option, for commands that otherwise replace a whole definition.
 
 use clap::Args;
 
@@ -12,7 +12,7 @@ pub struct Merge {
 }
 
 impl Merge {
-    /// Returns a warning for each limit that ends because its option was left out.
+    /// Returns a warning for each limit that is removed because its option was omitted.
     pub fn lifted_limits(changes: &[Difference]) -> Vec<String> {
         let lifted = changes.iter().filter(|change| change.new.is_none());
         lifted

@@ -1,9 +1,9 @@
-//! The command system, and the commands that operate a cluster.
+//! The framework for declaring, parsing, previewing and running commands.
 //!
-//! The command line and the console make the same [`Command`], and run it in their own process.
+//! The command line and the console both build the same [`Command`], and run it in their own process.
 //!
-//! To add a command, write a file with its arguments, implement [`Change`] for them, or [`Execute`] if it only reads, and add a
-//! line to [`VERBS`]. Help, parser, palette, dialog, `--dry-run` and read-only mode follow from that.
+//! To add a command, define a type for its arguments, implement [`Change`] for it (or [`Execute`] if it only reads),
+//! and add it to [`VERBS`]. This provides its help, parser, palette entry, dialog, `--dry-run` and read-only check.
 
 pub mod change;
 pub mod child;
@@ -41,7 +41,7 @@ pub use self::{
     verb::Verb,
 };
 
-/// The commands of this crate, which scenarios also run. The program adds its own to them.
+/// The basic commands, which scenarios can also run. The `raftdeck` binary adds the remaining commands.
 pub static VERBS: &[Verb] = &[
     Verb::on_rows::<cancel::Cancel>(
         "cancel",

@@ -1,4 +1,4 @@
-//! Makes the commands for chosen rows, from the ids of their objects.
+//! Builds commands for the rows selected in the console, using the ids of their objects.
 
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::ids::NodeId;
@@ -9,25 +9,25 @@ use crate::{
     list::{object::ObjectId, row::Row},
 };
 
-/// A change that the console builds from ids. Nothing is parsed on the way, so no name can be taken for anything else.
+/// A change that the console can build directly from ids. No parsing is involved, so names can't be misinterpreted.
 pub trait ForRows: Change {
     fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure>;
 
-    /// Returns the arguments with which the command line does the same as a value from [`ForRows::for_rows`].
+    /// Returns the command-line arguments equivalent to a value built by [`ForRows::for_rows`].
     fn arguments(&self) -> Vec<String>;
 }
 
-/// The objects of one command.
+/// The selected objects that one command acts on.
 #[derive(Debug)]
 pub struct Chosen<'a> {
     pub objects: Vec<ObjectId>,
-    /// All their rows are held, as a drained node is. A command that has its own inverse then takes that.
+    /// Whether all the rows are paused or drained. If so, a command that can undo itself does that instead.
     pub are_held: bool,
     cluster: &'a Snapshot,
 }
 
 impl Chosen<'_> {
-    /// The error of a list that offers a command for objects that it does not take.
+    /// Returns the error for when a list offers a command on the wrong kind of object.
     pub fn expected(&self, what: &str) -> Failure {
         format!("this action takes {what}").into()
     }
@@ -71,23 +71,23 @@ impl Chosen<'_> {
     }
 }
 
-/// What an action does to objects.
+/// A command that a list offers for its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
     verb: &'static str,
-    /// It applies instead if all rows are held. One key never pauses some rows and resumes others.
+    /// The verb to run instead if all rows are paused. A single keypress never pauses some rows and resumes others.
     inverse: Option<&'static str>,
     pub arity: Arity,
 }
 
-/// How an operation takes several rows.
+/// How an operation handles a selection of several rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arity {
-    /// It refuses them.
+    /// Only a single row is allowed.
     One,
-    /// Each row gets a command.
+    /// Run a separate command for each row.
     Each,
-    /// One command takes all rows, so that its preview shows their joint effect.
+    /// Run one command for all rows, so that the preview shows their combined effect.
     Together,
 }
 
@@ -104,7 +104,7 @@ impl Operation {
         self.verb
     }
 
-    /// Returns the commands for all rows, or refuses all of them.
+    /// Builds the commands for all rows. Fails entirely if any row is refused.
     pub fn commands(self, rows: &[Row], verbs: &Verbs, cluster: &Snapshot) -> Result<Vec<Command>, Failure> {
         if self.arity == Arity::One {
             only(self.verb, rows)?;
@@ -127,7 +127,7 @@ impl Operation {
     }
 }
 
-/// Returns the one target of an action that cannot take several.
+/// Returns the sole target of an action, or an error if there isn't exactly one.
 pub fn only<'a, T>(action: &str, targets: &'a [T]) -> Result<&'a T, String> {
     match targets {
         [one] => Ok(one),

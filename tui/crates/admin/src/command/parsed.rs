@@ -1,4 +1,4 @@
-//! A command of any type, with the words that mean it on the command line.
+//! A parsed command of any type, together with its command-line representation.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -20,11 +20,11 @@ use super::{
 };
 use crate::{connect::Target, failure::Failure, launch::temporary, list::object::ObjectId};
 
-/// The word for the node that leads, and what separates the nodes within one argument.
+/// The placeholder for the current leader, and the characters that separate node names within an argument.
 const LEADER: &str = "leader";
 const SEPARATORS: [char; 3] = [',', '/', ' '];
 
-/// A longer phrase would not fit into a line together with its copy and the buttons.
+/// Maximum length of a confirmation phrase. It must fit on one line with the operator's input and the buttons.
 const PHRASE_BYTES_MAX: usize = 16;
 
 #[derive(Clone)]
@@ -36,9 +36,9 @@ pub struct Command {
     json: bool,
     is_dry_run: bool,
     has_yes: bool,
-    /// What the console has read for its confirmation.
+    /// The facts that the console read for its confirmation dialog.
     facts: Facts,
-    /// The cluster as it was when the operator said yes. With the facts, it determines the plan that was shown.
+    /// The cluster's state when the operator confirmed. Together with the facts, it reproduces the confirmed plan.
     confirmed_on: Option<Arc<Snapshot>>,
 }
 
@@ -94,7 +94,7 @@ impl Command {
         }
     }
 
-    /// Keeps the words as they were typed, instead of their normal form.
+    /// Returns a copy that keeps the words as typed, instead of normalising them.
     pub(crate) fn as_typed(&self, words: &[&str]) -> Command {
         Command { words: words.iter().map(|word| (*word).to_owned()).collect(), ..self.clone() }
     }
@@ -106,7 +106,7 @@ impl Command {
         }
     }
 
-    /// Whether it changes anything with these arguments.
+    /// Returns true if the command changes anything, given its arguments.
     pub fn changes_cluster(&self) -> bool {
         self.risk() != Risk::ReadOnly
     }
@@ -115,7 +115,7 @@ impl Command {
         if self.is_dry_run { Shown::Page } else { self.verb.shown }
     }
 
-    /// Whether it has to read facts before it has a preview.
+    /// Returns true if facts must be read before the command can be previewed.
     pub fn lacks_facts(&self) -> bool {
         matches!(&self.value, Value::Change(change) if !change.can_plan_with(&self.facts))
     }
@@ -132,7 +132,7 @@ impl Command {
         }
     }
 
-    /// Describes its plan for this cluster. There is no preview of a read, and none while facts are lacking.
+    /// Returns the preview of the plan for `cluster`. Returns `None` for reads, or if the facts haven't been read yet.
     ///
     /// # Errors
     /// The command would be refused.
@@ -143,7 +143,7 @@ impl Command {
         }
     }
 
-    /// Reads the facts for a confirmation of the console.
+    /// Reads the facts needed for the console's confirmation dialog.
     pub async fn with_facts(mut self, target: &Target) -> Result<Command, Failure> {
         if let Value::Change(change) = &self.value
             && self.lacks_facts()
@@ -153,19 +153,19 @@ impl Command {
         Ok(self)
     }
 
-    /// Takes facts that were read elsewhere. Those of another type of command leave it without any.
+    /// Sets facts that were read elsewhere. Facts of the wrong type count as missing.
     pub fn with_given_facts(self, facts: impl Send + Sync + 'static) -> Command {
         Command { facts: Arc::new(facts), ..self }
     }
 
-    /// Fixes the plan that [`Command::preview`] shows for this cluster as the one to apply.
+    /// Marks the plan that [`Command::preview`] shows for `cluster` as confirmed, so that exactly this plan is applied.
     pub fn confirm(&mut self, cluster: Arc<Snapshot>) {
         if !self.lacks_facts() {
             self.confirmed_on = Some(cluster);
         }
     }
 
-    /// Returns the confirmed plan, or reads the facts and makes one.
+    /// Returns the confirmed plan if there is one. Otherwise reads the facts and makes a new plan.
     pub(crate) async fn plan(&self, context: &Context) -> Result<Planned<'_>, Failure> {
         let Value::Change(change) = &self.value else {
             return Err(format!("{} changes nothing", self.verb.name).into());
@@ -202,8 +202,8 @@ impl Command {
         })
     }
 
-    /// Puts the name of the leader in place of the word `leader`, so that a later election does not change what is meant.
-    /// With several groups, it is the leader of the `selected` one.
+    /// Replaces the word `leader` with the current leader's name, so that a later election doesn't change the command's
+    /// target. If there are several groups, uses the leader of the `selected` one.
     pub fn with_leader(mut self, cluster: &Snapshot, selected: Option<GroupId>) -> Result<Command, Failure> {
         if !self.names_leader() || cluster.node(LEADER).is_ok() {
             return Ok(self);
@@ -231,7 +231,7 @@ impl Command {
         Ok(self)
     }
 
-    /// Runs it, and writes its outcome to the output. Fails if a part of it failed.
+    /// Runs the command and prints its outcome. Fails if any part of it failed.
     pub async fn execute(&self, context: &Context) -> Result<(), Failure> {
         if let Value::Read(read) = &self.value {
             return read.run(context).await?.print(&context.out);
@@ -243,7 +243,7 @@ impl Command {
         self.plan(context).await?.apply_and_reply(context).await
     }
 
-    /// Runs it for a caller that judges the outcome itself.
+    /// Runs the command and returns its outcome without printing it.
     pub async fn run(&self, target: &Target) -> Result<Outcome, Failure> {
         let context = Context::of_target(target, self.json);
         if let Value::Read(read) = &self.value {
@@ -258,7 +258,7 @@ impl Command {
         self.json
     }
 
-    /// Returns its words for a log: without payloads and values, which may be secrets.
+    /// Returns the command as text for logging. Omits payloads and values, which may be secret.
     pub fn title(&self) -> String {
         match self.value.subject() {
             Some(subject) => format!("{} {}", self.verb.name, shell_line(&[subject.to_owned()])),
@@ -266,7 +266,7 @@ impl Command {
         }
     }
 
-    /// Whether its title has a key, or a text to search for in payloads. A recording must not have these.
+    /// Returns true if the title contains a key or a search text. Such titles must be kept out of recordings.
     pub fn has_private_title(&self) -> bool {
         self.verb.name.starts_with("keys ") || self.is_search
     }
@@ -275,31 +275,31 @@ impl Command {
         &self.words
     }
 
-    /// The command line that does the same. `flags` name the cluster.
+    /// Returns the equivalent command line. `flags` are the options that select the cluster.
     pub fn line(&self, flags: &[String]) -> String {
-        // Behind `--`, the flags would be values.
+        // Insert the flags before any `--`, or they would be parsed as values.
         let (options, values) = self.words.split_at(words::end_of_options(&self.words));
         shell_line(&[&["raftdeck".to_owned()], options, flags, values].concat())
     }
 
-    /// The same line, with the options that limit it to what its preview shows.
+    /// Like [`Command::line`], but adds the options that restrict the command to what its preview shows.
     pub fn bound_line(&self, cluster: &Snapshot, flags: &[String]) -> String {
         let preview = self.preview(cluster).ok().flatten().unwrap_or_default();
         self.line(&[&preview.binding[..], flags].concat())
     }
 
-    /// What has to be typed before it may take the quorum away: `kill n1`.
+    /// Returns the phrase that the operator must type to confirm a loss of quorum, such as `kill n1`.
     pub fn phrase(&self) -> String {
         let phrase = self.words.iter().take(2).map(String::as_str).collect::<Vec<_>>().join(" ");
         if phrase.len() <= PHRASE_BYTES_MAX { phrase } else { self.verb.name.to_owned() }
     }
 
-    /// How long its effect lasts, if that can be chosen.
+    /// Returns the command's `--for` duration, if it has one.
     pub fn duration(&self) -> Option<Duration> {
         self.value.clone().adjust(|arguments| arguments.duration.copied())
     }
 
-    /// Changes how long its effect lasts, if that can be chosen, up to the limit of a fault.
+    /// Sets the command's `--for` duration, if it has one. The duration is capped at the maximum for a fault.
     pub fn set_duration(&mut self, wanted: Duration) {
         self.value.adjust(|arguments| {
             if let Some(duration) = arguments.duration {
@@ -309,7 +309,7 @@ impl Command {
         });
     }
 
-    /// Lets a command that acts on one group, and names none, act on this one instead of the first.
+    /// Directs the command at `group` instead of group 1, if it takes a group and doesn't name one.
     pub fn default_to_group(&mut self, group: GroupId) {
         if group != GroupId::FIRST
             && let Some(value) = self.value.in_group(group)
@@ -319,7 +319,7 @@ impl Command {
         }
     }
 
-    /// Accepts that the cluster loses its quorum for good, if the command would otherwise refuse that.
+    /// Sets `--force` if the command has it, accepting a permanent loss of quorum.
     pub fn force(&mut self) {
         self.value.adjust(|arguments| {
             if let Some(force) = arguments.force

@@ -1,4 +1,4 @@
-//! The two ends of a plan: it is applied, or it is printed as a dry run.
+//! Applies a plan, or prints it as a dry run.
 
 use futures_util::future::LocalBoxFuture;
 use raftdeck_shared::plain::plain;
@@ -9,14 +9,14 @@ use crate::{failure::Failure, jobs::filter};
 
 pub(crate) type Step<'a, T> = LocalBoxFuture<'a, Result<T, Failure>>;
 
-/// The plan of any change.
+/// A type-erased plan.
 pub(crate) struct Planned<'a> {
     pub(crate) preview: Preview,
     pub(crate) apply: Box<dyn FnOnce(Context) -> Step<'a, Outcome> + 'a>,
 }
 
 impl Planned<'_> {
-    /// Applies the plan. Prints the old and the new values, the outcome, and the warnings that nobody has seen yet.
+    /// Applies the plan. Prints the old and new values, the outcome, and any warnings that haven't been confirmed.
     pub(crate) async fn apply_and_reply(self, context: &Context) -> Result<(), Failure> {
         let Planned { preview, apply } = self;
         let mut warnings = Vec::new();
@@ -24,7 +24,7 @@ impl Planned<'_> {
             warnings.extend(preview.all_warnings().cloned());
             warnings.extend(context.missing_fact().map(|why| format!("this change had no preview: {why}")));
         }
-        // Warnings follow the change, so that a failure stays one line. But an outage is announced before it begins.
+        // We normally warn after the change, so that a failure prints only one line. An outage is announced up front.
         if preview.loses_quorum {
             for warning in std::mem::take(&mut warnings) {
                 context.out.warn(&warning);
@@ -34,7 +34,7 @@ impl Planned<'_> {
         for change in &preview.changes {
             context.out.note(&plain(&change.to_string()))?;
         }
-        // What was done before a part failed still gets its warnings.
+        // Drop the warnings if nothing was done. After a partial failure they still apply.
         if outcome.failed.is_some() && outcome.text.is_empty() {
             warnings.clear();
         }

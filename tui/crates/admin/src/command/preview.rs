@@ -1,6 +1,6 @@
 //! What a command would change.
 //!
-//! The question of the console, `--dry-run` and the reply on the command line all show the same [`Preview`].
+//! The console's confirmation dialog, `--dry-run` and the command line's reply all show the same [`Preview`].
 
 use std::fmt;
 
@@ -10,35 +10,35 @@ use serde::Serialize;
 
 use crate::list::row::Values;
 
-/// A plan in words. The default is that of a plan whose optional facts were not read.
+/// A human-readable description of a plan. The default value is used if the optional facts weren't read.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Preview {
-    /// It names the objects.
+    /// The confirmation question, which names the affected objects.
     pub question: String,
     pub now: String,
     pub after: String,
-    /// The values of an existing object that would differ.
+    /// The values of an existing object that would change.
     pub changes: Vec<Difference>,
-    /// What goes with the change, such as its effect on jobs.
+    /// Side effects of the change, for example on jobs.
     pub note: String,
-    /// What would be lost or opened although no argument asks for that. A person has to confirm these.
+    /// Anything that would be lost or exposed without an argument asking for it. A person must confirm these.
     pub warnings: Vec<String>,
-    /// Warnings that need no confirmation, such as that of a name that matches nothing.
+    /// Warnings that need no confirmation, for example about a name that matches nothing.
     pub hints: Vec<String>,
-    /// The command that restores the earlier state, if there is one. [`Preview::with_undo`] sets it.
+    /// The command that restores the previous state, if there is one. Set by [`Preview::with_undo`].
     pub undo: String,
-    /// Why a part of the change will fail, while the rest is done. A dry run then fails too.
+    /// The error, if part of the change will fail while the rest succeeds. This also fails a dry run.
     #[serde(skip)]
     pub partial_failure: Option<String>,
     /// The cluster would have no quorum.
     pub loses_quorum: bool,
-    /// The leader would lose its process or its quorum.
+    /// The leader would be killed or lose its quorum.
     #[serde(skip)]
     pub hits_leader: bool,
-    /// It would delete everything of a kind, such as all keys.
+    /// The change would delete all objects of a kind, such as all keys.
     #[serde(skip)]
     pub deletes_all: bool,
-    /// The options that bind the same command on the command line to what the question shows.
+    /// The options that restrict the equivalent command line to what this preview shows.
     #[serde(skip)]
     pub binding: Vec<String>,
     /// The jobs that a filter selects.
@@ -51,13 +51,13 @@ impl Preview {
         Preview { question: question.into(), now: now.into(), after: after.into(), ..Preview::default() }
     }
 
-    /// Names the command that restores the earlier state. `tui/tests/real/plans.rs` runs it, and compares the states.
+    /// Sets the undo command. `tui/tests/real/plans.rs` runs it, and checks that it restores the previous state.
     pub fn with_undo(self, words: &[impl AsRef<str>]) -> Preview {
         let words = Vec::from_iter(words.iter().map(|word| word.as_ref().to_owned()));
         Preview { undo: shell_line(&words), ..self }
     }
 
-    /// Whether it says more than its warnings.
+    /// Returns true if the preview describes the change, rather than just carrying warnings.
     pub fn is_described(&self) -> bool {
         !self.question.is_empty()
     }
@@ -71,7 +71,7 @@ impl Preview {
         self.loses_quorum || self.deletes_all
     }
 
-    /// Returns all that follows the question, as lines for a terminal. `present` labels the state before the change.
+    /// Formats everything but the question as terminal lines. `present` is the label for the state before the change.
     pub fn lines(&self, cluster: Option<&str>, present: &str) -> Vec<String> {
         let mut parts = vec![
             ("cluster", cluster.unwrap_or_default().to_owned()),

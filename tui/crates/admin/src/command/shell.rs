@@ -1,7 +1,7 @@
-//! Runs a command that comes from a shell, and shows its plan there.
+//! Runs a command that was started from a shell, with a confirmation prompt or preview where appropriate.
 //!
-//! A person is asked if the plan has warnings, and otherwise gets its preview below the reply. A script is never asked, and
-//! its command also runs without the facts that only a preview needs.
+//! If a person typed the command, we ask for confirmation when the plan has warnings, and otherwise print the preview
+//! below the reply. Scripts are never prompted, and skip the facts that only a preview needs.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::failure::{Failure, print_to_stderr};
 
-/// The preview below a reply delays a command by at most this long for each fact.
+/// Timeout for each fact that is only needed for the preview below the reply.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure> {
@@ -30,7 +30,7 @@ pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure>
     if !command.changes_cluster() {
         return command.execute(context).await;
     }
-    // JSON is for programs, which may have a terminal too.
+    // Treat `--json` as a script, even if it has a terminal.
     let is_typed = !context.out.json && is_typed_by_person();
     let may_ask = is_typed && !command.has_yes();
     let shows_preview = is_typed && command.verb.shown == Shown::Message && command.risk() == Risk::Ordinary;
@@ -56,23 +56,25 @@ pub async fn run(mut command: Command, context: &Context) -> Result<(), Failure>
     Ok(())
 }
 
-/// Only an interactive shell gives a command a foreground process group of its own within the shell's session.
+/// Returns true if the command was typed at an interactive shell. Only such a shell gives each command its own
+/// foreground process group within the shell's session.
 fn is_typed_by_person() -> bool {
-    // A script that runs in a terminal leads the foreground process group itself, so its commands do not.
+    // In a script, the script itself leads the foreground process group, so its commands don't.
     let leads_foreground = termios::tcgetpgrp(io::stdin()).is_ok_and(|group| group == process::getpid());
     if !leads_foreground || !io::stdout().is_terminal() {
         return false;
     }
-    // Under `ssh -t` or `docker exec -t`, the terminal was made for this command, which therefore leads the session. Only then is
-    // this call refused; otherwise it changes nothing. The id of the session is no help, because a container may hide it.
+    // Under `ssh -t` or `docker exec -t`, the terminal was created for this command, which makes it the session leader.
+    // `setpgid` fails for session leaders, and is a no-op here otherwise. We can't use the session id instead, because
+    // a container may hide it.
     process::setpgid(None, None).is_ok()
 }
 
-/// Shows the plan, and fails unless the person says yes.
+/// Shows the plan and asks for confirmation. Fails unless the answer is yes.
 fn confirm(command: &Command, preview: &Preview, context: &Context) -> Result<(), Failure> {
     let lines = preview.lines(context.cluster_name().as_deref(), "now").join("\n");
     let question = if preview.is_described() { preview.question.clone() } else { format!("Run {}?", command.title()) };
-    // The question goes to stdout, because only that is known to be the terminal.
+    // Prompt on stdout, since that is the only output we know to be a terminal.
     context.out.bytes(format!("{lines}\n{} [y/N] ", plain(&question)).as_bytes())?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;

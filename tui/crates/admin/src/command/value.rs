@@ -1,4 +1,4 @@
-//! The arguments of any command, without their type, so that commands of all types fit into one list.
+//! Type erasure for command arguments, so that commands of different types can be handled uniformly.
 
 use std::{any::Any, fmt::Debug, sync::Arc};
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::failure::Failure;
 
-/// The [`Change::Facts`] of any change.
+/// Type-erased [`Change::Facts`].
 pub(crate) type Facts = Arc<dyn Any + Send + Sync>;
 
 #[derive(Clone)]
@@ -30,7 +30,7 @@ impl Value {
         }
     }
 
-    /// Returns the value for this group, if it acts on one group and names none.
+    /// Returns a copy that acts on `group`, if the command takes a group and doesn't name one.
     pub(crate) fn in_group(&self, group: GroupId) -> Option<Value> {
         match self {
             Value::Read(read) => read.in_group(group),
@@ -43,7 +43,7 @@ impl Value {
         }
     }
 
-    /// Lets `edit` read or set the adjustable arguments. Other commands that share the value keep theirs.
+    /// Lets `edit` read or set the adjustable arguments. Edits a copy, so commands that share the value are unaffected.
     pub(crate) fn adjust<T>(&mut self, edit: impl FnOnce(Adjustable<'_>) -> T) -> T {
         let Value::Change(shared) = self else { return edit(Adjustable::default()) };
         let mut change = shared.copy();
@@ -77,7 +77,7 @@ pub(crate) trait AnyChange: Debug + Send + Sync {
     fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure>;
     fn read<'a>(&'a self, context: &'a Context) -> Step<'a, Facts>;
 
-    /// Whether these are the facts that `read` returns. `()` stands for facts that have not been read.
+    /// Returns true if `facts` has the type that `read` returns. Facts that haven't been read yet are `()`.
     fn can_plan_with(&self, facts: &Facts) -> bool;
 
     fn plan(&self, cluster: &Snapshot, facts: &Facts) -> Result<Planned<'_>, Failure>;

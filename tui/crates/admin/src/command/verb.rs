@@ -1,4 +1,4 @@
-//! A type of command under its name, so that commands of all types fit into one list.
+//! A verb describes one type of command: its name, help, properties and parser. Verbs of all types fit in one list.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use super::{
 };
 use crate::failure::Failure;
 
-/// The ids of the options that every changing command has.
+/// The clap ids of the options that every mutating command has.
 pub(crate) const DRY_RUN: &str = "preview_only";
 pub(crate) const YES: &str = "yes";
 
 type Parse = fn(&ArgMatches) -> Result<Value, clap::Error>;
 
-/// Builds a value, and the arguments that are shown for it.
+/// Builds a command's value from selected rows, along with the equivalent command-line arguments.
 type Build = fn(&Chosen<'_>) -> Result<(Value, Vec<String>), Failure>;
 
 #[derive(Debug)]
 pub struct Verb {
-    /// One word, or two.
+    /// The command's name, which is one or two words.
     pub name: &'static str,
     pub roles: Roles,
     pub impact: Impact,
@@ -37,7 +37,7 @@ pub struct Verb {
 }
 
 impl Verb {
-    /// Names a command that only reads. The first paragraph of `help` is its summary.
+    /// Declares a read-only command. The first paragraph of `help` is its summary.
     pub const fn of<C: Execute>(name: &'static str, help: &'static str) -> Verb {
         const { assert!(matches!(C::IMPACT, Impact::ReadOnly), "a changing command implements Change") };
         Verb {
@@ -70,7 +70,7 @@ impl Verb {
         }
     }
 
-    /// Names a change that the console also builds for chosen rows.
+    /// Declares a change that the console can also build from selected rows.
     pub const fn on_rows<C: ForRows>(name: &'static str, help: &'static str) -> Verb {
         let build: Build = |chosen| {
             let change = C::for_rows(chosen)?;
@@ -80,7 +80,7 @@ impl Verb {
         Verb { for_rows: Some(build), ..Verb::change::<C>(name, help) }
     }
 
-    /// Gives the last word of its name an alternative.
+    /// Adds an alias for the last word of the name.
     pub const fn alias(self, alias: &'static str) -> Verb {
         Verb { alias: Some(alias), ..self }
     }
@@ -89,7 +89,7 @@ impl Verb {
         self.impact != Impact::ReadOnly
     }
 
-    /// Returns the parser of its arguments, under the last word of its name.
+    /// Returns the parser for the verb's arguments, named after the last word of the verb.
     pub(crate) fn parser(&self) -> clap::Command {
         let word = self.name.rsplit(' ').next().unwrap_or(self.name);
         let mut parser = (self.add_arguments)(clap::Command::new(word)).visible_aliases(self.alias);
@@ -105,7 +105,7 @@ impl Verb {
 
 fn with_change_options(mut parser: clap::Command) -> clap::Command {
     let flag = |id, long, help| Arg::new(id).long(long).action(ArgAction::SetTrue).help(help).help_heading("Changes");
-    // `up` has a dry run of its own, which prints the command of each node.
+    // `up` defines its own `--dry-run`, which prints each node's command line.
     if parser.get_arguments().all(|option| option.get_long() != Some("dry-run")) {
         parser = parser.arg(flag(DRY_RUN, "dry-run", "Show what would change, without changing it"));
     }

@@ -1,4 +1,4 @@
-//! The parser of a list of verbs, which the command line and the console share.
+//! Builds a parser from a list of verbs. The command line and the console share it.
 
 use std::sync::{Arc, OnceLock};
 
@@ -7,7 +7,7 @@ use clap::ArgMatches;
 use super::{Command, Runs, Verb, words::json_option};
 use crate::{command, failure::usage_line};
 
-/// The first word of several verbs, such as `user`, if it is no verb itself.
+/// The first word of several two-word verbs, such as `user`. Only needed if that word isn't a verb itself.
 #[derive(Debug)]
 pub struct Family {
     pub name: &'static str,
@@ -18,7 +18,7 @@ pub struct Family {
 pub struct Verbs {
     verbs: Arc<[&'static Verb]>,
     families: &'static [Family],
-    /// The parser without the options that name a cluster. Only lines from within the program need it.
+    /// A lazily built parser without the cluster options. It is only used for lines that don't come from a shell.
     parser: Arc<OnceLock<clap::Command>>,
 }
 
@@ -35,7 +35,7 @@ impl Verbs {
         self.iter().find(|verb| verb.name == name)
     }
 
-    /// Returns a parser for each first word.
+    /// Returns a parser for each top-level command.
     pub fn subcommands(&self) -> Vec<clap::Command> {
         let mut parsers: Vec<clap::Command> = Vec::new();
         for verb in self.iter() {
@@ -53,7 +53,7 @@ impl Verbs {
         parsers
     }
 
-    /// Returns the command that a parser with [`Verbs::subcommands`] has found, if the line has one.
+    /// Builds the command from the matches of a parser that uses [`Verbs::subcommands`], if a command was given.
     pub fn command(&self, mut given: &ArgMatches) -> Result<Option<Command>, clap::Error> {
         let mut path = Vec::new();
         while let Some((word, inner)) = given.subcommand() {
@@ -74,12 +74,12 @@ impl Verbs {
         })
     }
 
-    /// Returns the parsers of the first words.
+    /// Returns the parsers of the top-level commands.
     pub fn all(&self) -> impl Iterator<Item = &clap::Command> {
         self.parser().get_subcommands()
     }
 
-    /// The parser of the verb with which the words begin, and the number of the words that name it.
+    /// Returns the parser for the verb at the start of `words`, and the number of words in the verb's name.
     pub fn find<'a>(&self, words: impl IntoIterator<Item = &'a str>) -> Option<(&clap::Command, usize)> {
         let mut found = (self.parser(), 0);
         for word in words {
@@ -92,7 +92,7 @@ impl Verbs {
     /// Parses a line that does not come from a shell.
     ///
     /// # Errors
-    /// Says in one line what is wrong, or why the console does not run it.
+    /// Returns a one-line message if the line is invalid, or if the command can't run in the console.
     pub fn parse(&self, words: &[&str]) -> Result<Command, String> {
         let name = words.first().copied().unwrap_or_default();
         let unknown = || format!("no such command: {name}");
@@ -103,7 +103,7 @@ impl Verbs {
             Some((word, _)) => self.named(&format!("{} {word}", parser.get_name())),
             None => self.named(parser.get_name()),
         };
-        // This comes first, so that nobody corrects the arguments of a command that is refused anyway.
+        // Check this first, so that the user doesn't fix the arguments of a command that we will refuse anyway.
         if let Some(Verb { name, runs: Runs::InShellOnly(why), .. }) = verb {
             return Err(format!("{name} does not run in the console: {why}"));
         }
@@ -115,25 +115,25 @@ impl Verbs {
 }
 
 impl Default for Verbs {
-    /// Knows the commands of this crate.
+    /// Returns the verbs in [`command::VERBS`].
     fn default() -> Verbs {
         Verbs::new(command::VERBS, &[])
     }
 }
 
 impl Command {
-    /// Parses one of [`command::VERBS`]. An error is one line.
+    /// Parses one of [`command::VERBS`]. Errors are a single line.
     pub fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Command, String> {
         Verbs::default().parse(&Vec::from_iter(words))
     }
 }
 
-/// Splits a line as a shell does, but without comments.
+/// Splits a line into words like a shell, except that `#` doesn't start a comment.
 ///
 /// # Errors
 /// A quote is not closed.
 pub fn split(line: &str) -> Result<Vec<String>, &'static str> {
-    // A typed line has no control characters.
+    // Hide `#` from shlex behind a control character, which can't occur in a typed line.
     let words = shlex::split(&line.replace('#', "\u{1}")).ok_or("a quote is not closed")?;
     Ok(words.iter().map(|word| word.replace('\u{1}', "#")).collect())
 }

@@ -1,10 +1,10 @@
-//! The words that mean a command on the command line. They are shown and copied, and what runs is the typed value.
+//! Renders commands as command-line words. These are only for display and copying; we always run the parsed value.
 
 use clap::{Arg, ArgAction, ArgMatches, parser::ValueSource};
 
 use super::verb::Verb;
 
-/// Puts values and options in an order in which no value is taken for an option.
+/// Joins values and options, adding `--` if a value could otherwise be mistaken for an option.
 pub fn arguments(values: &[impl AsRef<str>], options: &[&str]) -> Vec<String> {
     let values = Vec::from_iter(values.iter().map(|value| value.as_ref()));
     let words = if values.iter().any(|value| value.starts_with('-')) {
@@ -15,7 +15,7 @@ pub fn arguments(values: &[impl AsRef<str>], options: &[&str]) -> Vec<String> {
     words.into_iter().map(str::to_owned).collect()
 }
 
-/// Returns the position behind which every word is a value.
+/// Returns the position of `--`, or the number of words if there is none.
 pub(crate) fn end_of_options(words: &[String]) -> usize {
     words.iter().position(|word| word == "--").unwrap_or(words.len())
 }
@@ -33,16 +33,16 @@ pub(crate) fn set_option(words: &mut Vec<String>, name: &str, value: &str) {
     }
 }
 
-/// Returns the only global option that the console accepts too.
+/// Returns `--json`, the only global option that commands in the console also accept.
 pub(crate) fn json_option() -> Arg {
     Arg::new("json").long("json").global(true).action(ArgAction::SetTrue).help("Print JSON")
 }
 
-/// Returns the name of a command and the arguments that differ from their defaults, in the order of its help.
+/// Returns a command's name and its non-default arguments, in the order in which its help lists them.
 pub(crate) fn of_matches(verb: &Verb, given: &ArgMatches) -> Vec<String> {
     let mut words: Vec<String> = verb.name.split(' ').map(str::to_owned).collect();
     let mut dashed = Vec::new();
-    // In a merge, naming a default differs from leaving the option out.
+    // Keep default values with `--merge`, where passing a default differs from omitting the option.
     let is_merge = matches!(given.try_get_one::<bool>("merge"), Ok(Some(true)));
     for argument in verb.parser().arg(json_option()).get_arguments() {
         let id = argument.get_id().as_str();

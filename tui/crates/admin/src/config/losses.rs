@@ -1,4 +1,4 @@
-//! What new settings would delete or reset.
+//! Warns about data that new settings would delete, and about settings that would be reset.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     jobs::text::count_jobs,
 };
 
-/// After this time, the warning comes without a count.
+/// Timeout for counting the affected jobs. If it expires, we warn without a count.
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -37,7 +37,7 @@ pub(super) async fn warnings(
     }
     warnings.extend(size_bound::warning(target, &old.jobs, &new.jobs, groups).await);
     let [old_keys, new_keys] = [old, new].map(|settings| settings.laid_over(&ClusterFile::default()).keys);
-    // `keep_for_s` replaces `keep_changes` unless it is 0, and a time cannot be compared with a count.
+    // A non-zero `keep_for_s` overrides `keep_changes`. We can't compare a time with a count, so a switch always warns.
     let may_shrink = match (old_keys.keep_for_s, new_keys.keep_for_s) {
         (0, 0) => new_keys.keep_changes < old_keys.keep_changes,
         (old_s, new_s) => old_s == 0 || new_s < old_s,
@@ -51,7 +51,7 @@ pub(super) async fn warnings(
     warnings
 }
 
-/// How many finished jobs are kept together, and for how long.
+/// A retention rule: how many finished jobs to keep, and for how long.
 #[derive(Clone, Copy)]
 struct Rule {
     jobs: u64,
@@ -78,14 +78,14 @@ impl Rule {
 
 fn keeps_fewer_jobs(old: &ClusterSettings, new: &ClusterSettings) -> bool {
     let joins_groups = old.retention_scope() == RetentionScope::Group && new.retention_scope() != RetentionScope::Group;
-    // Without a rule of its own, a queue competes with all others for their count.
+    // A queue that loses its own rule has to share the general limit with the other queues.
     let drops_rule = old.jobs.queues.keys().any(|queue| !new.jobs.queues.contains_key(queue));
     let lowers_rule =
         new.jobs.queues.keys().any(|queue| Rule::of_queue(&new.jobs, queue).is_below(Rule::of_queue(&old.jobs, queue)));
     joins_groups || drops_rule || lowers_rule || Rule::general(&new.jobs).is_below(Rule::general(&old.jobs))
 }
 
-/// Counts the finished jobs that are beyond the settings. With a count for each group, it assumes that jobs are spread evenly.
+/// Counts the finished jobs that exceed the retention settings. For per-group limits, assumes an even spread of jobs.
 async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize) -> Result<u64, Failure> {
     let client = target.client()?;
     let in_groups = |rule: Rule, holders: GroupSet| match settings.retention_scope() {
@@ -102,7 +102,7 @@ async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize
     Ok(sum)
 }
 
-/// Leaves out the queues that have their own retention.
+/// Excludes the queues that have their own retention rule from `query`.
 pub(super) fn without_own_rules(query: Query, settings: &JobSettings) -> Result<Query, Failure> {
     if settings.queues.is_empty() {
         return Ok(query);

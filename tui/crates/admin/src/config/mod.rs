@@ -117,7 +117,7 @@ pub struct Apply {
 pub struct ApplyFacts {
     comparison: Comparison,
     losses: Vec<String>,
-    /// The id of the cluster that answers, if a preview is shown.
+    /// The id of the cluster that we are connected to. Only read if a preview is shown.
     cluster_id: Option<String>,
 }
 
@@ -232,7 +232,7 @@ async fn read(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Fa
     Ok((config, settings))
 }
 
-/// The settings of the cluster, and those of a file.
+/// The cluster's current settings, and the settings in a file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Comparison {
     cluster_id: String,

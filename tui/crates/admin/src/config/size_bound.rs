@@ -1,4 +1,4 @@
-//! The bound on the disk space of finished jobs: its size, and what a new one would delete.
+//! The disk space limit for finished jobs: describes the current limit, and estimates what a new one would delete.
 
 use std::fmt;
 
@@ -17,9 +17,9 @@ use crate::{
 };
 
 pub(super) struct SizeBound {
-    /// `None` if there is no bound, or the leader does not say.
+    /// The limit per node. `None` if there is no limit, or if the leader doesn't report it.
     pub(super) node_bytes: Option<u64>,
-    /// How many groups on a node share it. `None` if the leader does not say.
+    /// How many groups on a node share the limit. `None` if the leader doesn't report it.
     parts: Option<u64>,
     is_set: bool,
 }
@@ -61,7 +61,7 @@ impl fmt::Display for SizeBound {
     }
 }
 
-/// Says what a change of the bound deletes, unless it only rises.
+/// Returns a warning about the jobs that a new limit would delete, or `None` if the limit doesn't get stricter.
 pub(super) async fn warning(target: &Target, old: &JobSettings, new: &JobSettings, groups: usize) -> Option<String> {
     let change = match (old.keep_finished_mb, new.keep_finished_mb) {
         (before, Some(mb)) if before.is_none_or(|before| mb < before) => {
@@ -83,7 +83,7 @@ pub(super) async fn warning(target: &Target, old: &JobSettings, new: &JobSetting
     Some(format!("{change}; {effect}"))
 }
 
-/// The jobs beyond a bound.
+/// The number of jobs that exceed a limit.
 #[derive(Debug, Default, PartialEq)]
 struct Excess {
     completed: u64,
@@ -91,7 +91,7 @@ struct Excess {
 }
 
 impl Excess {
-    /// Adds the jobs of one group. Completed ones go first. It assumes that all jobs of a kind have the same size.
+    /// Adds one group's excess. Completed jobs are deleted first. Assumes that all jobs of a kind have the same size.
     fn add_group(&mut self, completed: &JobSummary, failed: &JobSummary, bytes_max: u64) {
         let excess_bytes = (completed.bytes + failed.bytes).saturating_sub(bytes_max);
         self.completed += jobs_in(completed, excess_bytes);
@@ -99,7 +99,7 @@ impl Excess {
     }
 }
 
-/// How many of these jobs take this many bytes.
+/// Estimates how many of the summarised jobs take up `bytes`.
 fn jobs_in(summary: &JobSummary, bytes: u64) -> u64 {
     let job_bytes = summary.bytes / summary.jobs.max(1);
     bytes.div_ceil(job_bytes.max(1)).min(summary.jobs)
@@ -113,7 +113,7 @@ async fn count_excess(target: &Target, settings: &JobSettings, groups: usize) ->
     }
     let mut excess = Excess::default();
     let Some(bytes_max) = bound.group_bytes() else { return Ok(excess) };
-    // Of several groups, the first has no jobs.
+    // If there are several groups, the first one holds no jobs.
     for group in GroupId::all(groups).skip(usize::from(groups > 1)) {
         let client = client.in_group(group);
         let completed = "state:completed".parse()?;

@@ -1,4 +1,4 @@
-//! Asks all nodes for their statuses at once, and builds a [`Snapshot`] from the answers.
+//! Fetches the status of all nodes concurrently, and builds a [`Snapshot`] from the answers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,10 +21,10 @@ use super::{
 };
 use crate::failure::Failure;
 
-/// How long the peers of a process need to notice that it has ended.
+/// How long it takes a node's peers to notice that its process has exited.
 const NOTICE_DELAY: Duration = Duration::from_millis(200);
 
-/// The members that were asked, each with its status or the reason why it gave none.
+/// The members that we queried, each with its status or the reason why it didn't respond.
 #[derive(Debug)]
 pub struct Answers<'a> {
     target: &'a Target,
@@ -32,12 +32,12 @@ pub struct Answers<'a> {
 }
 
 impl Target {
-    /// Asks all nodes. Fails if none answers.
+    /// Returns a snapshot of all nodes. Fails if no node responds.
     pub async fn snapshot(&self) -> Result<Snapshot, Failure> {
         self.ask().await.reached()
     }
 
-    /// Asks all nodes at the same time, and then the members that they name and this target does not.
+    /// Queries all known nodes concurrently, followed by any further members that they report.
     pub async fn ask(&self) -> Answers<'_> {
         let timing = self.file.as_ref().map(|file| file.timing).unwrap_or_default();
         self.ask_with_timeout(timing.stretch(one_node::STATUS_TIMEOUT)).await
@@ -46,7 +46,7 @@ impl Target {
     pub async fn ask_with_timeout(&self, timeout: Duration) -> Answers<'_> {
         let mut answers = ask_all(self, &self.members, timeout).await;
         let moved = answers.members_after_moves();
-        // All nodes are asked again, because their links to a node with a closed port were marked as down.
+        // If a node has moved, query all nodes again: its closed old port made us mark their links to it as down.
         if moved != self.members {
             answers = ask_all(self, &moved, timeout).await;
         }
@@ -55,7 +55,7 @@ impl Target {
         answers
     }
 
-    /// Returns the target with all members that can be found, including those that joined after its file was written.
+    /// Adds all members that can be discovered, including those that joined after the cluster file was written.
     pub async fn complete(self) -> Target {
         let members = self.ask().await.members();
         Target { members, ..self }
@@ -70,7 +70,7 @@ impl Answers<'_> {
         Snapshot { is_local: self.target.directory.is_some(), ..Snapshot::new(nodes, group) }
     }
 
-    /// Returns the snapshot, or says why no node has answered.
+    /// Returns the snapshot, or an error that explains why no node responded.
     pub fn reached(&self) -> Result<Snapshot, Failure> {
         if self.statuses().next().is_some() {
             return Ok(self.snapshot());
@@ -105,7 +105,7 @@ impl Answers<'_> {
         let mut own_name = None;
         match answer {
             Ok(status) => {
-                // A node that is not in the file's cluster has been rejected already. Without a file, the first answer decides.
+                // With a cluster file, other clusters' nodes were already rejected. Otherwise, trust the first answer.
                 let is_same_cluster = self.statuses().next().is_some_and(|first| first.cluster_id == status.cluster_id);
                 if !is_same_cluster || id.is_some_and(|id| id != status.node) {
                     let detail = plain(&format!("{api}: {} of cluster {} answers", status.name, status.cluster_id));
@@ -136,7 +136,7 @@ impl Answers<'_> {
         local.is_some_and(|node| directory.process(node).is_none())
     }
 
-    /// Returns the members, with the new address of each silent one that has moved since the cluster file was written.
+    /// Returns the members, updating the address of any that didn't respond and has moved since the file was written.
     fn members_after_moves(&self) -> Vec<Member> {
         let snapshot = self.snapshot();
         let known = snapshot.newest().map_or(&[][..], |status| &status.known);
@@ -161,7 +161,7 @@ impl Answers<'_> {
             let is_asked = snapshot.nodes.iter().any(|node| node.id == id || node.api == known.api);
             !is_asked && snapshot.is_in(snapshot.group, id) != Some(false)
         };
-        // An empty node knows only the nodes of its file.
+        // Prefer the most up-to-date node, since an empty node only knows the members in its cluster file.
         let informed = snapshot.newest().or_else(|| snapshot.statuses().next());
         informed.into_iter().flat_map(|status| &status.known).filter(is_wanted).map(Member::of_address).collect()
     }
@@ -177,7 +177,7 @@ impl Answers<'_> {
     }
 }
 
-/// Asks nodes at the same time. A closed port means that the process has ended, unless its peers keep hearing from it.
+/// Queries nodes concurrently. A closed port means that the node has exited, unless its peers still hear from it.
 async fn ask_all<'a>(target: &'a Target, members: &[Member], timeout: Duration) -> Answers<'a> {
     let mut answers = ask_once(target, members, timeout).await;
     if answers.closed_ports().into_iter().any(|node| answers.is_heard(node)) {

@@ -1,4 +1,5 @@
-//! Commands on the machine of a node, which has the cluster file and that node's certificate, but none of a client.
+//! Supports running commands on a node's machine, which has the cluster file and the node's certificate, but usually no
+//! client certificate.
 
 use std::{
     fs::File,
@@ -10,7 +11,7 @@ use raftdeck_shared::{certificate::Files, client::Credentials, cluster::ClusterF
 
 use crate::launch::{certificates::OWN_CLIENT, directory};
 
-/// The systemd unit and the image have the cluster file here.
+/// Where the systemd unit and the container image keep the cluster file.
 const CLUSTER_FILE: &str = "/etc/raftdeck/cluster.toml";
 
 /// Returns the installed cluster file, if there is one.
@@ -24,8 +25,8 @@ pub(crate) fn cluster_file() -> Result<Option<PathBuf>, String> {
     }
 }
 
-/// Returns the credentials of the admin, or else those of the only node in the folder. A node has the role of a worker, which is
-/// enough for `status`.
+/// Returns the admin's credentials. Falls back to a node's credentials if the directory has the key of exactly one
+/// node. Nodes have the worker role, which is enough for `status`.
 pub(crate) fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
     let of_admin = directory::credentials(file, path);
     let (Some(tls), Credentials::Unusable(why)) = (&file.tls, &of_admin) else { return of_admin };

@@ -1,4 +1,4 @@
-//! Finds the cluster that a command is for, and asks its nodes.
+//! Finds the cluster that a command should act on, and queries its nodes.
 
 mod gather;
 mod installed;

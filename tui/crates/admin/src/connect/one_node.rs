@@ -1,7 +1,7 @@
-//! Requests to one node, each with a time limit.
+//! Requests to a specific node, each with a timeout.
 //!
-//! The client of `raftdeck_shared` follows the leader. A command about one node must ask that very node, and must not wait for
-//! long. Each request has its own connection, so a node that hangs delays no other request.
+//! The client in `raftdeck_shared` follows the leader, but a command about one node must reach exactly that node and
+//! fail quickly. Each request uses its own connection, so that a hung node doesn't delay other requests.
 
 use std::time::Duration;
 
@@ -18,18 +18,18 @@ use tonic::{Code, Request, Response, Status};
 
 pub use raftdeck_shared::client::describe as why;
 
-/// Timeout of a probe. It is short, because the command continues without the nodes that miss it.
+/// Timeout for a status probe. It is short, because the command carries on without the nodes that don't respond.
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Timeout of a read that the command cannot do without. A node that is only busy must not miss it.
+/// Timeout for a read that the command depends on. It is long enough for a busy node.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 const FAULT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time limit for compacting a log: a little more than the node itself takes before it gives up.
+/// Timeout for compacting a log, slightly longer than the node's own timeout.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The admin service of the node at `api` (`HOST:PORT`). Connects when first used.
+/// Returns a client for the admin service of the node at `api` (`HOST:PORT`). It connects on first use.
 pub fn admin(credentials: &ClusterCredentials, api: &str) -> Result<AdminClient<Channel>, Status> {
     credentials.channel(api).map(client::admin).map_err(|error| Status::unauthenticated(error.to_string()))
 }
@@ -52,7 +52,7 @@ pub async fn group_status(
     let status =
         answer(credentials, api, timeout, request, |mut admin, request| async move { admin.status(request).await })
             .await?;
-    // A node of an earlier release answers whichever cluster the call names.
+    // Nodes of older releases don't check the cluster id in the request, so check it here.
     if let Some(expected) = credentials.cluster_id()
         && expected != status.cluster_id
     {
@@ -103,7 +103,7 @@ pub async fn set_clock(
         .await
 }
 
-/// Heals these faults of a node, or all if none is named.
+/// Heals the given faults on a node, or all its faults if `ids` is empty.
 pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) -> Result<wire::HealFaultsReply, Status> {
     let request = Request::new(wire::HealFaultsRequest { ids, peers: Vec::new() });
     answer(
@@ -116,7 +116,8 @@ pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) ->
     .await
 }
 
-/// A node of an earlier release sends its last requests instead, which the caller filters when it merges the pages.
+/// Searches a node's audit log. Nodes of older releases can't search, so we fall back to fetching their most recent
+/// requests. The caller filters these when it merges the pages.
 pub async fn search_audit(
     mut admin: AdminClient<Channel>,
     search: Request<wire::SearchAuditRequest>,
@@ -154,7 +155,7 @@ pub async fn snapshot(
     .await
 }
 
-/// Whether the node saw the request and decided against it, so that its message is the answer.
+/// Returns true if the node received the request and rejected it, so that its error message is the final answer.
 pub fn refused(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -168,7 +169,7 @@ pub fn refused(status: &Status) -> bool {
     )
 }
 
-/// Selects the group of a request.
+/// Addresses a request to the given group, if any.
 pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<T> {
     if let Some(group) = group {
         request.metadata_mut().insert(GROUP_HEADER, group.0.into());
@@ -176,7 +177,7 @@ pub fn for_group<T>(mut request: Request<T>, group: Option<GroupId>) -> Request<
     request
 }
 
-/// Connects and makes one call. `timeout` counts for each of the two, and grows with the distance of the node.
+/// Connects and makes one call. `timeout` applies to each step separately, and grows with the round-trip time.
 async fn answer<M, T, F: Future<Output = Result<Response<T>, Status>>>(
     credentials: &ClusterCredentials,
     api: &str,

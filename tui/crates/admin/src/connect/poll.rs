@@ -1,19 +1,19 @@
-//! Waits for something by looking at it again and again.
+//! Polls for a condition, with exponential backoff.
 
 use std::time::{Duration, Instant};
 
-/// The pause between two looks grows from here ...
+/// The initial pause between polls.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// ... to here.
+/// The maximum pause between polls.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 pub enum Seen<T> {
     Done(T),
-    /// Not yet, and why: the error when the time is over.
+    /// The condition doesn't hold yet. The reason becomes the error message on timeout.
     NotYet(String),
 }
 
-/// Looks until it is done. Any error of `look` ends the wait.
+/// Calls `look` until it returns `Done`. Fails on timeout, or as soon as `look` fails.
 pub async fn until<T, E: From<String>>(
     timeout: Duration,
     mut look: impl AsyncFnMut() -> Result<Seen<T>, E>,

@@ -1,7 +1,7 @@
-//! Waits until started nodes answer and a leader is elected.
+//! Waits for newly started nodes to respond and elect a leader.
 //!
-//! Usually a start fails because a node ends: its port is in use, or its data belongs to another cluster. So the processes are
-//! checked, too, and the error is the one that the node logged.
+//! A failed start usually means that a node exited, for example because its port is in use or its data belongs to
+//! another cluster. We therefore also watch the processes, and report the error that the node logged.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,28 +21,28 @@ use crate::launch::{
     terminal::Terminal,
 };
 
-/// Started nodes answer, and a leader is elected, within this time after they have read their data.
+/// Timeout for nodes to respond and elect a leader, not counting the time to read their data.
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The peers of a started node try to connect to it several times within this time.
+/// How long to wait for peers to connect to a started node. This allows for several attempts.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node reads its data at least so fast.
+/// The slowest rate at which we expect a node to read its data at startup.
 const READ_BYTES_PER_SECOND_MIN: u64 = 5_000_000;
 
-/// The answer at the address of a node.
+/// Who responded at a node's address.
 #[derive(Clone, Debug)]
 pub enum Answer {
     Silent,
-    /// The node, with this pid.
+    /// The expected node, with its pid.
     Node(u32),
-    /// Another program or another node; the text describes it.
+    /// Some other program or node, with a description.
     Other(String),
 }
 
-/// Asks for the status at the address of a node.
+/// Finds out who is listening at a node's address.
 pub async fn identify(directory: &ClusterDirectory, node: &NodeEntry) -> Answer {
-    // The call names no cluster, so that a node of another one tells its pid.
+    // Don't send a cluster id, so that a node from another cluster also responds with its pid.
     let credentials = directory.credentials.clone().into();
     let Ok(status) = one_node::status(&credentials, &node.api.to_string(), one_node::STATUS_TIMEOUT).await else {
         return Answer::Silent;
@@ -62,7 +62,7 @@ pub async fn identify(directory: &ClusterDirectory, node: &NodeEntry) -> Answer 
     Answer::Other(format!("{}: {} is taken by {other}", node.name, node.api))
 }
 
-/// Records the process of a node that runs, even if it was started by hand.
+/// Records the process of a running node, even if the node was started by hand.
 pub async fn adopt(directory: &ClusterDirectory, node: &NodeEntry) {
     if directory.process(node).is_none()
         && let Answer::Node(pid) = identify(directory, node).await
@@ -71,7 +71,7 @@ pub async fn adopt(directory: &ClusterDirectory, node: &NodeEntry) {
     }
 }
 
-/// Starts nodes that do not run, in their tabs or beside the others, and waits until they answer. There may be no leader yet.
+/// Starts stopped nodes, in their tabs or alongside the others. Waits for them to respond, but not for a leader.
 pub async fn start(directory: &ClusterDirectory, nodes: &[&NodeEntry]) -> Result<(), String> {
     let mut started = Vec::new();
     for &node in nodes {
@@ -80,7 +80,7 @@ pub async fn start(directory: &ClusterDirectory, nodes: &[&NodeEntry]) -> Result
     join_all(started.iter().map(|(node, started)| one(directory, node, started))).await.into_iter().collect()
 }
 
-/// Starts nodes that do not run. Waits until all nodes of the folder answer and each group has a leader.
+/// Starts stopped nodes. Waits until all local nodes respond and every group has a leader.
 pub async fn start_all(
     directory: &ClusterDirectory,
     nodes: &[&NodeEntry],
@@ -98,11 +98,11 @@ pub async fn start_all(
     elected(directory, &started).await
 }
 
-/// Waits briefly until the running nodes have connected to each other. Before that, a node that has just started does not count
-/// towards a quorum, so the next command would warn of losing it.
+/// Waits briefly for the running nodes to connect to each other. Until then, a newly started node doesn't count towards
+/// the quorum, and the next command would wrongly warn about losing it.
 pub async fn connected(directory: &ClusterDirectory) {
     let target = Target::of_directory(directory);
-    // A link that stays down is a partition, which does not make a start fail.
+    // Ignore a timeout. A link that stays down is a partition, not a failed start.
     let _: Result<(), String> = poll::until(CONNECT_TIMEOUT, async || {
         if has_pending_link(&target.ask().await.snapshot()) {
             return Ok(Seen::NotYet("a link is down".to_owned()));
@@ -112,7 +112,7 @@ pub async fn connected(directory: &ClusterDirectory) {
     .await;
 }
 
-/// Whether the link between two running members is down.
+/// Returns true if any link between two running members is down.
 fn has_pending_link(snapshot: &Snapshot) -> bool {
     let members = Vec::from_iter(snapshot.statuses().filter(|status| !snapshot.is_removed(Some(status.id()))));
     let mut peers = members.iter().flat_map(|status| &status.peers);
@@ -123,7 +123,7 @@ async fn elected(directory: &ClusterDirectory, started: &[(&NodeEntry, Started)]
     let target = Target::of_directory(directory);
     until(directory, started, async || {
         let snapshot = target.ask().await.snapshot();
-        // Members that run elsewhere are shown, and not waited for.
+        // Only wait for local nodes. Members on other machines still appear in the snapshot.
         let is_own = |row: &&Node| directory.file.nodes.iter().any(|node| Some(node.id) == row.id);
         let silent = snapshot.nodes.iter().filter(is_own).filter(|row| !row.answers());
         let silent: Vec<String> = silent.map(|node| node.name.clone()).collect();
@@ -156,7 +156,7 @@ pub async fn one(directory: &ClusterDirectory, node: &NodeEntry, started: &Start
     .await
 }
 
-/// Waits until a node has applied what the leader had committed when this was called, and each of its groups works again.
+/// Waits until a node has applied the leader's current commit index, and all of the node's groups work again.
 pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), String> {
     let target = Target::of_directory(directory);
     let (mut committed, mut of_groups) = (None, BTreeMap::new());
@@ -183,7 +183,7 @@ pub async fn caught_up(directory: &ClusterDirectory, name: &str) -> Result<(), S
 }
 
 fn timeout(directory: &ClusterDirectory) -> Duration {
-    // At classroom speed, one election takes seconds.
+    // In slow motion, a single election takes seconds.
     let election = READY_TIMEOUT.max(5 * Duration::from_millis(directory.file.timing.election_max_ms));
     let directories = directory.file.nodes.iter().filter_map(|node| directory.home(node).read_dir().ok());
     let databases = directories.flatten().flatten().filter(|file| file.file_name().to_string_lossy().contains(".db"));
@@ -191,7 +191,7 @@ fn timeout(directory: &ClusterDirectory) -> Duration {
     election + Duration::from_secs(bytes / READ_BYTES_PER_SECOND_MIN)
 }
 
-/// Looks until it is done, or one of the started nodes has ended.
+/// Polls until `look` is done. Fails early if one of the started nodes exits.
 async fn until<T>(
     directory: &ClusterDirectory,
     started: &[(&NodeEntry, Started)],

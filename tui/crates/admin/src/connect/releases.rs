@@ -1,11 +1,11 @@
-//! Lets a preview refuse what the client or the leader would refuse during an upgrade.
+//! Checks up front for requests that the client or the leader would refuse during an upgrade, so previews fail too.
 
 use raftdeck_shared::{client::check_fields, wire::call};
 
 use super::Target;
 use crate::failure::Failure;
 
-/// Fails if a member runs a release that lacks a field of the request.
+/// Fails if any member runs a release that doesn't support all fields of the request.
 pub async fn check(target: &Target, request: call::Request) -> Result<(), Failure> {
     let snapshot = target.ask().await.snapshot();
     for status in snapshot.statuses().filter(|status| !snapshot.is_removed(Some(status.id()))) {

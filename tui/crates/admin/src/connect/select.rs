@@ -1,4 +1,4 @@
-//! The option that selects one of several groups.
+//! The `--group` option, which selects one of several Raft groups.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
@@ -19,7 +19,7 @@ impl InGroup {
         self.group.map_or(GroupId::FIRST, GroupId)
     }
 
-    /// Selects this group, unless one is named already.
+    /// Returns the option set to `group`, or `None` if it already names a group.
     pub fn default_to(self, group: GroupId) -> Option<InGroup> {
         self.group.is_none().then_some(InGroup { group: Some(group.0) })
     }

@@ -1,7 +1,7 @@
-//! The cluster that a command is for.
+//! Determines which cluster a command acts on.
 //!
-//! The first that is given wins: `--cluster`, `--connect`, `--dir`, `RAFTDECK_CLUSTER`, `RAFTDECK_CONNECT`, `./.raftdeck`. So
-//! the command line comes before the environment. Without any of them, it is the cluster that is installed on this machine.
+//! In order of precedence, we use `--cluster`, `--connect`, `--dir`, `RAFTDECK_CLUSTER`, `RAFTDECK_CONNECT` or
+//! `./.raftdeck`. If there is none of these, we fall back to the cluster that is installed on this machine.
 
 use std::{
     path::{Path, PathBuf, absolute},
@@ -25,58 +25,58 @@ use crate::{
     launch::directory::{CLUSTER_FILE, ClusterDirectory},
 };
 
-/// How long a call to the cluster may take, elections included.
+/// Timeout for a call to the cluster, including any elections.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The folder of a cluster on this machine, unless another one is named.
+/// The default directory of a local cluster.
 pub const DEFAULT_DIR: &str = ".raftdeck";
 
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Its nodes, as far as they are known before one was asked.
+    /// The nodes that we know of before contacting any of them.
     pub members: Vec<Member>,
-    /// The file that names them, unless they were given by address.
+    /// The cluster file, unless the nodes were given by address.
     pub file: Option<ClusterFile>,
-    /// The folder that runs them, if it is on this machine: there they can be restarted.
+    /// The cluster directory, if the nodes run on this machine. Restarting nodes requires it.
     pub directory: Option<ClusterDirectory>,
-    /// The options that name this cluster in any shell: `--dir /home/me/.raftdeck`.
+    /// The options that select this cluster from any shell, such as `--dir /home/me/.raftdeck`.
     pub flags: Vec<String>,
-    /// The one option that says where this cluster is, also if the environment named it.
+    /// The single option that locates this cluster. It is set even if the location came from the environment.
     pub location: ClusterArgs,
     pub caller: Caller,
-    /// For connections to the nodes. They name the cluster, if there is a file.
+    /// The credentials for connecting to the nodes. They include the cluster id if there is a cluster file.
     pub credentials: ClusterCredentials,
     /// The group that all calls go to, if one was selected.
     pub group: Option<GroupId>,
     /// See [`ClusterArgs::ignores_environment`].
     pub ignores_environment: bool,
-    /// It is set if nothing named a cluster, so that this is the one that is installed on this machine.
+    /// Set if no cluster was specified, and we fell back to the one installed on this machine.
     pub fallback: Option<Fallback>,
-    /// The sessions of earlier submits. With one, the first entry that a leader appends for a submit is the job itself.
+    /// Sessions left from earlier submits. A submit that reuses one needs no log entry before the job itself.
     pub sessions: SessionPool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fallback {
-    /// The operator may only be in the wrong directory, so nothing is changed.
+    /// Refuse changes, since the operator may simply be in the wrong directory.
     ReadOnly,
-    /// The operator has named a certificate or a token.
+    /// Allow changes, since the operator explicitly provided a certificate or a token.
     WithOwnCredentials,
 }
 
-/// A node to talk to. Only the api address is known of one that no file names.
+/// A node to talk to. If it isn't in a cluster file, we may only know its API address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     pub name: Option<String>,
     pub id: Option<u64>,
-    /// Where clients and consoles reach it.
+    /// The address for clients and consoles.
     pub api: String,
-    /// Where other nodes reach it.
+    /// The address for other nodes.
     pub peer: Option<String>,
 }
 
 impl Member {
-    /// One that other nodes know.
+    /// Creates a member from an address reported by another node.
     pub fn of_address(known: &MemberAddress) -> Member {
         let (name, peer) = (Some(plain(&known.name)), Some(plain(&known.peer)));
         Member { name, id: Some(known.node), api: plain(&known.api), peer }
@@ -105,7 +105,7 @@ pub struct ClusterArgs {
     /// File with a token, instead of RAFTDECK_TOKEN
     #[arg(long, global = true, value_name = "FILE", conflicts_with = "cert")]
     pub token_file: Option<PathBuf>,
-    /// It is a named cluster, to which the credentials of the environment do not belong.
+    /// Ignore credentials in the environment, because they belong to a different cluster.
     #[arg(skip)]
     pub ignores_environment: bool,
 }
@@ -118,12 +118,12 @@ enum Found {
 }
 
 impl ClusterArgs {
-    /// Whether the options name a running cluster. The environment does not count.
+    /// Returns true if `--cluster` or `--connect` was given. Ignores the environment.
     pub fn name_running(&self) -> bool {
         self.cluster.is_some() || !self.connect.is_empty()
     }
 
-    /// Whether the only credential is an empty `RAFTDECK_TOKEN`, as after `$(cat FILE)` has failed.
+    /// Returns true if the only credential is an empty `RAFTDECK_TOKEN`, as happens when `$(cat FILE)` fails.
     pub(crate) fn has_only_empty_token(&self) -> bool {
         std::env::var_os("RAFTDECK_TOKEN").is_some() && !self.ignores_environment && !self.names_credentials()
     }
@@ -149,7 +149,7 @@ impl ClusterArgs {
         }
     }
 
-    /// The cluster file for a command that works on files.
+    /// Returns the path of the cluster file, for commands that work on files.
     pub fn cluster_file(&self, command: &str) -> Result<PathBuf, Failure> {
         match self.find(&variable) {
             Found::File(file) => Ok(file),
@@ -158,7 +158,7 @@ impl ClusterArgs {
         }
     }
 
-    /// The folder for a command that starts or stops processes. The environment does not count.
+    /// Returns the cluster directory, for commands that start or stop processes. Ignores the environment.
     pub fn local_dir(&self, command: &str) -> Result<PathBuf, Failure> {
         match self.find(&|_| None) {
             Found::File(file) => Ok(directory_of(&file).ok_or_else(|| not_local(command))?.dir),
@@ -173,7 +173,7 @@ impl Target {
         self.credentials.has_tls()
     }
 
-    /// The cluster that the command line or the environment names, or else the one that is installed on this machine.
+    /// Finds the cluster given on the command line or in the environment, or else the one installed on this machine.
     pub fn find(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         if cluster_args.dir.is_none()
             && let Found::Directory(dir) = cluster_args.find(&variable)
@@ -191,7 +191,7 @@ impl Target {
         Ok(Target { fallback: Some(fallback), ..target })
     }
 
-    /// Names it by its id and its file or folder, or else by its addresses.
+    /// Describes the cluster by its id and its file or directory, or else by its addresses.
     pub fn name(&self) -> String {
         match (&self.file, self.location.cluster.as_ref().or(self.location.dir.as_ref())) {
             (Some(file), Some(path)) => format!("{} ({})", file.cluster_id, whole(path)),
@@ -207,12 +207,12 @@ impl Target {
         Ok(())
     }
 
-    /// Ignores the installed cluster, which a trial must not break by accident.
+    /// Like [`Target::find`], but never uses the installed cluster, so that experiments can't break it by accident.
     pub fn find_named(cluster_args: &ClusterArgs) -> Result<Target, Failure> {
         let mut target = Target::without_certificate(cluster_args)?;
         target.ignores_environment = cluster_args.ignores_environment;
         let variable = |name| variable(name).filter(|_| !cluster_args.ignores_environment);
-        // A token is never an argument, because other users of the machine can read those.
+        // There is no option for the token itself, because other users of the machine can see a process's arguments.
         let token = match &cluster_args.token_file {
             Some(path) => {
                 target.flags.extend(["--token-file".to_owned(), whole(path)]);
@@ -233,7 +233,7 @@ impl Target {
             credentials = Credentials::load(&Files::beside(&path));
             target.flags.extend(["--cert".to_owned(), whole(&path)]);
         }
-        // Nodes in containers know each other by names that this machine may not know, and its own ports lead to them.
+        // Nodes in containers use host names that may not resolve here, and are reached through forwarded ports.
         if let (None, Some((host, _))) = (&target.file, target.members.first().and_then(|m| m.api.rsplit_once(':'))) {
             credentials = credentials.forwarded_by(host.trim_matches(['[', ']']));
         }
@@ -247,7 +247,7 @@ impl Target {
         Ok(target)
     }
 
-    /// The file with the authorities that a caller with a token trusts.
+    /// Returns the file of CA certificates to trust when authenticating with a token.
     fn authorities(&self, cluster_args: &ClusterArgs) -> Result<PathBuf, Failure> {
         let of_environment = variable("RAFTDECK_CA").filter(|_| !cluster_args.ignores_environment);
         if let Some(path) = cluster_args.ca.clone().or(of_environment.map(PathBuf::from)) {
@@ -293,7 +293,7 @@ impl Target {
         }
     }
 
-    /// Reads the folder of a local cluster again, because nodes may have joined, or a recovery may have changed its id.
+    /// Reloads a local cluster's directory, since nodes may have joined or a recovery may have changed the cluster id.
     pub fn reloaded(&self) -> Result<Target, Failure> {
         let Some(directory) = &self.directory else { return Ok(self.clone()) };
         let directory = ClusterDirectory::open(&directory.dir)?;
@@ -326,7 +326,7 @@ impl Target {
         }
     }
 
-    /// A cluster of which only some api addresses are known.
+    /// Creates a target from just the API addresses of some nodes.
     pub fn of_addresses(addresses: &[String]) -> Result<Target, Failure> {
         let mut members: Vec<Member> = Vec::new();
         for text in addresses {
@@ -360,14 +360,14 @@ impl Target {
         Ok(self.group.map_or_else(|| keys.clone(), |group| keys.in_group(group)))
     }
 
-    /// A client that follows the leader.
+    /// Returns a client that follows the leader.
     pub fn client(&self) -> Result<Client, Failure> {
         let client = self.credentials.client(self.addresses())?;
         Ok(self.group.map(|group| client.in_group(group)).unwrap_or(client))
     }
 
-    /// A client for a command that an operator waits for. It does not wait for nodes that are down, and the command line prints
-    /// what it does wait for.
+    /// Returns a client for interactive commands. It doesn't wait for nodes that are down. On the command line, it
+    /// reports whatever else it is waiting for.
     pub fn client_of_caller(&self) -> Result<Client, Failure> {
         let client = self.client()?;
         Ok(match self.caller {
@@ -376,7 +376,7 @@ impl Target {
         })
     }
 
-    /// The folder of the nodes, for a command that works on their processes.
+    /// Returns the cluster directory, for commands that manage processes. Fails if the cluster isn't local.
     pub fn local(&self, command: &str) -> Result<&ClusterDirectory, Failure> {
         self.directory.as_ref().ok_or_else(|| not_local(command))
     }
@@ -386,12 +386,12 @@ impl Target {
     }
 }
 
-/// An environment variable, unless it is empty.
+/// Returns an environment variable, treating an empty value as unset.
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Parses an api address, `HOST:PORT`.
+/// Parses an API address of the form `HOST:PORT`.
 pub fn address(text: &str) -> Result<String, String> {
     check_address(text).map(|()| text.to_owned())
 }
@@ -400,14 +400,14 @@ fn not_local(command: &str) -> Failure {
     Failure::Usage(format!("`{command}` works on nodes of this machine: name their folder with --dir"))
 }
 
-/// The folder that a cluster file belongs to, if the nodes run there: their data is beside the file.
+/// Returns the cluster directory that contains `file`, if node data next to the file shows that nodes run there.
 fn directory_of(file: &Path) -> Option<ClusterDirectory> {
     let dir = file.parent().filter(|_| file.file_name().is_some_and(|name| name == CLUSTER_FILE))?;
     let directory = ClusterDirectory::open(if dir.as_os_str().is_empty() { Path::new(".") } else { dir }).ok()?;
     directory.file.nodes.iter().any(|node| directory.dir.join(&node.name).is_dir()).then_some(directory)
 }
 
-/// The path from the root, for a shell in another folder.
+/// Makes a path absolute, so that it also works from another working directory.
 fn whole(path: &Path) -> String {
     absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }

@@ -1,4 +1,4 @@
-//! The time of a cluster in slow motion, as its clients follow it. For any other cluster, it is the real time.
+//! Lets clients follow the clock of a slow-motion cluster. For any other cluster, cluster time is real time.
 
 use std::time::{Duration, Instant};
 
@@ -9,20 +9,20 @@ use tokio::time::sleep;
 
 use super::{Target, one_node};
 
-/// The interval at which a client asks for the setting of the clock, or repeats its own.
+/// How often a client fetches the cluster's clock setting, or resends its own setting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Most requests end within this real time, and so never ask for the clock.
+/// How much real time passes before a timeout starts following the cluster's clock. Most requests finish sooner.
 const UNWATCHED_TIME: Duration = Duration::from_secs(1);
 
-/// Measures the cluster's time from its first reading on.
+/// Measures elapsed cluster time, starting at the first reading.
 #[derive(Debug)]
 pub struct Stopwatch {
     target: Target,
     setting: ClusterClock,
-    /// It is `None` once a node has shown that it has no clock to set.
+    /// When to fetch the clock setting next. `None` once we know that the cluster has no adjustable clock.
     next_poll: Option<Instant>,
-    /// The last reading, by the real clock and in the cluster's Unix milliseconds.
+    /// The last reading, both in real time and as the cluster's Unix milliseconds.
     last: Option<(Instant, u64)>,
     elapsed: Duration,
 }
@@ -33,7 +33,7 @@ impl Stopwatch {
         Stopwatch { target, setting: ClusterClock::default(), next_poll, last: None, elapsed: Duration::ZERO }
     }
 
-    /// Whether the cluster's time is known to be the real time.
+    /// Returns true if the cluster is known to run in real time.
     pub fn is_real_time(&self) -> bool {
         self.next_poll.is_none()
     }
@@ -50,7 +50,7 @@ impl Stopwatch {
         } else {
             self.elapsed += Duration::from_millis(time_ms.saturating_sub(before_ms));
         }
-        // A stop becomes known a little late, so the reading before may have been too high.
+        // Never go backwards. We learn late that the clock was stopped, so the previous reading may have been too high.
         self.last = Some((real, time_ms.max(before_ms)));
         self.elapsed
     }
@@ -82,7 +82,7 @@ impl Stopwatch {
     }
 }
 
-/// Returns `None` if a request has not ended within so much of the cluster's time.
+/// Awaits `request`. Returns `None` if it doesn't complete within `limit` of cluster time.
 pub async fn timeout<T>(target: &Target, limit: Duration, request: impl Future<Output = T>) -> Option<T> {
     let expired = async {
         sleep(UNWATCHED_TIME).await;
@@ -94,12 +94,12 @@ pub async fn timeout<T>(target: &Target, limit: Duration, request: impl Future<O
     }
 }
 
-/// Keeps the time of a new cluster stopped while its nodes start, so that all their timers begin together.
+/// Keeps a new cluster's clock stopped while its nodes start, so that all their timers begin together.
 pub(crate) async fn stopped_during<T>(target: &Target, start: impl Future<Output = T>) -> T {
     let mut setting = ClusterClock::default();
     let mut set = async |speed_percent| {
         setting = setting.continued(now_ms(), speed_percent);
-        // A node that does not answer yet gets the setting from its peers, or with the next call.
+        // A node that doesn't respond yet gets the setting from its peers, or from our next call.
         join_all(target.members.iter().map(|member| one_node::set_clock(&target.credentials, &member.api, setting)))
             .await;
     };

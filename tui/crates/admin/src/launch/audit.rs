@@ -1,4 +1,4 @@
-//! Adds to the audit log of a local node what is done to its process. The node cannot record that itself.
+//! Records actions on a local node's process in its audit log, since the node can't record those itself.
 
 use std::{fs::File, io};
 
@@ -12,7 +12,7 @@ use raftdeck_text::now_ms;
 use super::ClusterDirectory;
 use crate::caller::Caller;
 
-/// Records a command that is done. A failure is only a warning.
+/// Records a completed command. Only warns if the write fails.
 pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, caller: &Caller) {
     let at_ms = now_ms();
     let asked = OperatorRequest {
@@ -27,7 +27,7 @@ pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, cal
     let line = serde_json::to_string(&entry).expect("an observation is JSON") + "\n";
     let path = directory.home(node).join(audit::FILE);
     let written = File::options().read(true).append(true).open(&path).and_then(|file| audit::append(&file, &line));
-    // A node without the file has never run.
+    // A missing file just means that the node has never run.
     if let Err(error) = written
         && error.kind() != io::ErrorKind::NotFound
     {

@@ -1,4 +1,4 @@
-//! Finds the `raftdeck-node` program: the one in `RAFTDECK_NODE_PROGRAM`, else the one beside this program, else the installed one.
+//! Locates the `raftdeck-node` binary.
 
 use std::{
     env,
@@ -12,7 +12,8 @@ pub const NAME: &str = "raftdeck-node";
 
 pub const VARIABLE: &str = "RAFTDECK_NODE_PROGRAM";
 
-/// Looks in RAFTDECK_NODE_PROGRAM, in RAFTDECK_NODE if that is a path, beside this program, one folder above, and in PATH.
+/// Tries, in order: `RAFTDECK_NODE_PROGRAM`, `RAFTDECK_NODE` if it is a path, this program's directory, the parent of
+/// that directory, and `PATH`.
 pub fn find() -> Result<PathBuf, String> {
     let own =
         env::current_exe().and_then(|exe| exe.canonicalize()).ok().and_then(|exe| exe.parent().map(Path::to_owned));
@@ -24,13 +25,13 @@ pub fn find() -> Result<PathBuf, String> {
     )
 }
 
-/// The path of this program. After an upgrade, Linux marks that path as deleted, but the new program is at the same place.
+/// Returns this program's path. After an upgrade Linux appends " (deleted)", which we strip to get the new binary.
 pub fn own() -> Result<PathBuf, String> {
     let path = env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
     Ok(path.to_str().and_then(|path| path.strip_suffix(" (deleted)")).map(PathBuf::from).unwrap_or(path))
 }
 
-/// Returns a path as a word of a command.
+/// Converts a path to a command-line argument. Fails if it isn't UTF-8.
 pub(super) fn text(path: &Path) -> Result<String, String> {
     path.to_str().map(str::to_owned).ok_or_else(|| format!("{} is not UTF-8", path.display()))
 }

@@ -1,12 +1,12 @@
-//! Flips bits in the files of a local node, as a bad disk does. Only lessons, scenarios and `chaos` use this.
+//! Flips bits in a local node's files to simulate a bad disk. Only used by lessons, scenarios and `chaos`.
 
 use std::{fs, io, os::unix::fs::FileExt as _, path::Path};
 
-/// How the record of a job names the built-in handler that these submit to: a length, and the name.
+/// The `echo` handler's name as encoded in a job record, with a length prefix. We search for it to find test jobs.
 const HANDLER: &[u8] = b"\x04echo";
 
-/// In each state database of a data directory, flips a bit of the last jobs for the handler `echo`. The node may run. Returns how
-/// many bits were flipped; a write-ahead log may have several versions of one job.
+/// Flips one bit in each of the last `flips_max` `echo` job records of every state database file in `data`. The node
+/// may be running. Returns the number of flipped bits; a write-ahead log may hold several versions of one job.
 pub fn flip_jobs(data: &Path, flips_max: usize) -> io::Result<usize> {
     let mut flipped = 0;
     for entry in fs::read_dir(data)? {

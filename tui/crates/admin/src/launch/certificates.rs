@@ -1,6 +1,6 @@
-//! Makes certificates: an authority, and what it signs. `raftdeck_shared::certificate` has the names of the files.
+//! Creates a certificate authority (CA) and issues certificates. `raftdeck_shared::certificate` defines the file names.
 //!
-//! Invariant: a private key is created so that only its owner can read it, and a file is replaced as a whole.
+//! Invariant: private keys are created readable only by their owner, and files are replaced atomically.
 
 use std::{
     collections::BTreeSet,
@@ -39,30 +39,30 @@ pub const CERTIFICATE_LASTS: Duration = DAY.saturating_mul(365);
 /// `up` replaces a certificate that expires within this time.
 const RENEWED_BEFORE: Duration = DAY.saturating_mul(30);
 
-/// The client that the commands for a folder use.
+/// The name of the client certificate that commands use for a local cluster.
 pub const OWN_CLIENT: &str = "admin";
 
-/// Clocks of other machines may be this much behind.
+/// We backdate certificates by this much, in case the clocks of other machines are behind.
 const CLOCKS_DIFFER: Duration = Duration::from_secs(60 * 60);
 
-/// The hosts of every node, for clients that check names.
+/// The hosts added to every node certificate, for local clients that verify host names.
 const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Signs certificates, and puts them into its folder.
+/// Signs certificates and stores them in its directory.
 pub struct CertificateAuthority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
-    /// Its own certificate in PEM.
+    /// The CA's own certificate, in PEM.
     own: String,
-    /// Then its certificate follows each that it signs.
+    /// If set, we append the CA's certificate to every certificate that it signs.
     is_intermediate: bool,
-    /// No certificate outlasts it.
+    /// When the CA expires. The certificates that it signs expire no later.
     expires: SystemTime,
 }
 
 impl CertificateAuthority {
-    /// Creates a new authority. Those that are trusted already stay so, until [`CertificateAuthority::trust_only`]. The key of the
-    /// one before is kept under another name.
+    /// Creates a new CA. Existing CAs remain trusted until [`CertificateAuthority::trust_only`] is called. The previous
+    /// CA's key is kept under another name.
     pub fn create(directory: &Path, lasts: Duration) -> Result<CertificateAuthority, String> {
         create_directory(directory)?;
         let (path, key_path) = (directory.join(AUTHORITIES), directory.join(AUTHORITY_KEY));
@@ -119,7 +119,7 @@ impl CertificateAuthority {
         Err(at(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
-    /// Returns in PEM the CA that signs, or without its key, the first one. Fails if a node needs another one.
+    /// Returns the signing CA in PEM, or the first CA if there is no key. Fails if a node still depends on another CA.
     pub fn newest(directory: &Path, nodes: &[NodeEntry]) -> Result<String, String> {
         let path = directory.join(AUTHORITIES);
         let kept = match directory.join(AUTHORITY_KEY).exists() {
@@ -143,7 +143,7 @@ impl CertificateAuthority {
         write_public(&directory.join(AUTHORITIES), newest)
     }
 
-    /// Makes the certificate of a node, which also names its hosts. Without further `hosts`, it keeps those of the one before.
+    /// Issues a node's certificate. If no extra `hosts` are given, keeps those of the previous certificate.
     pub fn sign_node(
         &self,
         cluster: &ClusterFile,
@@ -165,7 +165,7 @@ impl CertificateAuthority {
         self.sign(&files, &node.name, &identity, &Vec::from_iter(all), lasts)
     }
 
-    /// The names that the certificates of several nodes all have beside their own, such as that of a load balancer.
+    /// Returns the extra host names that all existing node certificates share, such as that of a load balancer.
     fn shared_hosts(&self, cluster: &ClusterFile) -> BTreeSet<String> {
         let mut additional = Vec::new();
         for node in &cluster.nodes {
@@ -174,14 +174,14 @@ impl CertificateAuthority {
                 additional.push(&hosts_in(&certificate) - &hosts_of_node(node));
             }
         }
-        // The names of a single certificate may be those of its machine.
+        // With only one certificate, we can't tell shared names from names specific to its machine.
         if additional.len() < 2 {
             return BTreeSet::new();
         }
         additional.into_iter().reduce(|shared, hosts| &shared & &hosts).unwrap_or_default()
     }
 
-    /// Makes the certificate of a client.
+    /// Issues a client certificate.
     pub fn sign_client(&self, cluster: &str, name: &str, role: Role, lasts: Duration) -> Result<(), String> {
         let identity = Identity { cluster: cluster.to_owned(), owner: Owner::Client { name: name.to_owned(), role } };
         let files = Files::of_client(&self.directory, name);
@@ -189,11 +189,11 @@ impl CertificateAuthority {
         self.sign(&files, name, &identity, &[], lasts)
     }
 
-    /// Copies of a certificate stay valid when its file is replaced. So the directory keeps it, without its key, unless the new
-    /// one has the same owner and role and lasts at least as long.
+    /// Archives a client certificate that is about to be replaced, without its key, because copies of it remain valid.
+    /// This is skipped if the new certificate has the same owner and role, and lasts at least as long.
     fn keep_replaced(&self, path: &Path, name: &str, role: Role, lasts: Duration) -> Result<(), String> {
         let Some(old) = valid_client(&self.directory, path).map(|client| client.record) else { return Ok(()) };
-        // A certificate has whole seconds.
+        // Allow an extra second, since certificates store whole seconds.
         let new_expires_ms = now_ms() + ms(lasts + Duration::from_secs(1));
         if old.name == name && old.role == role.as_str() && old.expires_ms <= new_expires_ms {
             return Ok(());
@@ -207,7 +207,7 @@ impl CertificateAuthority {
         write_public(&copy, &fs::read_to_string(path).map_err(|error| at(path, &error))?)
     }
 
-    /// Fails if the CA has expired, and so can sign nothing.
+    /// Returns the CA's remaining lifetime. Fails if it has expired.
     pub fn time_left(&self) -> Result<Duration, String> {
         let why = "the authority has expired; `raftdeck cert ca --replace` makes a new one";
         self.expires.duration_since(SystemTime::now()).map_err(|_| at(&self.directory.join(AUTHORITIES), &why))
@@ -250,13 +250,13 @@ impl CertificateAuthority {
     }
 }
 
-/// Makes what a cluster of this machine still needs: an authority, and a certificate for each node and for the commands.
-/// Certificates that are of no use any more, or will soon be, are replaced.
+/// Creates whatever a local cluster lacks: the CA, the node certificates and the admin certificate. Also replaces
+/// certificates that are no longer usable or will expire soon.
 pub fn complete(directory: &Path, file: &ClusterFile) -> Result<(), String> {
     Needed::find(directory, file)?.issue(directory, file)
 }
 
-/// What [`complete`] would make.
+/// The certificates that [`complete`] would issue.
 #[derive(Clone, Debug, Default)]
 pub struct Needed {
     ca: bool,
@@ -315,13 +315,13 @@ impl Needed {
     }
 }
 
-/// Returns whether a certificate must be issued. Fails if it must, and cannot be.
+/// Returns true if a certificate must be issued. Fails if it is needed but we can't issue it.
 fn is_needed(directory: &Path, files: &Files, wanted: &Identity, hosts: &BTreeSet<String>) -> Result<bool, String> {
     let has_ca = directory.join(AUTHORITY_KEY).exists();
     match Certificate::load(files) {
         Ok(found) if found.identity == *wanted => {
             let lasts = found.expires > SystemTime::now() + RENEWED_BEFORE;
-            // If the CA that made it is elsewhere, that will make the next one, too.
+            // If the CA's key is kept elsewhere, renewing is up to whoever has it.
             if !has_ca || (lasts && hosts.is_subset(&hosts_in(&files.certificate))) {
                 return Ok(false);
             }
@@ -334,7 +334,7 @@ fn is_needed(directory: &Path, files: &Files, wanted: &Identity, hosts: &BTreeSe
     Ok(true)
 }
 
-/// The hosts by which a node is reached. A pod of Kubernetes is also reached by the name of its service, and by short forms of both.
+/// Returns a node's host names. For a Kubernetes pod, this includes its service's name and the short forms of both.
 pub fn hosts_of_node(node: &NodeEntry) -> BTreeSet<String> {
     let mut hosts = BTreeSet::new();
     for host in node.addresses().map(|address| address.host()) {
@@ -346,11 +346,11 @@ pub fn hosts_of_node(node: &NodeEntry) -> BTreeSet<String> {
             );
         }
     }
-    // The same address has one spelling.
+    // Normalise IP addresses, so that equal addresses compare equal.
     hosts.into_iter().map(|host| host.parse::<IpAddr>().map_or(host, |address| address.to_string())).collect()
 }
 
-/// The names and addresses in a certificate; none if it cannot be read.
+/// Returns the host names and IP addresses in a certificate, or an empty set if it can't be read.
 pub fn hosts_in(certificate: &Path) -> BTreeSet<String> {
     let read = || {
         let chain = read_certificates(certificate).ok()?;
@@ -395,7 +395,7 @@ fn at(path: &Path, error: &dyn std::fmt::Display) -> String {
     format!("{}: {error}", path.display())
 }
 
-/// Creates a folder for private keys. Git ignores one that is new.
+/// Creates a directory for private keys, with a `.gitignore`. Does nothing if the directory exists.
 pub(super) fn create_directory(directory: &Path) -> Result<(), String> {
     if directory.exists() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The folder of a cluster, and the nodes that run in it.
+//! The directory of a local cluster, and the management of the nodes that run in it.
 //!
 //! ```text
 //! DIR/cluster.toml     the cluster file, written by `up` or by the operator
@@ -12,12 +12,12 @@
 //! ```
 //!
 //! Invariants:
-//! - The folder is the only memory between two calls.
-//! - A running node is never started again, and only the very process that was started gets a signal.
-//! - The cluster file is written as a whole or not at all, by one call at a time. `add` and `remove` write it again, without
-//!   the operator's comments.
+//! - The directory is the only state that persists between commands.
+//! - A running node is never started twice, and signals only go to the exact process that was started.
+//! - The cluster file is replaced atomically, by one command at a time. `add` and `remove` rewrite it, which drops the
+//!   operator's comments.
 //!
-//! Calls block until a process has ended: async code uses them through `spawn_blocking`.
+//! Some methods block until a process exits, so async code should call them through `spawn_blocking`.
 
 use std::{
     collections::BTreeMap,
@@ -53,37 +53,37 @@ use crate::caller::Caller;
 
 pub const CLUSTER_FILE: &str = "cluster.toml";
 
-/// A running node has this file of its data directory open.
+/// A file that a running node keeps open in its data directory.
 const LOG_DATABASE: &str = "log.db";
 
-/// The pause before a node is asked to stop once more, which ends its jobs at once.
+/// The delay before repeating SIGTERM. The second signal makes a node abort its running jobs.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(150);
 
-/// A node that was asked to stop is killed when its jobs have had their time, and this one has passed, too.
+/// How long a stopping node gets after its jobs' drain period, before we kill it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A killed process has ended within this time.
+/// How long to wait for a killed process to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The reason why a node has ended is in this much of the end of its log.
+/// How much of the end of a node's log to search for the reason why it exited.
 const LAST_ERROR_BYTES: u64 = 256 << 10;
 
-/// A folder with its cluster file. Cheap to clone.
+/// A cluster directory and its cluster file. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ClusterDirectory {
     pub dir: PathBuf,
-    /// The cluster file as it was when the folder was opened.
+    /// The cluster file as it was when the directory was opened.
     pub file: ClusterFile,
-    /// For connections to its nodes.
+    /// The credentials for connecting to the nodes.
     pub credentials: Credentials,
 }
 
 #[derive(Clone, Debug)]
 pub struct Started {
     pub process: Process,
-    /// Length of the log before the start.
+    /// The size of the log file before the node started.
     log_from: u64,
 }
 
@@ -122,20 +122,20 @@ impl ClusterDirectory {
         dir.join(CLUSTER_FILE).exists()
     }
 
-    /// Creates the folder of a new cluster.
+    /// Creates the directory of a new cluster.
     pub fn create(dir: &Path, file: &ClusterFile) -> Result<ClusterDirectory, String> {
         fs::create_dir_all(dir).map_err(|e| cannot_write(dir, &e))?;
         write(dir, file)?;
         ClusterDirectory::open(dir)
     }
 
-    /// Returns a folder that was not created, to plan its start. No node can be started in it.
+    /// Describes a cluster directory without creating it, for planning. Nodes can't be started in the result.
     pub fn planned(dir: &Path, file: ClusterFile) -> Result<ClusterDirectory, String> {
         let dir = std::path::absolute(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
         Ok(ClusterDirectory { dir, file, credentials: Credentials::None })
     }
 
-    /// Changes the cluster file on disk, which may be newer than this value.
+    /// Modifies the cluster file under a lock. Rereads the file first, since it may be newer than `self.file`.
     pub fn change(&self, change: impl FnOnce(&mut ClusterFile)) -> Result<ClusterDirectory, String> {
         let lock = fs::File::open(&self.dir).and_then(|dir| dir.lock().map(|()| dir));
         let _held = lock.map_err(|e| format!("cannot lock {}: {e}", self.dir.display()))?;
@@ -145,25 +145,25 @@ impl ClusterDirectory {
         ClusterDirectory::open(&self.dir)
     }
 
-    /// Makes the certificates that are missing, and replaces those that expire soon.
+    /// Issues any missing certificates, and replaces those that expire soon.
     pub fn with_certificates(self) -> Result<ClusterDirectory, String> {
         let Some(tls) = &self.file.tls else { return Ok(self) };
         certificates::complete(&tls.folder(&self.dir.join(CLUSTER_FILE)), &self.file)?;
         ClusterDirectory::open(&self.dir)
     }
 
-    /// Whether a node had or has this name. Its name and data are not given to another node.
+    /// Returns true if a current or former node has this name. We never give a node's name or data to another node.
     pub fn was_used(&self, name: &str) -> bool {
         self.file.node(name).is_some() || self.dir.join(name).exists() || self.storage_id(name).exists()
     }
 
     /// Removes the data of a node that never became a member.
     pub fn forget(&self, node: &NodeEntry) {
-        let _ = fs::remove_dir_all(self.home(node)); // Leftovers only block this name, with an error that says so.
+        let _ = fs::remove_dir_all(self.home(node)); // Leftovers only block this name, with a clear error.
         let _ = fs::remove_file(self.storage_id(&node.name));
     }
 
-    /// Empties the data directory of a node that does not run. With `id`, its storage id goes too, as with a new disk.
+    /// Deletes the data directory of a stopped node. With `id`, also deletes its storage id, simulating a new disk.
     pub fn wipe(&self, node: &NodeEntry, id: bool) -> Result<(), String> {
         let removed = fs::remove_dir_all(self.home(node)).and_then(|()| match id {
             true => fs::remove_file(self.storage_id(&node.name)),
@@ -180,7 +180,7 @@ impl ClusterDirectory {
         find_node(&self.file.nodes, name, |node| node.name.clone(), |node| Some(node.id.0))
     }
 
-    /// The data directory of a node.
+    /// Returns a node's data directory.
     pub fn home(&self, node: &NodeEntry) -> PathBuf {
         self.dir.join(&node.name)
     }
@@ -194,7 +194,8 @@ impl ClusterDirectory {
         self.recorded_process(node).filter(|process| self.other_home(node, process.pid).is_none())
     }
 
-    /// The data directory of a process, if this folder has another one for the node: one of the two is a copy.
+    /// Returns the data directory that process `pid` is using, if it differs from this directory's one for the node.
+    /// This happens when a cluster directory has been copied.
     pub fn other_home(&self, node: &NodeEntry, pid: u32) -> Option<PathBuf> {
         let own = fs::metadata(self.home(node).join(LOG_DATABASE)).ok()?;
         let (path, open) = system::files_of(pid, |name| name == LOG_DATABASE).pop()?;
@@ -207,8 +208,8 @@ impl ClusterDirectory {
         text.parse().ok().filter(Process::is_alive)
     }
 
-    /// Records the process of a node that was not started from here, by the pid in its status. The pid is valid only if the
-    /// node runs on this machine. With a forwarded port it may only seem to, so the name of the process is checked, too.
+    /// Records the process of a node that was started some other way, using the pid from its status. The pid is only
+    /// valid on this machine. A forwarded port can make a remote node look local, so we also check the process name.
     pub fn adopt(&self, node: &NodeEntry, pid: u32) {
         if self.process(node).is_none()
             && node.api.is_local()
@@ -220,9 +221,9 @@ impl ClusterDirectory {
         }
     }
 
-    /// Starts a node that does not run: in its tab if it has one, else in this terminal, else in the background.
+    /// Starts a stopped node: in its existing tab, or else in a new tab of `terminal`, or else in the background.
     ///
-    /// If it ends right after its start, [`ClusterDirectory::end_reason`] returns the reason.
+    /// If the node exits straight away, [`ClusterDirectory::end_reason`] returns the reason.
     pub fn start(&self, node: &NodeEntry, terminal: Option<&Terminal>) -> Result<Started, String> {
         let name = &node.name;
         if let Some(process) = self.process(node) {
@@ -238,7 +239,7 @@ impl ClusterDirectory {
             None => terminal.map(|terminal| self.open_tab(node, terminal)).transpose()?,
         };
         let process = if let Some(tab) = tab {
-            // The output of a node in a tab goes to the tab, so the node writes its log file itself.
+            // In a tab, the node's output goes to the terminal, so the node has to write its log file itself.
             launch.arguments.extend(["--log-file".to_owned(), binary::text(&self.log(node))?]);
             tab.launch(&launch)?
         } else {
@@ -249,7 +250,7 @@ impl ClusterDirectory {
         Ok(Started { process, log_from })
     }
 
-    /// Returns the command lines that would start a node. `is_first`: no other node of the folder has a tab yet.
+    /// Returns the command lines that would start a node. `is_first` means that no other node has a tab yet.
     pub fn plan(
         &self,
         node: &NodeEntry,
@@ -266,7 +267,7 @@ impl ClusterDirectory {
         }
     }
 
-    /// Returns the warnings of `raftdeck-node check`, which say why a handler cannot run on this machine.
+    /// Returns the warnings from `raftdeck-node check` about handlers that can't run on this machine.
     pub fn handler_warnings(&self) -> Vec<String> {
         if self.file.executor.concurrency == 0 || self.file.handlers.values().all(|handler| handler.external) {
             return Vec::new();
@@ -286,7 +287,7 @@ impl ClusterDirectory {
         arguments.extend(["--node".to_owned(), node.name.clone()]);
         arguments.extend(["--data".to_owned(), binary::text(&self.home(node))?]);
         arguments.extend(self.file.enable_faults.then(|| "--enable-faults".to_owned()));
-        // A tab has the environment of its terminal. Only settings are passed on: other variables may hold secrets.
+        // A tab inherits its terminal's environment, not ours. Forward only settings, as other variables may be secret.
         let settings = SETTINGS.into_iter().filter_map(|(option, ..)| Given::from_environment(option));
         let mut variables = BTreeMap::from_iter(settings.map(|given| (given.origin, given.value)));
         if let Some(lock) = owner::held_lock(&self.dir) {
@@ -316,7 +317,7 @@ impl ClusterDirectory {
         Ok(format!("it is in {}", tab.terminal.name()))
     }
 
-    /// Closes the tab of a node that has ended.
+    /// Closes the tab of a node that has exited.
     pub fn close_ended_tab(&self, node: &NodeEntry) -> Result<String, String> {
         if let Some(process) = self.process(node) {
             return Err(format!("{} is running, pid {}: kill it first", node.name, process.pid));
@@ -333,26 +334,26 @@ impl ClusterDirectory {
         }
     }
 
-    /// Starts a node in its tab, or in a new one of the terminal in which the other nodes run. If no tab can be opened from here, as
-    /// over ssh, the node runs in the background.
+    /// Starts a node in its tab, or in a new tab of the terminal that the other nodes use. If we can't open a tab from
+    /// here, for example over ssh, the node runs in the background.
     pub fn start_beside_others(&self, node: &NodeEntry) -> Result<Started, String> {
         if self.tab(node).is_none()
             && self.process(node).is_none()
             && let Some(other) = self.file.nodes.iter().find_map(|other| self.tab(other))
         {
-            // A node that joins gets a tab, because there may be no room for another pane.
+            // A new node gets a tab, because there may be no room for another pane.
             let shape = Tab::last_shape(&self.home(node)).unwrap_or(Shape::Tab);
             let _ = self.open_tab(node, &other.terminal.with_shape(shape));
         }
         self.start(node, None)
     }
 
-    /// Stops nodes, all at the same time, and lets their running jobs finish. A node that does not end is killed.
+    /// Stops nodes concurrently, letting their running jobs finish. Kills any node that doesn't exit in time.
     pub fn stop(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
         self.stop_with(nodes, Duration::from_millis(self.file.executor.drain_ms))
     }
 
-    /// Prints why a stop takes long, unless the result is dropped first.
+    /// After a short delay, tells the caller that we are waiting for jobs. Dropping the sender cancels the message.
     pub fn tell_if_jobs_take_long(&self, caller: Caller) -> mpsc::Sender<()> {
         let ((notice, ended), seconds) = (mpsc::channel(), self.file.executor.drain_ms.div_ceil(1000));
         thread::spawn(move || {
@@ -363,7 +364,7 @@ impl ClusterDirectory {
         notice
     }
 
-    /// As [`ClusterDirectory::stop`], but running jobs are given back at once.
+    /// Like [`ClusterDirectory::stop`], but the nodes release their running jobs immediately.
     pub fn stop_now(&self, nodes: &[&NodeEntry]) -> Vec<Stopped> {
         self.stop_with(nodes, Duration::ZERO)
     }
@@ -372,6 +373,7 @@ impl ClusterDirectory {
         let running: Vec<Option<Process>> = nodes.iter().map(|node| self.process(node)).collect();
         let mut ask_at = Instant::now() + drain.max(ASK_AGAIN_AFTER);
         let deadline = ask_at + self.file.timing.stretch(STOP_TIMEOUT);
+        // The first SIGTERM starts a graceful shutdown. After the drain period, repeat it to abort the remaining jobs.
         running.iter().flatten().for_each(Process::terminate);
         while ask_at < deadline && !running.iter().flatten().all(|process| process.ended_by(ask_at)) {
             running.iter().flatten().for_each(Process::terminate);
@@ -390,10 +392,10 @@ impl ClusterDirectory {
         stopped.collect()
     }
 
-    /// Stops a node if it runs, and starts it again: in its tab if it has one, else where other nodes run.
+    /// Stops a node if it is running, and starts it again with [`ClusterDirectory::start_beside_others`].
     pub fn restart_node(&self, name: &str) -> Result<Started, String> {
         let node = self.node(name)?;
-        binary::find()?; // A node that cannot start again must keep running.
+        binary::find()?; // Don't stop a node that we couldn't start again.
         let _ = self.stop(&[node]);
         self.start_beside_others(node)
     }
@@ -409,7 +411,7 @@ impl ClusterDirectory {
         Err(format!("{}: pid {} has not ended {} ms after SIGKILL", node.name, process.pid, KILL_TIMEOUT.as_millis()))
     }
 
-    /// Returns why a started node has ended, as its log says.
+    /// Returns the reason why a started node exited, according to its log.
     pub fn end_reason(&self, node: &NodeEntry, started: &Started) -> String {
         format!("{}: {}", node.name, self.last_error(node, started.log_from))
     }
@@ -437,7 +439,7 @@ pub fn credentials(file: &ClusterFile, path: &Path) -> Credentials {
     client.map_or(Credentials::None, |files| Credentials::load(&files))
 }
 
-/// Checks a cluster file and puts it in its place, with the certificates for its nodes.
+/// Validates a cluster file, issues any certificates that it needs, and atomically writes it.
 fn write(dir: &Path, file: &ClusterFile) -> Result<(), String> {
     let draft = dir.join(format!("{CLUSTER_FILE}.new"));
     fs::write(&draft, file.to_toml()).map_err(|e| cannot_write(dir, &e))?;

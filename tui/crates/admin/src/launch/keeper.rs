@@ -1,5 +1,5 @@
-//! The process in a node's tab. It starts the node on request, and keeps the tab open while the node is down, so that the node
-//! restarts in the same place in any terminal.
+//! The keeper is the process that runs in a node's tab. It starts the node on request, and keeps the tab open while the
+//! node is down. This lets the node restart in the same place, in any terminal.
 //!
 //! Commands talk to the keeper through signals, and through these files in the node's data directory:
 //!
@@ -9,7 +9,7 @@
 //! | `launch` | a command, before it sends [`LAUNCH_SIGNAL`] | [`Launch`] |
 //! | `launched` | the keeper, as its reply | [`Launched`] |
 //!
-//! SIGTERM closes the tab as soon as no node runs in it. If the user closes the tab, the keeper and the node both get SIGHUP.
+//! SIGTERM closes the tab once no node is running in it. If the user closes the tab, both keeper and node get SIGHUP.
 
 use std::{
     collections::BTreeMap,
@@ -37,7 +37,7 @@ use tokio::{
 use super::{owner, process::Process, terminals::KINDS};
 use crate::failure::Failure;
 
-/// The hidden command of `raftdeck` that runs a keeper. Its argument is the node's data directory.
+/// The hidden `raftdeck` command that runs a keeper. Its argument is the node's data directory.
 pub const COMMAND: &str = "keep-tab";
 
 pub(super) const OPENED: &str = "opened";
@@ -46,7 +46,7 @@ pub(super) const LAUNCHED: &str = "launched";
 
 pub(super) const LAUNCH_SIGNAL: Signal = Signal::USR1;
 
-/// Erases the screen and its history. A node begins with the end of its log file.
+/// Clears the screen and scrollback. We can do this because a starting node reprints the end of its log file.
 const ERASE_ALL: &str = "\x1b[H\x1b[2J\x1b[3J";
 
 const SAVE_CURSOR: &str = "\x1b7";
@@ -55,7 +55,7 @@ const RESTORE_CURSOR: &str = "\x1b8";
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Opened {
     pub(super) keeper: Process,
-    /// The variables in which terminals give the id of a tab, with their values.
+    /// The environment variables that terminals use for the tab's id, with their values.
     pub(super) ids: BTreeMap<String, String>,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Launch {
     pub(super) program: String,
     pub(super) arguments: Vec<String>,
     pub(super) dir: PathBuf,
-    /// Added to the environment.
+    /// Extra environment variables.
     pub(super) variables: BTreeMap<String, String>,
 }
 
@@ -76,13 +76,13 @@ impl Launch {
     pub(super) fn command(&self) -> std::process::Command {
         let mut command = std::process::Command::new(&self.program);
         command.args(&self.arguments).current_dir(&self.dir).envs(&self.variables);
-        // The handlers of a node could read the token.
+        // Don't leak the operator's token to the node's handlers.
         command.env_remove("RAFTDECK_TOKEN");
         command
     }
 }
 
-/// Runs until the tab is to close.
+/// Runs the keeper. The tab closes when this returns.
 pub async fn keep(home: &Path) -> Result<(), Failure> {
     let name = node_name(home);
     let mut launches = signal(SignalKind::from_raw(LAUNCH_SIGNAL.as_raw()))?;
@@ -95,7 +95,7 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
     write(&home.join(OPENED), &Opened { keeper, ids })?;
     show(&format!("{name} has not started; enter closes this\n"));
     loop {
-        // Ctrl-C and Enter count only from now on. Earlier ones were meant for the node.
+        // Discard earlier Ctrl-C and Enter presses, which were meant for the node.
         let mut interrupt = signal(SignalKind::interrupt())?;
         while entered.try_recv().is_ok() {}
         tokio::select! {
@@ -116,7 +116,7 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
     }
 }
 
-/// A killed node cannot change its own title and banner, which may still say that it leads.
+/// Shows that the node is down. A killed node can't update its title and banner, which may still show it as leader.
 fn show_end(name: &str, ending: &str) {
     let title = system::title_sequence(&format!("{name} down"));
     let summary = format!("{name} {ending}; enter closes this");
@@ -132,7 +132,7 @@ async fn run_node(home: &Path, launch: &Launch) -> Result<ExitStatus, String> {
         Ok(node) => Ok(Process::of_child(node.id().unwrap_or_default())),
         Err(error) => Err(format!("{}: cannot start {}: {error}", node_name(home), launch.program)),
     };
-    let _ = write(&home.join(LAUNCHED), &launched); // The waiting command then times out.
+    let _ = write(&home.join(LAUNCHED), &launched); // On failure, the waiting command times out.
     let mut node = spawned.map_err(|error| format!("cannot start: {error}"))?;
     node.wait().await.map_err(|error| format!("has vanished: {error}"))
 }
@@ -146,7 +146,7 @@ fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// Returns a message for each line that is typed into the tab.
+/// Returns a channel that receives a message for each line typed into the tab.
 fn entered_lines() -> mpsc::UnboundedReceiver<()> {
     let (sender, lines) = mpsc::unbounded_channel();
     thread::spawn(move || {
@@ -167,7 +167,7 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     serde_json::from_slice(&fs::read(path).ok()?).ok()
 }
 
-/// A reader cannot take half a file for a whole one, because half of it is not valid JSON.
+/// Writes a JSON file. This needn't be atomic, since readers reject a partial file as invalid JSON.
 pub(super) fn write(path: &Path, value: &impl Serialize) -> Result<(), String> {
     let written = serde_json::to_vec(value).map_err(io::Error::from).and_then(|json| fs::write(path, json));
     written.map_err(|error| format!("cannot write {}: {error}", path.display()))

@@ -1,4 +1,4 @@
-//! Reads the log of a node while the node writes it.
+//! Tails a node's log file.
 
 use std::{
     fs::File,
@@ -6,25 +6,25 @@ use std::{
     path::PathBuf,
 };
 
-/// A log file, and how far it was read.
+/// A log file and our read position in it.
 #[derive(Debug)]
 pub struct Log {
     pub path: PathBuf,
     read_bytes: u64,
-    /// At most this much of its end is read at once.
+    /// Maximum number of bytes per read. If more are available, we skip ahead.
     max_bytes: u64,
-    /// The start of a line whose end has not been written yet.
+    /// An incomplete last line, waiting for its newline.
     partial: Vec<u8>,
 }
 
 impl Log {
-    /// A log that was read up to `from`.
+    /// Creates a reader that starts at byte offset `from`.
     pub fn new(path: PathBuf, from: u64, max_bytes: u64) -> Log {
         Log { path, read_bytes: from, max_bytes, partial: Vec::new() }
     }
 
-    /// Returns the lines that were completed since the last call. A log that does not exist yet has none; a log that became
-    /// shorter is read from its start.
+    /// Returns the lines completed since the last call. A missing file has no lines. If the file has shrunk, we start
+    /// again from the beginning.
     pub fn more(&mut self) -> io::Result<Vec<String>> {
         let mut file = match File::open(&self.path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -1,6 +1,6 @@
-//! The folders that are copied to the machines of a cluster: `machines/NODE` beside the cluster file.
+//! The per-node directories to copy to a cluster's machines. They are at `machines/NODE`, next to the cluster file.
 //!
-//! Invariant: such a folder has no private key but that of its node, and those of clients that the operator has put there.
+//! Invariant: each contains no private keys except its own node's, and any client keys that the operator put there.
 
 use std::{
     fs,
@@ -18,7 +18,7 @@ pub fn directory(cluster_file: &Path) -> PathBuf {
     cluster_file.with_file_name("machines")
 }
 
-/// Copies the cluster file and the certificates that exist into the folder of each node.
+/// Copies the cluster file and the existing certificates into each node's directory.
 pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
     let Some(tls) = &file.tls else { return Ok(()) };
     if !tls.certificates.components().all(|part| matches!(part, std::path::Component::Normal(_))) {
@@ -47,7 +47,7 @@ pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
     Ok(())
 }
 
-/// Updates the clients that a machine already has, such as that of the backup timer, so that a renewal includes them.
+/// Refreshes the client certificates that a machine already has, such as the backup timer's, so renewals reach them.
 fn refresh_clients(from: &Path, to: &Path) -> Result<(), String> {
     for entry in fs::read_dir(to).map_err(|e| format!("{}: {e}", to.display()))?.flatten() {
         let original = from.join(entry.file_name());

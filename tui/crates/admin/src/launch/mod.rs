@@ -1,6 +1,6 @@
 //! Starts and stops nodes on this machine.
 //!
-//! All state is on disk: the call that starts a node ends, and the next call must find the node.
+//! All state is kept on disk, since the command that starts a node exits and later commands must find the node again.
 
 pub mod audit;
 pub mod binary;

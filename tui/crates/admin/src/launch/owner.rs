@@ -1,7 +1,7 @@
-//! Ties a temporary directory to the process that has created it.
+//! Ties a temporary directory to the process that created it.
 //!
-//! The owner holds a lock on a file in the directory. The kernel releases that lock however the owner ends, even by SIGKILL.
-//! Nodes and their tabs wait for the lock, and end when they get it.
+//! The owner holds a lock on a file in the directory. The kernel releases the lock when the owner exits, even on
+//! SIGKILL. Nodes and their tabs wait for the lock, and exit when they get it.
 
 use std::{
     fs::{File, TryLockError},
@@ -15,7 +15,7 @@ use super::process::Process;
 
 const LOCK_FILE: &str = "owner";
 
-/// This process owns a directory until the value is dropped.
+/// Marks this process as a directory's owner until dropped.
 #[derive(Debug)]
 pub struct Owner {
     _lock: File,
@@ -24,7 +24,7 @@ pub struct Owner {
 impl Owner {
     pub fn take(dir: &Path) -> Result<Owner, String> {
         let path = dir.join(LOCK_FILE);
-        // The file gets its name only once it is locked, so that nobody takes a new directory for an abandoned one.
+        // Lock the file before renaming it into place, so that a new directory never looks abandoned.
         let lock = NamedTempFile::new_in(dir).and_then(|file| {
             file.as_file().lock()?;
             Ok(file.persist(&path)?)
@@ -40,12 +40,12 @@ pub fn held_lock(dir: &Path) -> Option<PathBuf> {
     matches!(attempt, Err(TryLockError::WouldBlock)).then_some(path)
 }
 
-/// Whether a directory had an owner that no longer runs.
+/// Returns true if the directory had an owner that has since exited.
 pub fn has_ended(dir: &Path) -> bool {
     File::open(dir.join(LOCK_FILE)).is_ok_and(|file| file.try_lock_shared().is_ok())
 }
 
-/// Sends SIGTERM to this process when the owner of a directory ends. Does nothing if the directory has no owner.
+/// Sends SIGTERM to this process when the directory's owner exits. Does nothing if the directory has no owner.
 pub fn end_with_owner(dir: &Path) {
     if let Some(lock) = held_lock(dir) {
         system::when_unlocked(lock, || Process::of(std::process::id()).iter().for_each(Process::terminate));

@@ -1,9 +1,9 @@
-//! Finds addresses for a new cluster.
+//! Finds free ports for a new cluster.
 //!
-//! A node keeps its ports, also while it is down. They must not be ephemeral ports: the kernel gives those to outgoing
-//! connections, and the peers of a stopped node dial it all the time. Sooner or later such a connection takes the port (it may
-//! even connect to itself), and the node cannot start again. Port 0 gives only ephemeral ports. So free ports are searched
-//! below that range, from a random one on, to keep clusters that start at the same time apart.
+//! A node keeps its ports even while it is down, so they must not be ephemeral ports. The kernel assigns those to
+//! outgoing connections, and a stopped node's peers keep dialling it. Sooner or later such a connection would take the
+//! port (it may even connect to itself), and the node couldn't restart. Binding port 0 only yields ephemeral ports, so
+//! we search below that range instead. We start at a random port, so that clusters starting together don't collide.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener};
 
@@ -26,11 +26,11 @@ pub fn free(nodes: usize) -> Result<Vec<Pair>, String> {
     free_except(nodes, &[])
 }
 
-/// As [`free`], without the ports that the nodes will get for other purposes.
+/// Like [`free`], but avoids the `reserved` ports, which the nodes will use for other purposes.
 pub fn free_except(nodes: usize, reserved: &[u16]) -> Result<Vec<Pair>, String> {
     let seed = uuid::Uuid::new_v4().as_u128() % u128::from(RANGE.end - RANGE.start);
     let start = RANGE.start + u16::try_from(seed).unwrap_or(0);
-    // All listeners stay open until the end, so that no port is found twice.
+    // Keep all listeners open until the end, so that no port is picked twice.
     let listeners: Vec<(SocketAddr, TcpListener)> = (start..RANGE.end)
         .chain(RANGE.start..start)
         .filter(|port| !reserved.contains(port))
@@ -45,7 +45,7 @@ pub fn free_except(nodes: usize, reserved: &[u16]) -> Result<Vec<Pair>, String> 
     Ok(listeners.chunks_exact(2).map(|pair| (pair[0].0, pair[1].0)).collect())
 }
 
-/// Returns addresses from port `base` on: API ports `base`, `base + 1`, ..; peer ports 100 above.
+/// Returns consecutive API ports starting at `base`, each with a peer port 100 higher. Fails if any is in use.
 pub fn from_base(base: u16, nodes: u8) -> Result<Vec<Pair>, String> {
     let pairs = (0..u16::from(nodes)).map(|place| (loopback(base + place), loopback(base + PEER_STEP + place)));
     let pairs: Vec<Pair> = pairs.collect();
@@ -55,10 +55,10 @@ pub fn from_base(base: u16, nodes: u8) -> Result<Vec<Pair>, String> {
     Ok(pairs)
 }
 
-/// A port that the nodes of a cluster have only on request.
+/// An optional port, which nodes only get on request.
 #[derive(Clone, Copy, Debug)]
 pub struct Extra {
-    /// Whom it serves.
+    /// What the port serves, for use in messages.
     pub serves: &'static str,
     pub option: &'static str,
     /// The distance between the ports of two nodes.
@@ -67,7 +67,7 @@ pub struct Extra {
     pub set: fn(&mut NodeEntry, Option<Address>),
 }
 
-/// Its ports are as far apart as etcd's own documentation has them.
+/// The etcd ports are 10 apart, as in etcd's own documentation.
 pub const ETCD: Extra = Extra {
     serves: "clients of etcd",
     option: "--etcd-port",
@@ -85,7 +85,7 @@ pub const HTTP: Extra = Extra {
 };
 
 impl Extra {
-    /// Gives the nodes such ports, from `first` on.
+    /// Assigns this kind of port to each node, starting at `first`.
     pub fn add(&self, nodes: &mut [NodeEntry], first: u16) -> Result<(), String> {
         let given = format!("{} {first}", self.option);
         for (place, steps) in (0..nodes.len()).zip(0_u16..) {
@@ -101,7 +101,7 @@ impl Extra {
         Ok(())
     }
 
-    /// The port of one more node, if the others have such ports.
+    /// Returns the address for an additional node, if the existing nodes have this kind of port.
     pub fn next(&self, nodes: &[NodeEntry]) -> Option<Address> {
         let last = nodes.iter().filter_map(self.of).map(Address::port).max()?;
         last.checked_add(self.step).map(|port| loopback(port).into())

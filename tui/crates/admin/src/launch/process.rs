@@ -1,6 +1,7 @@
 //! A process, identified by its pid and its start time.
 //!
-//! A pid alone is not enough: the kernel reuses it, and a pid file outlives its process. A signal is only sent if both match.
+//! A pid alone is not enough, because the kernel reuses pids and a pid file outlives its process. We only send a signal
+//! if the start time matches too.
 
 use std::{
     fmt,
@@ -19,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub use raftdeck_shared::system::program;
 
-/// The process is not a child of this one, so its end must be polled.
+/// How often to check whether a process has exited. We must poll, since it need not be our child.
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +35,7 @@ impl Process {
         system::started(pid).map(|started| Process { pid, started })
     }
 
-    /// Returns a child that was not waited for yet. Its pid cannot belong to another process, even if it has ended.
+    /// Identifies a child that hasn't been reaped yet. Its pid can't have been reused, even if it has already exited.
     pub(super) fn of_child(pid: u32) -> Process {
         Process::of(pid).unwrap_or(Process { pid, started: "ended".into() })
     }
@@ -51,7 +52,7 @@ impl Process {
         self.signal(Signal::KILL);
     }
 
-    /// Ignores errors: the process may end at the same time, which is the purpose.
+    /// Sends a signal if the process is alive. Ignores errors, since the process may be exiting anyway.
     pub(super) fn signal(&self, signal: Signal) {
         if self.is_alive()
             && let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw)
@@ -60,7 +61,7 @@ impl Process {
         }
     }
 
-    /// Waits until the process has ended, and returns false if it has not by the deadline.
+    /// Waits for the process to exit. Returns false if it is still running at the deadline.
     pub fn ended_by(&self, deadline: Instant) -> bool {
         while self.is_alive() {
             if Instant::now() >= deadline {
@@ -88,15 +89,15 @@ impl FromStr for Process {
     }
 }
 
-/// Starts a program that outlives this one. It has its own process group, so that an interrupt in the terminal does not reach
-/// it, no stdin, and appends its output to `log`.
+/// Starts a program that outlives this one, without stdin and with its output appended to `log`. It gets its own
+/// process group, so that Ctrl-C in the terminal doesn't reach it.
 pub fn start_detached(command: &mut Command, log: &Path) -> io::Result<Process> {
     use std::os::unix::process::CommandExt as _;
     let out = OpenOptions::new().create(true).append(true).open(log)?;
     let err = out.try_clone()?;
     let mut child = command.stdin(Stdio::null()).stdout(out).stderr(err).process_group(0).spawn()?;
     let process = Process::of_child(child.id());
-    // Without this, an ended node would stay a zombie while the console or the demo runs.
+    // Reap the child, or an exited node would remain a zombie for as long as the console or demo runs.
     thread::spawn(move || child.wait());
     Ok(process)
 }

@@ -1,9 +1,9 @@
-//! The tab or pane of a node, as commands see it from outside. The process in the tab is its [`keeper`].
+//! A handle that commands use to control a node's tab or pane. The process inside the tab is its [`keeper`].
 //!
 //! Invariants:
-//! - A tab exists for as long as its keeper runs. Terminals reuse their ids, so an id is used only during that time, and only to
-//!   show the tab.
-//! - A tab is closed by ending its keeper, so no other tab can be closed by mistake.
+//! - A tab exists for as long as its keeper runs. Terminals reuse tab ids, so we only use an id while the keeper is
+//!   alive, and only to show the tab.
+//! - We close a tab by terminating its keeper, so we can't close the wrong tab by mistake.
 
 use std::{
     fs,
@@ -27,7 +27,7 @@ const RECORD: &str = "tab";
 /// How long a keeper may take to start its node.
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A keeper that has not ended after this time is killed.
+/// A keeper that hasn't exited this long after SIGTERM is killed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -37,7 +37,7 @@ pub struct Tab {
     pub terminal: Terminal,
     keeper: Process,
     pub(super) id: String,
-    /// The data directory of the node. A copy of that directory does not own the tab.
+    /// The node's data directory. We record it so that a copy of the directory doesn't claim the tab.
     home: PathBuf,
 }
 
@@ -47,7 +47,7 @@ impl Tab {
         Tab::recorded(home).filter(|tab| tab.keeper.is_alive())
     }
 
-    /// Whether the node had a tab or a pane last, even if that was closed by hand.
+    /// Returns whether the node last ran in a tab or a pane, even if the user has since closed it.
     pub(super) fn last_shape(home: &Path) -> Option<Shape> {
         Tab::recorded(home).map(|tab| tab.terminal.shape())
     }
@@ -56,7 +56,7 @@ impl Tab {
         keeper::read::<Tab>(&home.join(RECORD)).filter(|tab| tab.home == home)
     }
 
-    /// Opens a tab in which no node runs yet.
+    /// Opens a tab with a keeper, without starting the node yet.
     pub(super) fn open(terminal: &Terminal, home: &Path, column: Column<'_>) -> Result<Tab, String> {
         let name = keeper::node_name(home);
         let command = keeper_command(home)?;
@@ -72,7 +72,7 @@ impl Tab {
         Ok(tab)
     }
 
-    /// Returns the command lines of [`Tab::open`]. `is_first`: there is no session with tabs yet.
+    /// Returns the command lines that [`Tab::open`] would run. `is_first` means that there is no session with tabs yet.
     pub(super) fn plan(
         terminal: &Terminal,
         home: &Path,
@@ -85,7 +85,7 @@ impl Tab {
         terminal.plan(Values { name: &name, command: &keeper_command(home)?, id: NEW_ID, column }, is_first)
     }
 
-    /// Starts a node in this tab, once the previous one has ended.
+    /// Starts a node in this tab, once the previous node process has exited.
     pub(super) fn launch(&self, launch: &Launch) -> Result<Process, String> {
         let request = self.home.join(keeper::LAUNCH);
         let reply = self.home.join(keeper::LAUNCHED);
@@ -115,11 +115,11 @@ impl Tab {
         if !self.keeper.ended_by(Instant::now() + CLOSE_TIMEOUT) {
             self.keeper.kill();
         }
-        let _ = fs::remove_file(self.home.join(RECORD)); // Without its keeper, a record means nothing.
+        let _ = fs::remove_file(self.home.join(RECORD)); // A stale record is harmless.
     }
 }
 
-/// The row of Konsole depends on the number of these words.
+/// Returns the keeper's command line. Konsole's entry in `terminals` hardcodes the number of words.
 fn keeper_command(home: &Path) -> Result<[String; 3], String> {
     Ok([binary::text(&binary::own()?)?, keeper::COMMAND.to_owned(), binary::text(home)?])
 }

@@ -1,4 +1,4 @@
-//! A cluster that ends with the call that started it.
+//! A temporary cluster, which only lives as long as the command that started it.
 
 use std::{
     env, fs,
@@ -20,17 +20,17 @@ use crate::{
     },
 };
 
-/// The file with one line for each fault that a command has injected.
+/// The file that lists the injected faults, one per line.
 const FAULTS_FILE: &str = "faults";
 
-/// Where Linux usually mounts a file system that lives in memory.
+/// Where Linux usually mounts an in-memory file system.
 const MEMORY_DIRECTORY: &str = "/dev/shm";
 
-/// With less free space than this, the nodes of a demo could report a low disk. A container has only 64 MB there by default.
+/// The free space needed to run a demo in memory without low-disk warnings. Containers have only 64 MB by default.
 const DEMO_BYTES_MIN: u64 = 1 << 30;
 
-/// A cluster whose nodes are stopped, and whose folder is removed, when this value is dropped. If this process is killed,
-/// the nodes end by themselves.
+/// A cluster that stops its nodes and removes its directory when dropped. If this process is killed, the nodes exit by
+/// themselves.
 #[derive(Debug)]
 pub struct Temporary {
     pub directory: ClusterDirectory,
@@ -39,7 +39,7 @@ pub struct Temporary {
 }
 
 impl Temporary {
-    /// Creates the folder of the cluster, in `parent` or the system's temporary directory. No node runs yet.
+    /// Creates the cluster directory under `parent` or the system's temporary directory, without starting any nodes.
     pub fn create(verb: &str, parent: Option<&Path>, file: &ClusterFile) -> Result<Temporary, String> {
         let parent = parent.map_or_else(env::temp_dir, Path::to_owned);
         let dir = tempfile::Builder::new().prefix(&prefix(verb)).tempdir_in(&parent);
@@ -49,7 +49,7 @@ impl Temporary {
         Ok(Temporary { directory, dir, _owner: owner })
     }
 
-    /// Creates the folder of a demo, in memory if possible. Its data is deleted at the end, so it need not wait for a disk.
+    /// Creates a demo's directory, in memory if possible. Its data is deleted at the end, so it doesn't need a disk.
     pub fn create_demo(file: &ClusterFile) -> Result<Temporary, String> {
         if let Some(memory) = memory_directory() {
             remove_abandoned_demos(memory);
@@ -70,7 +70,7 @@ impl Temporary {
         ready::start_all(&self.directory, &nodes, None).await
     }
 
-    /// Starts all nodes, and does not wait for their first election. In slow motion, their timers have only just begun then.
+    /// Starts all nodes without waiting for an election. In slow motion, their timers have only just started on return.
     pub async fn start_without_leader(&self) -> Result<(), String> {
         let nodes: Vec<_> = self.directory.file.nodes.iter().collect();
         if !self.directory.file.timing.is_slow_motion() {
@@ -84,7 +84,7 @@ impl Temporary {
         time::stopped_during(&Target::of_directory(&self.directory), start).await
     }
 
-    /// Stops the nodes, and leaves their logs and data in the returned folder.
+    /// Stops the nodes but keeps their logs and data. Returns the directory.
     pub fn keep(mut self) -> PathBuf {
         self.dir.disable_cleanup(true);
         self.directory.dir.clone()
@@ -93,7 +93,7 @@ impl Temporary {
 
 impl Drop for Temporary {
     fn drop(&mut self) {
-        // The cluster file on disk also has the nodes that were added since.
+        // Reread the cluster file, since nodes may have been added.
         let directory = ClusterDirectory::open(&self.directory.dir).unwrap_or_else(|_| self.directory.clone());
         let all: Vec<_> = directory.file.nodes.iter().collect();
         let _ = directory.stop_now(&all);
@@ -105,7 +105,7 @@ fn prefix(verb: &str) -> String {
     format!("raftdeck-{verb}-")
 }
 
-/// Returns a directory in memory, unless the system has none or the user has chosen a place with `TMPDIR`.
+/// Returns an in-memory directory, unless the system has none or the user has set `TMPDIR`.
 fn memory_directory() -> Option<&'static Path> {
     let directory = Path::new(MEMORY_DIRECTORY);
     (env::var_os("TMPDIR").is_none() && system::is_in_memory(directory)).then_some(directory)
@@ -133,7 +133,7 @@ fn has_room(directory: &Path, bytes: u64) -> bool {
     is_writable && statvfs(directory).is_ok_and(|space| space.f_bavail * space.f_frsize >= bytes)
 }
 
-/// Returns the folder of the one demo that this user is running.
+/// Returns the directory of this user's running demo. Fails unless there is exactly one.
 pub fn running_demo() -> Result<PathBuf, String> {
     let on_disk = env::temp_dir();
     let mut demos = Vec::from_iter(memory_directory().into_iter().chain([on_disk.as_path()]).flat_map(own_demos));
@@ -149,12 +149,12 @@ pub fn running_demo() -> Result<PathBuf, String> {
     }
 }
 
-/// Notes a fault for [`Temporary::faults`]. Does nothing for any other cluster.
+/// Records a fault for [`Temporary::faults`]. Does nothing if the cluster isn't temporary.
 pub fn note_fault(target: &Target, fault: &str) {
     let Some(directory) = &target.directory else { return };
     if owner::held_lock(&directory.dir).is_some() {
         let file = fs::OpenOptions::new().create(true).append(true).open(directory.dir.join(FAULTS_FILE));
-        let _ = file.and_then(|mut file| file.write_all(format!("{fault}\n").as_bytes())); // The fault itself has succeeded.
+        let _ = file.and_then(|mut file| file.write_all(format!("{fault}\n").as_bytes())); // Best effort.
     }
 }
 

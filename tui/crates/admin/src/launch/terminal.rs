@@ -1,4 +1,4 @@
-//! Finds a running terminal, and runs its commands from the table in [`terminals`](super::terminals).
+//! Detects the user's terminal, and controls it with the commands listed in [`terminals`](super::terminals).
 
 use std::{
     io::{self, Read as _, Seek as _},
@@ -19,20 +19,20 @@ use crate::terminal_input;
 /// How long a terminal may take to open a tab. A graphical one may have to start first.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The column of the nodes gets this many eighths of the caller's width, but leaves the console its minimum if it can.
+/// The column of node panes takes this many eighths of the width, but leaves the console its minimum if possible.
 const NODE_EIGHTHS: u16 = 3;
 const NODE_COLUMNS_MIN: u16 = 10;
 const CONSOLE_COLUMNS_MIN: u16 = 60;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A running terminal, and what is opened in it for a node.
+/// A running terminal, and whether to open tabs or panes in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terminal {
     #[serde(with = "by_name")]
     kind: &'static Kind,
     shape: Shape,
-    /// Empty where there is only one.
+    /// Identifies the terminal instance. Empty if no address is needed.
     address: String,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Values<'a> {
     pub(super) column: Column<'a>,
 }
 
-/// The place of a new pane in the column of the nodes.
+/// The position of a new pane in the column of node panes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Column<'a> {
     /// The id of the lowest pane so far; empty if there is none.
@@ -64,8 +64,9 @@ pub(super) struct Column<'a> {
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl Terminal {
-    /// Returns the terminal for new tabs or panes. That is the named one, or else the first of the table that this program runs
-    /// in. Without a `shape`, only tmux is looked for. `notes` gets the reasons why a terminal was passed over.
+    /// Returns the terminal in which to open tabs or panes: the `named` one, or else the first usable one in the table
+    /// that we are running in. Without a `shape`, only tmux is considered. Adds the reasons for skipping terminals to
+    /// `notes`.
     pub fn find(
         named: Option<&str>,
         shape: Option<Shape>,
@@ -145,12 +146,12 @@ impl Terminal {
         self.kind.id_variable
     }
 
-    /// Whether this is a tmux that is started for the cluster, so that nobody sees it yet.
+    /// Returns true if this is a tmux server started just for the cluster, which the user isn't attached to yet.
     pub fn is_own_tmux(&self) -> bool {
         *self.kind == OWN_TMUX
     }
 
-    /// Returns the command that shows the tabs, if the operator does not see them already.
+    /// Returns the command that shows the tabs, if the operator can't already see them.
     pub fn attach(&self) -> Option<String> {
         self.is_own_tmux().then(|| format!("tmux -L {} attach", self.address))
     }
@@ -162,7 +163,7 @@ impl Terminal {
         }
     }
 
-    /// The alternative commands that open a tab or pane.
+    /// Returns the commands that can open a tab or pane, in the order in which to try them.
     fn open_commands(&self) -> Vec<&str> {
         match self.kind.address {
             Address::Template => vec![&self.address],
@@ -170,7 +171,7 @@ impl Terminal {
         }
     }
 
-    /// Opens a tab or pane with a command in it, and waits until `opened` finds that command running.
+    /// Opens a tab or pane that runs a command, and waits until `opened` reports that the command is running.
     pub(super) fn open<T>(&self, values: Values<'_>, opened: impl Fn() -> Option<T>) -> Result<T, String> {
         let mut failures = Vec::new();
         for command in self.usable(self.open_commands(), values)? {
@@ -183,7 +184,7 @@ impl Terminal {
         Err(failures.join("; "))
     }
 
-    /// Returns `None` after the timeout. The command need not end, because it may become the terminal itself.
+    /// Tries one open command. Returns `None` on timeout. We don't wait for it to exit, as it may become the terminal.
     fn open_with<T>(
         &self,
         command: &str,
@@ -203,14 +204,14 @@ impl Terminal {
         }
     }
 
-    /// Runs the commands that follow the opening of a tab.
+    /// Runs the follow-up commands that arrange a newly opened tab.
     pub(super) fn arrange(&self, values: Values<'_>) {
         for command in self.usable(self.opening().then.to_vec(), values).unwrap_or_default() {
             let _ = self.run(command, values); // An older version may lack an option.
         }
     }
 
-    /// Returns the command lines that open and arrange a tab. `is_first`: there is no session with tabs yet.
+    /// Returns the command lines that open and arrange a tab. `is_first` means that there is no session with tabs yet.
     pub(super) fn plan(&self, values: Values<'_>, is_first: bool) -> Result<Vec<Vec<String>>, String> {
         let alternatives = self.usable(self.open_commands(), values)?;
         let open = if is_first && self.is_own_tmux() { alternatives.last() } else { alternatives.first() };
@@ -218,7 +219,7 @@ impl Terminal {
         open.into_iter().chain(&then).map(|command| self.words(command, values)).collect()
     }
 
-    /// Leaves out the commands of the table that lack a value. The user's template is run as it is.
+    /// Filters out commands with an empty placeholder. A user-provided template is always kept.
     fn usable<'a>(&self, commands: Vec<&'a str>, values: Values<'_>) -> Result<Vec<&'a str>, String> {
         let mut usable = Vec::new();
         for command in commands {
@@ -278,7 +279,7 @@ impl Terminal {
 
     fn run(&self, command: &str, values: Values<'_>) -> Result<(), String> {
         let mut call = self.call(command, values)?;
-        let _ = call.child.wait(); // The check has the result.
+        let _ = call.child.wait(); // `check` reports the result.
         call.check()
     }
 
@@ -290,23 +291,23 @@ impl Terminal {
             _ => format!("cannot run {program}: {error}"),
         };
         let mut command = Command::new(program);
-        // Without TMUX, tmux does not take a new session for a nested one.
+        // Unset TMUX, or tmux would consider a new session to be nested.
         command.args(arguments).env_remove("TMUX");
         if let Address::Variable(variable) = self.kind.address
             && !self.address.is_empty()
         {
             command.env(variable, &self.address);
         }
-        // Without a socket, kitty replies through the terminal, where the console would take the reply for keys.
+        // Without a socket, kitty replies through the terminal, where the console would mistake the reply for keys.
         let reads_terminal = self.kind.name == "kitty" && self.address.is_empty();
         if !reads_terminal {
-            // The program may become a new terminal, which Ctrl-C in this one must not end.
+            // The program may become a new terminal, which must survive Ctrl-C in this one.
             command.process_group(0);
         } else if std::env::var_os(terminal_input::TAKEN_VARIABLE).is_some() {
             return Err("kitty has no socket: set listen_on in kitty.conf, or run this command in a shell".into());
         }
         let input = reads_terminal.then(terminal_input::lock);
-        // A new terminal outlives this process, and would fail to write to a pipe.
+        // Capture stderr in a file. A new terminal outlives this process, so its writes to a pipe would fail.
         let errors = tempfile::tempfile().map_err(|error| format!("cannot create a temporary file: {error}"))?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors.try_clone().map_err(cannot_run)?);
         let child = command.spawn().map_err(cannot_run)?;
@@ -314,30 +315,30 @@ impl Terminal {
     }
 }
 
-/// A running command of a terminal.
+/// A running terminal command.
 struct Call {
     program: String,
     child: Child,
     errors: std::fs::File,
-    /// Held if the command reads the input of this process's terminal.
+    /// The terminal input lock, held if the command reads from our terminal.
     input: Option<MutexGuard<'static, ()>>,
 }
 
 impl Call {
-    /// Fails with the command's first line of errors if it has ended without success.
+    /// If the command has failed, returns the first line of its stderr as an error.
     fn check(&mut self) -> Result<(), String> {
         let status = match self.child.try_wait() {
             Ok(Some(status)) if !status.success() => status,
             _ => return Ok(()),
         };
         let mut errors = Vec::new();
-        let _ = self.errors.rewind().and_then(|()| self.errors.read_to_end(&mut errors)); // The status is a reason too.
+        let _ = self.errors.rewind().and_then(|()| self.errors.read_to_end(&mut errors)); // We fall back to the status.
         let errors = String::from_utf8_lossy(&errors);
         let reason = errors.lines().map(str::trim).find(|line| !line.is_empty());
         Err(format!("{}: {}", self.program, reason.map_or_else(|| status.to_string(), str::to_owned)))
     }
 
-    /// Lets the command run on. One that reads the terminal must get its reply first.
+    /// Leaves the command running in the background. If it reads from our terminal, waits for it to finish instead.
     fn leave(self) {
         let Call { mut child, input, .. } = self;
         if input.is_some() {
@@ -348,7 +349,7 @@ impl Call {
     }
 }
 
-/// Replaces the placeholders in a word. What is filled in is not searched for another one.
+/// Replaces the placeholders in a word. Substituted values are not searched for further placeholders.
 fn filled(word: &str, placeholders: &[(&str, &str)]) -> String {
     let mut filled = String::new();
     for part in word.split_inclusive('}') {
@@ -370,7 +371,7 @@ fn has_ancestor(program: &str) -> bool {
     system::ancestors().into_iter().any(|pid| system::program(pid).as_deref() == Some(program))
 }
 
-/// Stores a row of the table as its name.
+/// Serialises a terminal kind as its name.
 mod by_name {
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
 

@@ -1,9 +1,9 @@
-//! The terminals that nodes can be opened in, one row each.
+//! The table of terminals in which we can open nodes.
 //!
-//! The rows are searched in order. Multiplexers come first, because a program in one also inherits the variables of the terminal
-//! around it. A variable may be left over from a detached session or sudo, so a row can have a probe too.
+//! The table is searched in order. Multiplexers come first, because programs inside them also inherit the variables of
+//! the outer terminal. A variable may be left over from a detached session or sudo, so an entry can also have a probe.
 //!
-//! A command is split into words as a shell would split it, but no shell runs it. These placeholders are then filled in:
+//! Commands are split into words with shell rules, but no shell runs them. These placeholders are then filled in:
 //!
 //! | placeholder | value |
 //! |---|---|
@@ -16,7 +16,7 @@
 //! | `{above}`, `{rows}` | the id of the pane of another node, and the share of its height for the new pane |
 //! | `{columns}` | for the first pane, its width |
 //!
-//! A command is left out if one of its words is empty then. An empty id would mean the user's current tab.
+//! We skip a command if any of its words ends up empty, since an empty id would refer to the user's current tab.
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Kind {
@@ -24,44 +24,44 @@ pub struct Kind {
     pub name: &'static str,
     pub sign: Sign,
     pub address: Address,
-    /// The start of every command.
+    /// The prefix of every command.
     pub program: &'static str,
     /// A command that succeeds if the terminal can be used.
     pub probe: Option<&'static str>,
-    /// Older versions fail the probe.
+    /// The oldest version that passes the probe, for error messages.
     pub minimum_version: Option<&'static str>,
     pub tab: Opening,
     /// `None` if the terminal cannot be split.
     pub pane: Option<Opening>,
-    /// The variable that tells a program the id of its tab.
+    /// The environment variable that tells a program the id of its tab.
     pub id_variable: Option<&'static str>,
     /// The commands that bring a tab to the front. Empty if the terminal has none.
     pub focus: &'static [&'static str],
 }
 
-/// How a program knows that it runs in a terminal.
+/// How to detect that we are running in a given terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sign {
-    /// This variable is set.
+    /// This environment variable is set.
     Variable(&'static str),
-    /// This program is among its ancestors.
+    /// This program is one of our ancestor processes.
     Ancestor(&'static str),
-    /// The terminal can be started from anywhere.
+    /// No detection is needed, since the terminal can be started from anywhere.
     Unneeded,
 }
 
-/// Says which of several running terminals is meant.
+/// How to select among several running instances of a terminal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// The terminal's program finds that out itself.
+    /// The terminal's own program works it out.
     Implied,
     /// The value of a variable up to its first comma, used as `{at}`.
     Word(&'static str),
-    /// The value of a variable that every command gets.
+    /// The value of an environment variable, which we pass to every command.
     Variable(&'static str),
-    /// A terminal that belongs to the cluster.
+    /// A dedicated instance, named after the cluster.
     Own,
-    /// The address is the user's command that opens a tab.
+    /// The address holds the user's command template for opening a tab.
     Template,
 }
 
@@ -77,7 +77,7 @@ const fn opens_with(open: &'static [&'static str]) -> Opening {
     Opening { open, then: &[] }
 }
 
-/// The values for a terminal that can only open tabs.
+/// The defaults for a terminal that can only open tabs.
 const BASIC: Kind = Kind {
     name: "",
     sign: Sign::Unneeded,
@@ -91,7 +91,7 @@ const BASIC: Kind = Kind {
     focus: &[],
 };
 
-/// Overrides the user's tmux settings, so that a node can set its window's title and the window closes when its program ends.
+/// Overrides the user's tmux settings, so that a node can set its window title and the window closes with its program.
 const TMUX_WINDOW_OPTIONS: &[&str] =
     &["set-option -w -t {id} allow-rename on", "set-option -w -t {id} remain-on-exit off"];
 
@@ -104,7 +104,7 @@ pub const TMUX: Kind = Kind {
     minimum_version: None,
     tab: Opening { open: &["new-window -n {name} -d -- {command}"], then: TMUX_WINDOW_OPTIONS },
     pane: Some(Opening {
-        // The nodes share a column that is taken from the caller's pane, so the user's other panes keep their places.
+        // Split the nodes' column off the caller's pane, so that the user's other panes stay in place.
         open: &["split-window -v -d -t {above} -l {rows} -- {command}", "split-window -h -d -l {columns} -- {command}"],
         then: &["set-option -p -t {id} remain-on-exit off"],
     }),
@@ -112,7 +112,7 @@ pub const TMUX: Kind = Kind {
     focus: &["select-window -t {id}", "select-pane -t {id}"],
 };
 
-/// The first node of a cluster finds no session, and starts it.
+/// Starts the tmux session. This is the fallback for the first node, when no session exists yet.
 const NEW_TMUX_SESSION: &str = "new-session -s raftdeck -n {name} -x 200 -y 50 -d -- {command}";
 
 pub const OWN_TMUX: Kind = Kind {
@@ -132,7 +132,7 @@ pub const OWN_TMUX: Kind = Kind {
     ..TMUX
 };
 
-/// Any other terminal, with a command that the user gives.
+/// Any other terminal, opened with a command template from the user.
 pub const TEMPLATE: Kind = Kind { name: "your terminal", address: Address::Template, ..BASIC };
 
 pub const KINDS: [Kind; 11] = [
@@ -156,7 +156,7 @@ pub const KINDS: [Kind; 11] = [
         address: Address::Variable("STY"),
         program: "screen",
         probe: Some("-X select ."),
-        // A new window takes the focus.
+        // A new window steals the focus, so switch back.
         tab: Opening { open: &["-t {name} {command}"], then: &["-X select {caller}"] },
         id_variable: Some("WINDOW"),
         focus: &["-X select {id}"],
@@ -207,8 +207,9 @@ pub const KINDS: [Kind; 11] = [
         sign: Sign::Variable("KONSOLE_VERSION"),
         address: Address::Word("KONSOLE_DBUS_SERVICE"),
         probe: Some("konsole --version"),
-        // `--new-tab` opens a window unless Konsole is set up to share one process, so the same eight arguments go to the running
-        // one first. Without `tabtitle`, a tab shows its directory instead of the node's title.
+        // `--new-tab` opens a window unless Konsole is configured to use a single process, so we first try sending the
+        // same eight arguments to the running instance. Without `tabtitle`, a tab would show its directory instead of
+        // the node's title.
         tab: opens_with(&[
             "busctl --user call -- {at} /org/kde/konsole org.kde.KDBusService CommandLine assa{sv} \
              8 konsole --new-tab -p tabtitle=%w -e {command} / 0",
@@ -252,7 +253,7 @@ impl Kind {
         })
     }
 
-    /// The characters that this terminal would take for its own syntax in a path.
+    /// Returns the characters that this terminal would misinterpret as its own syntax in a path.
     pub fn special_characters(&self) -> &'static str {
         if self.name == WINDOWS_TERMINAL { ";&|<>^%\"" } else { "" }
     }

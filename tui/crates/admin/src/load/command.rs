@@ -1,4 +1,4 @@
-//! `load`: a light, mixed load on a running cluster. Each acknowledged job is followed to its end.
+//! `load`: puts a light, mixed load on a running cluster, and tracks every acknowledged job until it finishes.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     signals::Signals,
 };
 
-/// Rows between two heads of the table.
+/// Repeat the table header after this many rows.
 const ROWS_PER_HEAD: u64 = 20;
 
 #[derive(Clone, Debug, Args)]
@@ -72,7 +72,7 @@ struct Second {
     submitted: u64,
     ended: u64,
     unanswered: u64,
-    /// Acknowledged jobs that have not ended, at the end of the second.
+    /// The number of acknowledged but unfinished jobs at the end of the second.
     open: usize,
     submit_p50_ms: Option<f64>,
     submit_max_ms: Option<f64>,
@@ -117,7 +117,7 @@ impl Second {
 
 async fn run(target: &Target, args: &LoadArgs, out: &Out) -> Result<(), Failure> {
     let mut signals = Signals::of(&target.caller).context("load")?;
-    // Fails at once without a cluster, or if it accepts no jobs.
+    // Fail early if the cluster is unreachable or can't accept jobs.
     target.client_of_caller()?.members(CALL_TIMEOUT).await?;
     let mut load = Load::start(Arc::new(target.client()?), args.rate);
     let until = async {
@@ -135,7 +135,7 @@ async fn run(target: &Target, args: &LoadArgs, out: &Out) -> Result<(), Failure>
     conclude("load", &load, out)
 }
 
-/// Prints a line a second until `until` is over.
+/// Prints one line per second until `until` completes.
 async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> Result<(), Failure> {
     let mut until = std::pin::pin!(until);
     let mut seconds = interval(Duration::from_secs(1));
@@ -154,7 +154,7 @@ async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> R
     }
 }
 
-/// Prints how the jobs of a load have ended. Fails if one was lost or did not end as it was meant to.
+/// Prints the load's totals. Fails if any job was lost or had an unexpected outcome.
 pub fn conclude(command: &str, load: &Load, out: &Out) -> Result<(), Failure> {
     let Totals { submitted, completed, discarded, unanswered, lost, wrong } = load.totals;
     out.print(&json!(load.totals), || {

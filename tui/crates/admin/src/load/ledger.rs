@@ -1,9 +1,9 @@
-//! The demo's own record of the jobs that the cluster has acknowledged, and its checks against the cluster.
+//! The demo's own record of acknowledged jobs, which it continually checks against the cluster.
 //!
-//! A job is lost if the cluster no longer has it although nobody has deleted it. It has completed twice if its history has two
-//! completions, or if a later check finds another completion than an earlier one. A retry by the operator excuses both.
+//! A job is lost if the cluster no longer has it and nobody deleted it. A job has completed twice if its history has
+//! two completions, or if two checks find different completions, unless the operator retried it.
 //!
-//! A failover could also undo the end of a job, so the newest finished jobs are checked again and again.
+//! A failover could also undo a job's completion, so we keep rechecking the most recently finished jobs.
 
 use std::{
     collections::BTreeMap,
@@ -35,14 +35,14 @@ use crate::{
 /// The pause between two rounds of checks.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A read that takes longer than this has found no quorum. It allows for an election.
+/// Timeout for a read, after which we assume that there is no quorum. It leaves time for an election.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// One round checks at most this many jobs that have not finished, and this many that have.
+/// Maximum number of unfinished and of finished jobs to check per round.
 const OPEN_PER_ROUND: usize = 64;
 const FINISHED_PER_ROUND: usize = 5;
 
-/// How many finished jobs are still checked. Older ones are only counted.
+/// How many finished jobs we keep rechecking. Older ones only count towards the tally.
 const FINISHED_MAX: usize = 300;
 
 const CONCURRENT_READS: usize = 16;
@@ -58,17 +58,17 @@ pub struct Tally {
     pub ended_otherwise: u64,
     pub lost: u64,
     pub completed_twice: u64,
-    /// The last round got no answer, so more jobs may be lost than are counted.
+    /// The last round of checks got no answer, so more jobs may be lost than we have counted.
     pub is_unconfirmed: bool,
 }
 
 impl Tally {
-    /// Whether the cluster has broken one of its two promises.
+    /// Returns true if any job was lost or completed twice.
     pub fn is_broken(&self) -> bool {
         self.lost > 0 || self.completed_twice > 0
     }
 
-    /// The jobs that were waiting or running at their last check.
+    /// Returns the number of jobs that were waiting or running when last checked.
     pub fn open(&self) -> u64 {
         self.acknowledged - self.completed - self.ended_otherwise - self.lost
     }
@@ -99,26 +99,26 @@ struct Entry {
     index: u64,
     acknowledged_ms: u64,
     state: State,
-    /// The fencing token of the first completion that a check has found.
+    /// The fencing token of the job's completion, as of the last check that found one.
     completed_token: Option<u64>,
     has_completed_twice: bool,
-    /// The number of the last check of this job. The job that was checked longest ago is next.
+    /// The sequence number of this job's last check. The least recently checked jobs go first.
     last_check: u64,
 }
 
-/// What the cluster has answered about a job.
+/// The result of looking up a job in the cluster.
 #[derive(Debug)]
 enum Finding {
     Found(Box<Job>),
     Missing,
-    /// The job is missing. It does not count as lost, because the operator may have deleted it.
+    /// The job is missing, but doesn't count as lost because the operator may have deleted it.
     Deleted,
 }
 
 #[derive(Debug, Default)]
 struct Book {
     entries: BTreeMap<u64, Entry>,
-    /// The jobs that are no longer checked.
+    /// The tally of the jobs that we no longer check.
     closed: Tally,
     checks: u64,
 }
@@ -128,7 +128,7 @@ impl Book {
         let state = State::Open;
         let entry =
             Entry { index, acknowledged_ms, state, completed_token: None, has_completed_twice: false, last_check: 0 };
-        // A cluster that gives out an id again has forgotten the first job.
+        // If the cluster reuses an id, it must have lost the earlier job.
         if let Some(earlier) = self.entries.insert(id, entry) {
             self.closed.add(&Entry { state: State::Lost, ..earlier });
         }
@@ -160,7 +160,7 @@ impl Book {
         }
     }
 
-    /// Returns the jobs that are next to be checked, up to a number of open ones and of finished ones.
+    /// Returns the jobs to check next: at most `open` unfinished ones and `finished` finished ones.
     fn due(&self, open: usize, finished: usize) -> Vec<(u64, Entry)> {
         let mut all = Vec::from_iter(self.entries.iter().map(|(id, entry)| (*id, *entry)));
         all.sort_by_key(|(_, entry)| entry.last_check);
@@ -206,12 +206,12 @@ impl Ledger {
         self.book.lock().expect("no holder panics")
     }
 
-    /// Enters a job that the cluster has acknowledged as new.
+    /// Records a new job that the cluster has acknowledged.
     pub fn add(&self, id: u64, index: u64) {
         self.book().add(id, index, now_ms());
     }
 
-    /// Enters a job whose submit may have returned an earlier job, as one with a unique key does.
+    /// Records a job unless it is already known. A submit with a unique key may return an existing job.
     pub fn add_unless_known(&self, id: u64, index: u64) {
         let mut book = self.book();
         if !book.entries.contains_key(&id) {
@@ -219,12 +219,12 @@ impl Ledger {
         }
     }
 
-    /// Returns the tally, which changes after each round of checks.
+    /// Subscribes to the tally, which is updated after each round of checks.
     pub fn subscribe(&self) -> watch::Receiver<Tally> {
         self.tally.subscribe()
     }
 
-    /// Checks some jobs every second, until the future is dropped.
+    /// Checks a batch of jobs every second, until the future is dropped.
     pub async fn keep_checking(&self, cluster: &Reader) {
         loop {
             let due = self.book().due(OPEN_PER_ROUND, FINISHED_PER_ROUND);
@@ -239,7 +239,7 @@ impl Ledger {
         self.check(cluster, due, read_timeout).await
     }
 
-    /// Gives up at the first read that gets no answer.
+    /// Checks the given jobs and publishes the tally. Stops at the first read that gets no answer.
     async fn check(&self, cluster: &Reader, jobs: Vec<(u64, Entry)>, read_timeout: Duration) -> Tally {
         let read = |(id, entry): (u64, Entry)| async move { (id, find(cluster, id, entry, read_timeout).await) };
         let mut findings = stream::iter(jobs).map(read).buffer_unordered(CONCURRENT_READS);
@@ -259,7 +259,7 @@ impl Ledger {
     }
 }
 
-/// Reads a job from a leader that a majority has confirmed. Returns `None` if there is no answer.
+/// Looks up a job with a linearizable read. Returns `None` if there is no answer.
 async fn find(cluster: &Reader, id: u64, entry: Entry, read_timeout: Duration) -> Option<Finding> {
     match cluster.client.get(JobId(id), entry.index, read_timeout).await {
         Ok(reply) => Some(Finding::Found(Box::new(reply.job?))),
@@ -274,7 +274,7 @@ async fn find(cluster: &Reader, id: u64, entry: Entry, read_timeout: Duration) -
     }
 }
 
-/// A purge deletes jobs, and so may a change of the retention.
+/// Returns true if a request may have deleted jobs. Besides deletions, any config change may have lowered retention.
 fn may_delete_jobs(asked: &OperatorRequest) -> bool {
     matches!(asked.request, Some(Request::Purge(_) | Request::DeleteJobs(_)))
         || asked.bulk.as_ref().is_some_and(|bulk| matches!(bulk.action.parse(), Ok(BulkAction::Purge)))

@@ -1,7 +1,7 @@
-//! A light, mixed load: jobs of several handlers, queues, priorities and delays, a few of which fail on purpose.
+//! Generates a light load with a mix of handlers, queues, priorities and delays. A few jobs fail on purpose.
 //!
-//! Each job that the cluster acknowledges is followed to its end. It must end once, and as it was meant to. Its id must be higher
-//! than all that its group had given out before, and it must not begin before a job that it waits for has completed.
+//! We track every acknowledged job, and check that it finishes exactly once and in the expected state. Its id must be
+//! higher than all earlier ids in its group, and it must not start before any job that it depends on has completed.
 
 pub mod command;
 pub mod ledger;
@@ -32,39 +32,39 @@ use tonic::Code;
 
 use crate::{connect::CALL_TIMEOUT, jobs::text::job_state};
 
-/// When no more jobs are submitted, and none has ended for this long, the others do not end any more. The lease of a killed node
-/// has to end first.
+/// After the last submit, we give up on the remaining jobs if none finishes for this long. This leaves time for the
+/// leases of a killed node to expire.
 pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The pause between two looks at a job grows from here ...
+/// The initial pause between polls of a job.
 const LOOK_MIN: Duration = Duration::from_millis(50);
-/// ... to here.
+/// The maximum pause between polls of a job.
 const LOOK_MAX: Duration = Duration::from_secs(2);
 
-/// Most violations that are kept with their text.
+/// Maximum number of violation messages to keep.
 pub const VIOLATIONS_MAX: usize = 100;
 
-/// A job that another one waits for runs after this time, so that a child which begins too early is seen.
+/// Parent jobs are delayed by this long, so that we notice if a child starts too early.
 const PARENT_DELAY_MS: u64 = 2_000;
 
-/// The load of `chaos` has at most the jobs of so many seconds open ...
+/// Backpressure for `chaos`: at most this many seconds' worth of jobs may be unfinished.
 const OPEN_SECONDS: usize = 4;
-/// ... or so many.
+/// The lower bound on that limit, for low rates.
 const OPEN_MIN: usize = 16;
 
-/// The client for the nodes that a cluster has at the time.
+/// The current client, which is replaced whenever the cluster's membership changes.
 pub type Clients = watch::Receiver<Arc<Client>>;
 
-/// Jobs that are submitted and followed.
+/// Submits jobs and tracks their outcomes.
 #[derive(Debug)]
 pub struct Load {
     submitting: JoinSet<()>,
     news: mpsc::UnboundedReceiver<News>,
     open: BTreeSet<u64>,
     pub totals: Totals,
-    /// Jobs that have waited for another one, and have ended.
+    /// The number of child jobs that correctly waited for their parent.
     pub children: u64,
-    /// Jobs that were lost, or that did not end as they were meant to.
+    /// Descriptions of jobs that were lost or had an unexpected outcome.
     pub violations: Vec<String>,
 }
 
@@ -73,17 +73,17 @@ pub struct Totals {
     /// Jobs that the cluster has acknowledged.
     pub submitted: u64,
     pub completed: u64,
-    /// They were meant to fail.
+    /// Jobs that failed on purpose.
     pub discarded: u64,
-    /// Submits without an answer. Their jobs may exist.
+    /// Submits that got no answer. These jobs may or may not exist.
     pub unanswered: u64,
-    /// Acknowledged jobs that are gone, or that did not end.
+    /// Acknowledged jobs that disappeared or never finished.
     pub lost: u64,
-    /// Jobs that ended in another way than they were meant to.
+    /// Jobs with an unexpected outcome.
     pub wrong: u64,
 }
 
-/// What became of a job.
+/// An event in the life of a job.
 #[derive(Debug)]
 pub enum News {
     Acknowledged {
@@ -99,20 +99,20 @@ pub enum News {
     Gone {
         id: u64,
     },
-    /// A job has ended after the one that it waited for.
+    /// A child job correctly waited for its parent.
     Waited,
     Violation(String),
 }
 
 impl Load {
-    /// Starts to submit this many jobs a second.
+    /// Starts submitting `rate` jobs per second.
     pub fn start(client: Arc<Client>, rate: u32) -> Load {
         Load::begin(watch::channel(client).1, rate, None)
     }
 
-    /// As [`Load::start`]. Every fifth job is in one of `queues`, and a further job in one of them waits for it.
+    /// Like [`Load::start`], but every fifth job becomes a parent and a dependent child, each in one of `queues`.
     ///
-    /// While the jobs of some seconds have not ended, submits are left out: an overloaded cluster must be able to recover.
+    /// Pauses submitting while a few seconds' worth of jobs are unfinished, so that an overloaded cluster can recover.
     pub fn with_children(clients: Clients, rate: u32, queues: Vec<String>) -> Load {
         Load::begin(clients, rate, Some(queues))
     }
@@ -124,7 +124,7 @@ impl Load {
         Load { submitting, news, open: BTreeSet::new(), totals: Totals::default(), children: 0, violations: Vec::new() }
     }
 
-    /// Waits for the next news of a job, and counts it. None when all jobs have ended after [`Load::stop`].
+    /// Waits for the next event and counts it. Returns `None` once all jobs have finished after [`Load::stop`].
     pub async fn next(&mut self) -> Option<News> {
         let news = self.news.recv().await?;
         match &news {
@@ -157,24 +157,24 @@ impl Load {
         Some(news)
     }
 
-    /// Acknowledged jobs that have not ended yet.
+    /// Returns the number of acknowledged jobs that haven't finished yet.
     pub fn open(&self) -> usize {
         self.open.len()
     }
 
-    /// Submits no more jobs.
+    /// Stops submitting jobs.
     pub fn stop(&mut self) {
         self.submitting.abort_all();
     }
 
-    /// Submits no more jobs, and waits until all have ended.
+    /// Stops submitting, and waits for the remaining jobs to finish.
     pub async fn finish(&mut self) {
         self.stop();
         while let Ok(Some(_)) = timeout(SETTLE_TIMEOUT, self.next()).await {}
         self.give_up();
     }
 
-    /// Counts the jobs that have not ended as lost.
+    /// Counts all unfinished jobs as lost.
     pub fn give_up(&mut self) {
         let open: Vec<String> = std::mem::take(&mut self.open).iter().map(u64::to_string).collect();
         self.totals.lost += open.len() as u64;
@@ -191,7 +191,7 @@ impl Load {
     }
 }
 
-/// A submit that waits for a leader does not delay the next one.
+/// Submits jobs at a steady rate. Each gets its own task, so that one waiting for a leader doesn't delay the next.
 async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>>, news: mpsc::UnboundedSender<News>) {
     let mut interval = interval(Duration::from_secs(1) / rate.max(1));
     let slots = queues.as_ref().map_or(Semaphore::MAX_PERMITS, |_| (OPEN_SECONDS * rate as usize).max(OPEN_MIN));
@@ -206,11 +206,11 @@ async fn submit_steadily(clients: Clients, rate: u32, queues: Option<Vec<String>
             }
         };
         let (submitter, (job, meant)) = (Arc::clone(&submitter), job(number));
-        // Each pair of queues has its turn.
+        // Rotate through all pairs of queues.
         let (turn, all) = (number as usize / 5, queues.len());
         let pair =
             (all > 0 && number % 5 == 1).then(|| [turn, turn + 1 + turn / all].map(|at| queues[at % all].clone()));
-        // Not part of the task that is stopped at the end: every job that was sent is followed.
+        // Use a detached task, so that we keep tracking this job after the submit loop is aborted.
         task::spawn(async move {
             match pair {
                 Some(queues) => submitter.run_pair(job, queues).await,
@@ -264,7 +264,7 @@ impl Submitter {
         Some(submitted)
     }
 
-    /// Polls a job until it has finished, or until no one reads the news.
+    /// Polls a job until it finishes, or until the event receiver is dropped.
     async fn follow(&self, submitted: &Submitted, meant: JobState, mut parent: Option<&Submitted>) {
         let (id, mut pause) = (submitted.id, LOOK_MIN);
         while !self.news.is_closed() {
@@ -272,7 +272,7 @@ impl Submitter {
             pause = (2 * pause).min(LOOK_MAX);
             let Ok(job) = self.read(submitted).await else { continue };
             let Some(job) = job else { return self.tell(News::Gone { id }) };
-            // The parent is read after the child, so no clocks are compared.
+            // Reading the parent after the child has started proves their order without comparing clocks.
             if let Some(awaited) = parent.filter(|_| job.attempt > 0) {
                 let Ok(found) = self.read(awaited).await else { continue };
                 self.tell(judge_order(id, found.as_ref()));
@@ -294,7 +294,7 @@ impl Submitter {
     }
 }
 
-/// Judges a parent that was read after its child had begun. One that is gone is reported by itself.
+/// Checks that a parent has completed, given that its child has started. A missing parent is reported separately.
 fn judge_order(child: u64, parent: Option<&Job>) -> News {
     match parent.filter(|parent| states::from_number(parent.state) != Some(JobState::Completed)) {
         Some(Job { id, state, .. }) => {
@@ -304,7 +304,7 @@ fn judge_order(child: u64, parent: Option<&Job>) -> News {
     }
 }
 
-/// Returns a job and the state in which it is to end.
+/// Returns the job with the given number, and its expected final state.
 fn job(number: u64) -> (NewJob, JobState) {
     let (handler, payload, meant) = match number % 20 {
         19 => ("fail", format!("job {number} fails on purpose"), JobState::Discarded),
@@ -324,7 +324,7 @@ fn job(number: u64) -> (NewJob, JobState) {
     (job, meant)
 }
 
-/// Checks that a job has ended once, and as it was meant to.
+/// Checks that a job finished exactly once, and in the expected state.
 fn judge(job: &Job, meant: JobState) -> Result<JobState, String> {
     let (id, state) = (job.id, job_state(job.state));
     if state != meant.as_str() {

@@ -1,5 +1,5 @@
-//! The clients of a scenario on a real cluster. Each request goes to the node that the scenario names, and to no other; the
-//! answer is kept until an expectation asks for it.
+//! The clients of a scenario on a real cluster. Each request goes only to the node that the scenario names. Answers are
+//! stored until an expectation checks them.
 
 use std::{
     collections::BTreeMap,
@@ -27,23 +27,23 @@ use crate::{
     connect::{Target, one_node},
 };
 
-/// As in the simulator. A node whose executor is on may run these jobs before a worker of the scenario claims them.
+/// The same handler as in the simulator. If a node's executor is on, it may run these jobs before our workers do.
 const HANDLER: &str = "echo";
 
-/// Jobs that workers claimed, by the name of the worker.
+/// The lease that each worker has claimed, by worker name.
 type Leases = BTreeMap<String, Option<LeaseRef>>;
 
 #[derive(Debug, Default)]
 struct Known {
-    /// By the serial numbers of their requests, each with its time.
+    /// Answers and their arrival times, by request serial number.
     answers: BTreeMap<u64, (Answer, Instant)>,
-    /// The sessions of clients, by name.
+    /// Session ids by client name.
     sessions: BTreeMap<String, u64>,
-    /// The jobs that workers claimed last, by name.
+    /// Each worker's most recent claim.
     leases: Leases,
 }
 
-/// How far the clients are, to run some lines of a scenario again.
+/// The clients' state at some point, used to rewind a scenario and rerun some lines.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClientsCheckpoint {
     requests: usize,
@@ -55,35 +55,35 @@ pub(super) struct Clients {
     runtime: Handle,
     credentials: ClusterCredentials,
     known: Arc<Mutex<Known>>,
-    /// The number of requests so far, also of those that were forgotten.
+    /// The total number of requests sent, including those that a rewind has discarded.
     sent: u64,
     /// The serial number of each request, in the order of the scenario.
     requests: Vec<u64>,
-    /// The number of calls of each session.
+    /// The number of calls made in each session.
     calls: BTreeMap<String, u64>,
     /// One connection to each node, by its address.
     nodes: BTreeMap<String, Channel>,
-    /// Held by the commands of the operator while they run. Both ends: the second one tells when all have ended.
+    /// Each running operator command holds a clone of this sender, so `ended` disconnects once all have finished.
     running: Option<mpsc::Sender<()>>,
     ended: mpsc::Receiver<()>,
 }
 
-/// A command of the operator that is in flight at the end has this long to finish.
+/// How long to wait at the end for operator commands that are still in flight.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Drop for Clients {
     fn drop(&mut self) {
         self.running = None;
-        let _ = self.ended.recv_timeout(OPERATION_TIMEOUT); // It is closed at the end, or the time is over.
+        let _ = self.ended.recv_timeout(OPERATION_TIMEOUT); // Returns on disconnect or timeout.
     }
 }
 
-/// Any job of a scenario.
+/// Returns a scenario job with the given payload.
 pub(super) fn job(payload: String) -> NewJob {
     NewJob { handler: HANDLER.into(), payload: payload.into(), ..NewJob::default() }
 }
 
-/// A reply as text, to compare it with others.
+/// A reply formatted as text, so that replies can be compared.
 type Reply = Result<String, Status>;
 
 impl Clients {
@@ -98,8 +98,8 @@ impl Clients {
         ClientsCheckpoint { requests: self.requests.len(), leases: self.known().leases.clone() }
     }
 
-    /// Forgets the requests after a mark, and returns the jobs that workers have claimed since. A late answer to such a request is
-    /// not taken for that to a new one.
+    /// Discards the requests made after a checkpoint, and returns the leases that workers have claimed since. Serial
+    /// numbers aren't reused, so a late answer to a discarded request can't be mistaken for the answer to a new one.
     pub(super) fn go_back(&mut self, mark: &ClientsCheckpoint) -> Vec<LeaseRef> {
         self.requests.truncate(mark.requests);
         let later = std::mem::replace(&mut self.known().leases, mark.leases.clone());
@@ -120,18 +120,18 @@ impl Clients {
         Ok(node)
     }
 
-    /// Whether the last request has its answer.
+    /// Returns true if the most recent request has been answered.
     pub(super) fn is_answered(&self) -> bool {
         self.requests.last().is_some_and(|request| self.known().answers.contains_key(request))
     }
 
-    /// An answer, and when it came.
+    /// Returns the answer to the given request, counting from 1, and its arrival time.
     pub(super) fn answer(&self, client: u64) -> Option<(Answer, Instant)> {
         let place = usize::try_from(client).ok()?.checked_sub(1)?;
         self.known().answers.get(self.requests.get(place)?).cloned()
     }
 
-    /// Sends a request, and keeps its answer under the next number.
+    /// Sends a request in the background, and stores its answer under the next serial number.
     fn send(&mut self, request: impl Future<Output = Reply> + Send + 'static) {
         self.sent += 1;
         self.requests.push(self.sent);
@@ -162,7 +162,7 @@ impl Clients {
         });
     }
 
-    /// Makes the next call of a session, or an earlier one again. Returns false if the session is not open yet.
+    /// Makes a session's next call, or repeats an earlier one. Returns false if the session isn't open yet.
     pub(super) fn call(&mut self, api: &str, who: &str, again: Option<Option<u64>>) -> Result<bool, String> {
         let Some(calls) = self.calls.get_mut(who) else { return Err(format!("{who} has no session")) };
         let Some(id) = self.known.lock().expect("no holder panics").sessions.get(who).copied() else {
@@ -191,7 +191,7 @@ impl Clients {
         });
     }
 
-    /// Reports the job of a worker as done. Returns false if its claim has no answer yet.
+    /// Acknowledges a worker's job. Returns false if the worker's claim hasn't been answered yet.
     pub(super) fn ack(&mut self, api: &str, who: &str) -> Result<bool, String> {
         let Some(claimed) = self.known().leases.get(who).copied() else { return Ok(false) };
         let lease = claimed.ok_or_else(|| format!("{who} has no job"))?;
@@ -207,11 +207,11 @@ impl Clients {
         Ok(true)
     }
 
-    /// Reads from a node; the answer is the index at which the read was valid.
+    /// Reads from a node. The answer is the log index at which the read was valid.
     pub(super) fn read(&mut self, api: &str) {
         let node = self.node(api);
         self.send(async move {
-            // A read changes nothing, so one that fails is not done.
+            // A read has no effect, so report any failure as a refusal rather than an unknown outcome.
             let members = admin(node?).members(MembersRequest {}).await;
             let members = members.map_err(|status| Status::aborted(status.message()))?;
             Ok(members.into_inner().index.to_string())
@@ -228,7 +228,7 @@ impl Clients {
         self.send(async move { Ok(format!("{:?}", one_node::snapshot(&credentials, &api, None).await?)) });
     }
 
-    /// Runs a command of the operator as a request. It finds the leader by itself.
+    /// Runs an operator command as a request. The command finds the leader by itself.
     pub(super) fn operate(&mut self, command: Command, target: Target) {
         self.send(self.run(command, target));
     }
@@ -251,7 +251,7 @@ impl Clients {
         let running = self.running.clone();
         async move {
             let _running = running;
-            // It may start a process, which blocks. It has a runtime of its own, because it may outlive that of the scenario.
+            // The command may block while starting a process. It may outlive our runtime, so give it its own.
             let run = task::spawn_blocking(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
                 runtime.map_err(|error| error.to_string())?.block_on(command.run(&target))
@@ -262,7 +262,7 @@ impl Clients {
     }
 }
 
-/// Keeps how a submit has ended, and none of its output.
+/// A sink that records how a submit ended, and discards its output.
 #[derive(Debug, Default)]
 struct Ending(OnceLock<Told>);
 
@@ -278,7 +278,7 @@ impl Sink for Ending {
     }
 }
 
-/// Asks a leader to make another node the leader.
+/// Asks a leader to transfer leadership to another node.
 pub(super) async fn transfer(credentials: &ClusterCredentials, api: &str, node: u64) -> Reply {
     let reply = admin(open(credentials, api)?).transfer_leadership(TransferLeadershipRequest { node }).await?;
     Ok(format!("{:?}", reply.into_inner()))

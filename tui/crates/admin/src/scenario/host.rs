@@ -1,4 +1,4 @@
-//! Runs the programs of a scenario on a real cluster, as clients of etcd's protocol.
+//! Runs a scenario's client programs against a real cluster, using the etcd protocol.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 #[derive(Clone, Debug)]
 pub struct RealHost {
     pub(super) runtime: Handle,
-    /// Both reach only the node of this machine.
+    /// The channel and `keys` both connect only to the node that this host represents.
     pub(super) channel: Channel,
     pub(super) keys: Keys,
     pub(super) started: Instant,

@@ -1,4 +1,4 @@
-//! The lessons and scenarios that are part of the binary.
+//! The lessons and scenarios embedded in the binary.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ mod embedded {
     include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 }
 
-/// The lessons to begin with, in their order.
+/// The introductory lessons, in order.
 const COURSE: [&str; 8] = [
     "first-election",
     "how-an-entry-is-committed",
@@ -44,7 +44,7 @@ pub struct Section {
 /// A lesson with its text.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// Its place in the list; 0 if it is not in the binary.
+    /// The lesson's number in the list, or 0 if it was read from a file.
     pub number: usize,
     pub name: String,
     pub text: String,
@@ -66,7 +66,8 @@ impl Entry {
         Entry::new(0, &name, text)
     }
 
-    /// Where it can run: on real nodes unless it says why not, and in the simulator unless it has several groups.
+    /// Returns where the lesson can run. That is on real nodes unless it is marked as simulated, and in the simulator
+    /// unless it needs real nodes.
     pub fn runs_on(&self) -> &'static str {
         match self.lesson.simulated {
             Some(_) => "simulator",
@@ -91,7 +92,7 @@ impl Entry {
     }
 }
 
-/// All lessons, by the numbers with which the names of their files begin.
+/// Returns all lessons, ordered by the number prefix of their file names.
 pub fn lessons() -> Result<Vec<Entry>, Failure> {
     let entry = |(number, (file, text)): (usize, &(&str, &str))| {
         let name = file.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches('-');
@@ -100,7 +101,7 @@ pub fn lessons() -> Result<Vec<Entry>, Failure> {
     (1..).zip(embedded::LESSONS).map(entry).collect()
 }
 
-/// All lessons in the order in which they are best taken: the course, and then the others by topic.
+/// Returns all lessons in the recommended order: the course first, and then the others by topic.
 pub fn sections() -> Result<Vec<Section>, Failure> {
     let all = lessons()?;
     let course = COURSE.iter().filter_map(|name| all.iter().find(|entry| entry.name == *name));
@@ -112,7 +113,7 @@ pub fn sections() -> Result<Vec<Section>, Failure> {
     Ok(sections)
 }
 
-/// Finds a lesson by its name, the beginning of its name, or its number.
+/// Finds a lesson by its name, its number, or a unique prefix of its name.
 pub fn find(wanted: &str) -> Result<Entry, Failure> {
     let mut lessons = lessons()?;
     let exact = |entry: &Entry| entry.name == wanted || entry.number.to_string() == wanted;
@@ -124,12 +125,12 @@ pub fn find(wanted: &str) -> Result<Entry, Failure> {
     }
 }
 
-/// The names and texts of the scenarios of the simulator.
+/// Returns the names and texts of the built-in scenarios.
 pub fn scenarios() -> impl Iterator<Item = (&'static str, &'static str)> {
     embedded::SCENARIOS.iter().copied()
 }
 
-/// Reads a scenario from a file, or the one in the binary that has this name.
+/// Reads a scenario from a file, or falls back to the built-in scenario with this name.
 pub fn read(name: &str) -> Result<String, Failure> {
     let error = match raftdeck_shared::text_file::read_source(name) {
         Ok(text) => return Ok(text),

@@ -1,4 +1,4 @@
-//! Scenarios and lessons outside of the simulator. The same files run on real clusters, judged by what the nodes report.
+//! Runs scenarios and lessons on real clusters. They are the simulator's files, checked against what the nodes report.
 
 mod clients;
 mod host;
@@ -27,11 +27,11 @@ use raftdeck_shared::task;
 use self::real::Real;
 use crate::{command::verbs::Verbs, connect::Target};
 
-/// An interrupted scenario ends within this time: its last command may wait for a node.
+/// How long to wait for an interrupted scenario to stop. Its current command may be waiting for a node.
 const END_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Runs the lines of a scenario on a real cluster. `report` gets each command before it runs. The error names the line, and what
-/// was found instead. If this call is given up, the scenario ends before the next command.
+/// Plays a scenario's lines on a real cluster, calling `report` before each command. On failure, the error names the
+/// line and what was found instead. Dropping the future stops the scenario before its next command.
 pub async fn play(
     target: &Target,
     verbs: Verbs,
@@ -56,7 +56,7 @@ pub async fn play(
     task::spawn_blocking(run).await.map_err(|error| format!("the scenario crashed: {error}"))?
 }
 
-/// Ends a scenario when it is dropped, and waits for that: else the scenario might start a node after the others were stopped.
+/// Stops a scenario on drop, and waits for it. Otherwise the scenario could start a node after we stopped the rest.
 #[derive(Debug)]
 pub struct Interrupt {
     interrupted: Arc<AtomicBool>,
@@ -66,7 +66,7 @@ pub struct Interrupt {
 /// Held by the thread of a scenario while it runs.
 #[derive(Debug)]
 pub struct Running {
-    /// Set when the scenario is to end at once.
+    /// Set when the scenario should stop immediately.
     pub interrupted: Arc<AtomicBool>,
     _ended: mpsc::Sender<()>,
 }
@@ -81,6 +81,6 @@ impl Interrupt {
 impl Drop for Interrupt {
     fn drop(&mut self) {
         self.interrupted.store(true, Ordering::Relaxed);
-        let _ = self.has_ended.recv_timeout(END_TIMEOUT); // It is closed at the end, or the time is over.
+        let _ = self.has_ended.recv_timeout(END_TIMEOUT); // Returns on disconnect or timeout.
     }
 }

@@ -1,6 +1,6 @@
-//! A real cluster as the world of a scenario. It runs on a thread of its own, because scenarios wait.
+//! Implements a scenario's [`World`] on a real cluster. It blocks while waiting, so it must run on its own thread.
 //!
-//! Faults last for the longest time that nodes allow: they end by a command, not by themselves.
+//! Faults are injected for the maximum duration that nodes allow, since the scenario heals them explicitly.
 
 use std::{
     cell::RefCell,
@@ -42,22 +42,22 @@ use crate::{
     launch::{ClusterDirectory, bit_flip::flip_jobs},
 };
 
-/// The label of its faults, which every console shows.
+/// The label on the faults that we inject, which consoles show as their origin.
 const LABEL: &str = "scenario";
 
-/// Interval between two looks at the nodes.
+/// How often to poll the nodes.
 const LOOK_EVERY: Duration = Duration::from_millis(30);
 
-/// A node that has not answered for so long counts as down. One whose process has ended refuses the connection at once.
+/// A node counts as down if it doesn't respond for this long. A node that has exited refuses connections immediately.
 const DOWN_AFTER: Duration = Duration::from_secs(5);
 
-/// A request that is neither answered nor in a log after this time waits for something, such as a majority.
+/// If a request is neither answered nor logged by then, we assume that it is blocked, for example on a quorum.
 const ACCEPT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a command waits for the answer that it needs, such as the session of its client.
+/// How long a command waits for an earlier answer that it depends on, such as its client's session.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a line that names the leader waits for one.
+/// How long a line that refers to `leader` waits for one to be elected.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -65,17 +65,17 @@ pub struct Real {
     pub(super) runtime: Handle,
     target: Target,
     verbs: Verbs,
-    /// A line of the shell has injected a fault, so `heal` ends such faults too.
+    /// Whether a shell line has injected a fault. If so, `heal` removes those faults too.
     has_shell_faults: bool,
     pub(super) clients: Clients,
     started: Instant,
-    /// The times of a scenario are those of its cluster, which a console may stop.
+    /// Scenario time follows the cluster's clock, which a console may stop.
     stopwatch: RefCell<Stopwatch>,
     /// The fault that applies to all links.
     conditions: LinkFault,
-    /// The jobs a second that a client submits, and its task.
+    /// The background load in jobs per second, and the task that submits it.
     load: Option<(u64, AbortHandle)>,
-    /// Set when the scenario is to end at once.
+    /// Set when the scenario should stop immediately.
     interrupted: Arc<AtomicBool>,
 }
 
@@ -104,7 +104,7 @@ impl Real {
         self.runtime.block_on(self.stopwatch.borrow_mut().elapsed())
     }
 
-    /// Lets the cluster's time pass, but not after an interrupt.
+    /// Sleeps for the given amount of cluster time. Fails if the scenario is interrupted.
     fn sleep(&self, time: Duration) -> Result<(), Stop> {
         let until = self.elapsed() + time;
         loop {
@@ -123,13 +123,13 @@ impl Real {
         self.runtime.block_on(self.target.ask_with_timeout(DOWN_AFTER)).snapshot()
     }
 
-    /// The folder as it is now: nodes may have joined.
+    /// Reopens the cluster directory, since nodes may have joined.
     fn directory(&self, what: &str) -> Result<ClusterDirectory, Stop> {
         let directory = self.target.local(what).map_err(|failure| unexpected(failure.message()))?;
         ClusterDirectory::open(&directory.dir).map_err(Stop::Unexpected)
     }
 
-    /// The folder, if faults are enabled for these nodes. A node cannot refuse what is done to its files, so it is checked here.
+    /// Returns the directory if these nodes allow faults. We must check, since a node can't refuse damage to its files.
     fn directory_to_damage(&self, what: &str, nodes: &[NodeId]) -> Result<ClusterDirectory, Stop> {
         let directory = self.directory(what)?;
         let snapshot = self.snapshot();
@@ -154,7 +154,7 @@ impl Real {
         known.map_or_else(|| Ok(self.row(node)?.api), |member| Ok(member.api.clone()))
     }
 
-    /// Runs a command of the operator, in the words of the command line.
+    /// Runs an operator command, given as command-line words.
     fn operate(&self, words: &[&str]) -> Result<(), Stop> {
         let mut command = self.verbs.parse(words).map_err(Stop::Unexpected)?;
         let target = self.target_now()?;
@@ -171,7 +171,7 @@ impl Real {
         done.failed.map_or(Ok(()), |why| Err(Stop::Unexpected(why)))
     }
 
-    /// Runs a line as a shell would. Only a submit to one node goes on in the background, as the statement `submit n1` does.
+    /// Runs a shell line and waits for it. A submit to a specific node continues in the background, like `submit n1`.
     fn shell(&mut self, line: &ShellLine) -> Result<(), Stop> {
         if !line.is_submit() {
             self.has_shell_faults |= line.action.is_fault();
@@ -201,7 +201,7 @@ impl Real {
         }
     }
 
-    /// Sets a fault on several nodes at the same time.
+    /// Injects faults on several nodes concurrently.
     pub(super) fn inject(&self, faults: Vec<(NodeId, Fault)>) -> Result<(), Stop> {
         let faults = faults.into_iter().map(|(node, fault)| Ok((node, self.api(node)?, fault)));
         let faults = faults.collect::<Result<Vec<_>, Stop>>()?;
@@ -212,7 +212,7 @@ impl Real {
         self.runtime.block_on(join_all(set)).into_iter().collect()
     }
 
-    /// Ends the faults of a kind, on these nodes or on all.
+    /// Heals the faults that match `is_meant` on the given nodes, or on all nodes if `nodes` is empty.
     pub(super) fn heal(&self, nodes: &[NodeId], is_meant: impl Fn(&Fault) -> bool) -> Result<(), Stop> {
         self.heal_listed(nodes, |fault| fault.spec.and_then(|spec| spec.fault).as_ref().is_some_and(&is_meant))
     }
@@ -259,12 +259,12 @@ impl Real {
         Ok(())
     }
 
-    /// The end of a node's log.
+    /// Returns a node's last log index.
     fn last(&mut self, node: NodeId) -> Option<u64> {
         self.nodes().get(&node)?.as_ref().map(|status| status.last)
     }
 
-    /// Waits until a node has answered a request or has it in its log, as it has in the simulator at once.
+    /// Waits until a node has answered or logged a request. In the simulator, this happens instantly.
     fn wait_until_taken(&mut self, node: NodeId, before: Option<u64>) -> Result<(), Stop> {
         let until = self.elapsed() + ACCEPT_TIMEOUT;
         while !self.clients.is_answered() && self.last(node) <= before && self.elapsed() < until {
@@ -273,7 +273,7 @@ impl Real {
         Ok(())
     }
 
-    /// Sends a request that needs the answer to an earlier one.
+    /// Sends a request that depends on an earlier answer, waiting for that answer first.
     fn when_answered(&mut self, mut send: impl FnMut(&mut Clients) -> Result<bool, String>) -> Result<(), Stop> {
         let until = self.elapsed() + ANSWER_TIMEOUT;
         while !send(&mut self.clients).map_err(Stop::Unexpected)? {
@@ -322,7 +322,7 @@ impl Real {
         }
     }
 
-    /// Ends processes, all at the same time. One that has ended already stays as it is.
+    /// Kills nodes concurrently, skipping those that are already down.
     fn kill(&self, nodes: &[NodeId]) -> Result<(), Stop> {
         let snapshot = self.snapshot();
         let is_named = |row: &&Node| nodes.iter().any(|node| row.id == Some(*node)) && row.answers();
@@ -373,7 +373,7 @@ impl Real {
         self.operate(&words)
     }
 
-    /// Submits so many jobs a second, until the next call.
+    /// Submits `jobs` jobs per second in the background, replacing any earlier load. Zero stops the load.
     pub(super) fn load(&mut self, jobs: u64) -> Result<(), Stop> {
         if let Some((_, load)) = self.load.take() {
             load.abort();
@@ -391,7 +391,7 @@ impl Real {
         self.load.as_ref().map_or(0, |(jobs, _)| *jobs)
     }
 
-    /// A client that follows the leader.
+    /// Returns a client that follows the leader.
     pub(super) fn client(&self) -> Result<Client, Stop> {
         self.target.client().map_err(|failure| unexpected(failure.message()))
     }
@@ -404,7 +404,7 @@ async fn submit_load(client: Arc<Client>, mut stopwatch: Stopwatch, each: Durati
         due += each;
         let job = wire::NewJob { handler: "echo".into(), payload: "load".into(), ..wire::NewJob::default() };
         let client = Arc::clone(&client);
-        // A submit that waits for a leader does not delay the next one.
+        // Spawn each submit, so that one waiting for a leader doesn't delay the next.
         task::spawn(async move { client.submit(job, CALL_TIMEOUT).await });
     }
 }
@@ -428,7 +428,7 @@ impl World for Real {
     }
 
     fn act(&mut self, command: &Statement) -> Result<Vec<String>, Stop> {
-        self.sleep(Duration::ZERO)?; // Nothing begins after an interrupt.
+        self.sleep(Duration::ZERO)?; // Fails if we were interrupted.
         match command {
             Statement::Run(us) => self.sleep(Duration::from_micros(*us))?,
             Statement::Load(jobs) => self.load(*jobs)?,
@@ -462,9 +462,9 @@ impl World for Real {
                 let write_ms = u32::try_from(write_us / 1000).unwrap_or(u32::MAX);
                 self.inject(vec![(*node, Fault::DiskStall(wire::DiskStallFault { write_ms }))])?;
             }
-            // The simulator prints the state here. A real cluster has `raftdeck status`, or the console.
+            // The simulator prints the state here. For a real cluster, use `raftdeck status` or the console.
             Statement::Show(_) => {}
-            // A player runs these.
+            // The `Player` handles these.
             Statement::Cluster { .. }
             | Statement::Until(..)
             | Statement::Lead(_)
@@ -502,7 +502,7 @@ impl World for Real {
         }
         let row = |group: groups::Group| {
             let groups::Group { id, leader, wanted_leader, replicas, state, .. } = group;
-            // A scenario waits for `ok` to get a state that lasts.
+            // Report a pending leader change as moving, since a scenario that waits for `ok` expects a stable state.
             let state = if leader == wanted_leader { state } else { state.max(groups::State::Moving) };
             (id, GroupRow { leader, replicas, state: state.to_string() })
         };
@@ -524,7 +524,7 @@ impl World for Real {
 
     fn lead(&mut self, node: NodeId, leader: Option<NodeId>) -> Result<(), Stop> {
         let Some(leader) = leader else { return self.do_to(NodeAction::Timeout, &[node]) };
-        // A transfer that fails is tried again.
+        // Ignore errors, since a failed transfer is retried.
         let _ = self.runtime.block_on(clients::transfer(&self.target.credentials, &self.api(leader)?, node.0));
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The cluster state that a step of a lesson needs: which node leads, which nodes run, which faults are active, and
-//! which jobs there are. The reader may have changed all of it meanwhile.
+//! Captures and restores the cluster state that a lesson step relies on: the leader, the running nodes, the active
+//! faults and the jobs. The reader may have changed any of these between steps.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -18,10 +18,10 @@ use raftdeck_shared::{
 
 use super::{clients, real::Real};
 
-/// If there are more jobs, a lesson does not need an exact number of them.
+/// With more jobs than this, we assume that the lesson doesn't depend on their exact number.
 const JOBS_MAX: u64 = 100;
 
-/// How long a call may take while jobs are restored. Before it, a leader was elected.
+/// Timeout for each call while restoring jobs. A leader has already been elected by then.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default)]
@@ -30,9 +30,9 @@ pub struct State {
     up: BTreeSet<NodeId>,
     faults: Vec<(NodeId, Fault)>,
     voters: Vec<u64>,
-    /// Jobs that have not finished; none if no leader knows their number, or if it changes by itself.
+    /// The number of unfinished jobs. `None` if it is unknown, above `JOBS_MAX`, or changing under a background load.
     jobs: Option<u64>,
-    /// The jobs a second of a client.
+    /// The background load in jobs per second.
     load: u64,
     clients: clients::ClientsCheckpoint,
     mark: Checkpoint,
@@ -66,7 +66,7 @@ impl State {
         }
     }
 
-    /// Says what differs, if something does.
+    /// Compares this state with `now`, and returns the first difference as an error.
     pub fn compare(&self, now: &State) -> Result<(), String> {
         if let Some(node) = self.up.difference(&now.up).next() {
             return Err(format!("{node} is down"));
@@ -93,7 +93,7 @@ impl State {
         }
     }
 
-    /// Puts the cluster into this state again. Only a leader can change jobs, so faults come last.
+    /// Restores the cluster to this state. Faults are injected last, because restoring the jobs needs a working leader.
     pub fn restore(&self, player: &mut Player<Real>) -> Result<(), Stop> {
         let world = &mut player.world;
         world.load(0)?;
@@ -118,14 +118,14 @@ impl State {
         self.leader.map_or(Ok(()), |leader| player.run(&Statement::Lead(leader)).map(drop))
     }
 
-    /// Gives back the jobs that workers took, cancels those that are too many, and submits those that are missing.
+    /// Releases jobs claimed since the checkpoint, then cancels or submits jobs until their number matches.
     fn restore_jobs(&self, world: &mut Real) -> Result<(), Stop> {
         let taken = world.clients.go_back(&self.clients);
         let Some(wanted) = self.jobs else { return Ok(()) };
         let client = world.client()?;
         let restore = async {
             for lease in taken {
-                client.release(lease, 0, CALL_TIMEOUT).await?; // One that has ended is refused in the reply.
+                client.release(lease, 0, CALL_TIMEOUT).await?; // An expired lease doesn't fail the call.
             }
             let states = JobState::ALL.iter().filter(|state| !state.is_final()).map(|state| state.number().into());
             let request = wire::ListRequest { states: states.collect(), limit: 1_000, ..wire::ListRequest::default() };

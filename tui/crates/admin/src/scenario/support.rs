@@ -1,4 +1,4 @@
-//! The commands that a real cluster can execute. The others are refused before anything starts.
+//! Checks whether a real cluster supports all statements of a scenario, so that we can refuse it before it starts.
 
 use raftdeck_scenario::{
     messages::Traffic,
@@ -13,15 +13,15 @@ pub fn check(scenario: &Scenario) -> Result<(), ParseError> {
     })
 }
 
-/// Returns whether a scenario begins with `lead`, `until` or a line of the shell. Any other one assumes a new cluster that has not elected a leader
-/// yet, as only the simulator has it.
+/// Returns true if a scenario begins with `lead`, `until` or a shell line. Other scenarios assume a fresh cluster that
+/// hasn't elected a leader yet, which only the simulator provides.
 pub fn waits_for_leader(scenario: &Scenario) -> bool {
     let mut commands = scenario.lines.iter().filter_map(|line| line.command.as_ref());
     let first = commands.find(|command| !matches!(command, Statement::Cluster { .. } | Statement::Lesson(_)));
     matches!(first, Some(Statement::Lead(_) | Statement::Until(..) | Statement::Shell(_)))
 }
 
-/// A scenario that runs for less time than this relies on the fixed latencies of the simulator.
+/// A `run` statement shorter than this relies on the simulator's fixed latencies.
 const RUN_US_MIN: u64 = 5_000;
 
 const ONLY_SIMULATED: &str = "only the simulator can do this";

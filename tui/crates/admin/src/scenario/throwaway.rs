@@ -1,4 +1,4 @@
-//! A cluster that is started for one scenario, as its `cluster` line describes it, and removed afterwards.
+//! Starts a temporary cluster for one scenario, as described by the scenario's `cluster` line.
 
 use raftdeck_scenario::statement::{Line, Scenario, Statement};
 use tokio::sync::Mutex;
@@ -14,7 +14,7 @@ use crate::{
 /// Only one cluster starts at a time, so that two clusters do not pick the same free ports.
 static STARTING: Mutex<()> = Mutex::const_new(());
 
-/// Starts the nodes. They have no leader yet: a scenario may want to see the first election.
+/// Starts the nodes without waiting for a leader, since the scenario may want to observe the first election.
 pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String> {
     let cluster = scenario.lines.iter().find_map(|line| match line.command {
         Some(Statement::Cluster { nodes, timing, groups, .. }) => Some((nodes, timing, groups)),
@@ -25,7 +25,7 @@ pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String>
     let mut file = new_file(ports::free(usize::try_from(nodes).unwrap_or(usize::MAX))?);
     file.enable_faults = true;
     file.groups = groups.unwrap_or_default();
-    // As in the simulator, only the clients of the scenario write to the log.
+    // Disable the executors, so that only the scenario's clients write to the log, as in the simulator.
     file.executor.concurrency = 0;
     file.timing = timing;
     let cluster = Temporary::create(verb, None, &file)?;
@@ -33,7 +33,7 @@ pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String>
     Ok(cluster)
 }
 
-/// Runs a scenario as a test. `report` gets each command, with its values.
+/// Runs a scenario as a test. `report` is called for each command, with its variables filled in.
 pub async fn test(
     verb: &str,
     verbs: Verbs,
@@ -42,7 +42,7 @@ pub async fn test(
 ) -> Result<(), String> {
     check(scenario).map_err(|error| error.to_string())?;
     let cluster = start(verb, scenario).await?;
-    // Nothing but the result is printed.
+    // Silence the commands, so that only the result is printed.
     let target = Target { caller: Caller::Silent, ..Target::of_directory(&cluster.directory) };
     play(&target, verbs, scenario.lines.clone(), report).await
 }
