@@ -1,10 +1,10 @@
-//! Runs seeds for a limited time: half of it with one group, and half with several.
+//! Runs seeds for a limited time, spending half of it on a single group and half on several groups.
 //!
 //! ```text
 //! cargo run --profile sim --package raftdeck-sim --example seeds -- SECONDS FIRST_SEED
 //! ```
 //!
-//! That profile has overflow checks, which an optimized `raftdeck sim` lacks, and it builds neither the server nor the console.
+//! Unlike an optimised `raftdeck sim`, this has overflow checks, and it needs no build of the server or the console.
 
 use std::{
     env,

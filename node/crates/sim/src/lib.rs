@@ -1,16 +1,18 @@
-//! A simulator: a whole cluster on one thread, with clock, network and disk under one seed.
+//! A deterministic simulator that runs a whole cluster on one thread. One seed controls clock, network and disk.
 //!
-//! It runs the node's own [`Replica`](raftdeck_replica::group::Replica) and storage functions, on real SQLite. Only their
-//! surroundings are simulated: time is a number, the network is a queue of messages with arrival times, and the disk is
-//! a drive in memory. A write completes when its time has come, or partly or not at all if the node crashes before. The
-//! same seed gives the same run, event for event.
+//! The simulator runs the node's own [`Replica`](raftdeck_replica::group::Replica) and storage code, on real SQLite.
+//! Only the environment is simulated: time is a counter, the network is a queue of messages with arrival times, and the
+//! disk is held in memory. A write completes after a simulated delay. If the node crashes first, the write is lost or
+//! only partly done. The same seed always gives the same run, event for event.
 //!
-//! From the bottom up: `disk` is the drive under SQLite, and `cluster` has the nodes, the network and the invariants that hold after each
-//! event. `load` is what clients do, and `faults` what goes wrong. `groups` joins several clusters to one with several Raft groups.
-//! `seeds` and `scenarios` run all that, and `show` does so for an observer.
+//! The modules, from the bottom up:
+//! - `disk` is the simulated drive under SQLite;
+//! - `cluster` has the nodes, the network, and the invariants that are checked after each event;
+//! - `load` generates client requests, and `faults` injects faults;
+//! - `groups` combines several single-group clusters into a cluster with several Raft groups;
+//! - `seeds` runs random simulations, `scenarios` runs scripted ones, and `show` runs either for an observer.
 //!
-//! That the simulator notices a broken invariant is proven with deliberate bugs (`mutants.toml` beside this crate):
-//! `cargo run --example mutants`.
+//! `cargo run --example mutants` checks that the simulator catches the deliberate bugs listed in `mutants.toml`.
 
 mod cluster;
 pub mod disk;

@@ -1,4 +1,4 @@
-//! The options and the outcome of a seed, with one group or several.
+//! The options and the outcome of running a seed, with one Raft group or several.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,19 +6,19 @@ use raftdeck_raft::{Observation, RoleKind, Sending, TransferOutcome};
 
 use crate::violation::Violation;
 
-/// As [`SwarmOptions::groups`]: each seed draws 1 to 16.
+/// A value for [`SwarmOptions::groups`] that lets each seed choose between 1 and 16 groups.
 pub const ANY_GROUPS: usize = 0;
 
 /// The options of a run.
 #[derive(Clone, Debug)]
 pub struct SwarmOptions {
-    /// Simulated seconds with faults.
+    /// How long faults are injected, in simulated seconds.
     pub seconds: u64,
     /// The number of nodes; if `None`, 3 to 7 at random, or 3 to 20 with several groups.
     pub nodes: Option<u64>,
-    /// The number of Raft groups, or [`ANY_GROUPS`]. An observer can follow only a run with one.
+    /// The number of Raft groups, or [`ANY_GROUPS`]. An observer can only follow a run with a single group.
     pub groups: usize,
-    /// The numbers of the faults to keep; all if `None`.
+    /// Inject only the faults with these numbers. `None` injects all of them.
     pub only: Option<BTreeSet<u32>>,
     /// Whether to record a transcript in [`Outcome::transcript`].
     pub transcript: bool,
@@ -29,19 +29,19 @@ pub struct SwarmOptions {
 pub struct Counts {
     /// Faults, by kind.
     pub faults: BTreeMap<&'static str, u64>,
-    /// Situations that the cluster reached, by kind. Seeds that never send a snapshot prove nothing about snapshots.
+    /// Situations that the cluster reached, by kind. This shows coverage: a run without snapshots does not test them.
     pub reached: BTreeMap<&'static str, u64>,
-    /// The operations on jobs that were committed, by their names in `Op`.
+    /// The job operations that were committed, by their names in `Op`.
     pub operations: BTreeSet<String>,
     /// Acknowledged requests.
     pub acknowledged: u64,
     /// Acknowledged jobs.
     pub jobs: u64,
-    /// Events.
+    /// Events handled.
     pub events: u64,
     /// Simulated microseconds.
     pub simulated_us: u64,
-    /// The numbers of the faults that happened.
+    /// The numbers of the faults that were injected.
     pub injected: Vec<u32>,
 }
 
@@ -58,7 +58,7 @@ pub struct Outcome {
     pub transcript: Vec<String>,
 }
 
-/// The situation that an observation shows, if it is counted.
+/// Returns the name under which an observation is counted in [`Counts::reached`], or `None` if it is not counted.
 pub(crate) fn reached(what: &Observation) -> Option<&'static str> {
     match what {
         Observation::Became { role: RoleKind::Leader, .. } => Some("elected"),

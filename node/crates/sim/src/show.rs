@@ -1,7 +1,6 @@
 //! Runs a scenario or a seed for an observer, such as the console.
 //!
-//! The run waits for the observer to take each frame. A failed assertion of the simulated code is reported like a
-//! broken invariant.
+//! The run waits for the observer to accept each frame. A panic in the simulated code is reported as a violation.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -57,7 +56,7 @@ pub fn show_seed(seed: u64, options: &SwarmOptions, observer: &Observer) -> Opti
     })
 }
 
-/// Says how many expectations a successful run has met.
+/// Describes a successful run, including how many expectations it met.
 fn invariants_and_expectations(scenario: &Scenario) -> String {
     match scenario
         .lines

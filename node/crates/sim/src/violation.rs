@@ -1,4 +1,4 @@
-//! The invariants that a cluster must keep, each named by what breaks it.
+//! The ways in which a simulated cluster can break its invariants.
 
 use std::any::Any;
 
@@ -7,7 +7,7 @@ use raftdeck_raft::{Index, MessageRefusal, NodeId, Term};
 use raftdeck_scenario::world::Stop;
 use thiserror::Error;
 
-/// An invariant that was broken, with the evidence.
+/// A broken invariant, with the evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Violation {
     /// Paper, figure 3: election safety.
@@ -31,14 +31,13 @@ pub enum Violation {
     /// A change took effect without its entry in the audit log.
     #[error("{node} has applied entry {index}, and its audit log lacks it")]
     NotAudited { node: NodeId, index: u64 },
-    /// A committed change of settings or addresses is not in effect.
+    /// A committed change of settings or addresses did not take effect.
     #[error("{node} has applied entry {index}, and its configuration lacks it")]
     ConfigLost { node: NodeId, index: u64 },
-    /// A node takes its own state for wrong.
+    /// A node has concluded that its own state differs from that of the majority.
     #[error("{node} has another state than a majority as of entry {index}")]
     Diverged { node: NodeId, index: Index },
-    /// A number that must not fall has fallen: the term, the commit index of one run, or the term that a node had shown
-    /// before a restart.
+    /// A value that must never decrease has decreased, such as the term (even across a restart) or the commit index.
     #[error("the {what} of {node} fell from {from} to {to}")]
     Fell { node: NodeId, what: &'static str, from: u64, to: u64 },
     /// A node voted for two candidates in one term.
@@ -50,16 +49,16 @@ pub enum Violation {
     /// A node lost its vote in a restart (paper, figure 2).
     #[error("{node} restarted without its vote for {candidate} in {term}")]
     VoteForgotten { node: NodeId, term: Term, candidate: NodeId },
-    /// An entry was acknowledged that a majority does not have on disk.
+    /// An entry was acknowledged before a majority had it on disk.
     #[error("entry {index} of {term} was acknowledged, but is durable only on {on:?}")]
     AcknowledgedTooEarly { index: Index, term: Term, on: Vec<NodeId> },
     /// An acknowledged job is missing.
     #[error("job {job} was acknowledged, but {node} does not have it")]
     Lost { job: JobId, node: NodeId },
-    /// Two jobs have one id.
+    /// Two jobs got the same id.
     #[error("the id {job} was given out at index {first} and again at index {second}")]
     IdReused { job: JobId, first: Index, second: Index },
-    /// A rolling restart stopped a node that a group needed.
+    /// A rolling restart stopped a node that a group needed for its quorum.
     #[error("a rolling restart stopped {node}, and took the quorum of group {group}")]
     QuorumTaken { node: NodeId, group: u64 },
     /// A request was executed more than once.
@@ -71,7 +70,7 @@ pub enum Violation {
     /// A read missed an entry that was acknowledged before the read began.
     #[error("a read was answered at index {index}, but index {acknowledged} was acknowledged before it began")]
     StaleRead { index: Index, acknowledged: Index },
-    /// The majorities of two successive memberships need not share a node.
+    /// Two successive memberships allow majorities that do not overlap.
     #[error("{node} has a membership at {index} whose majorities need not share a node with those of the one before")]
     MajoritiesDisjoint { node: NodeId, index: Index },
     /// A second membership change began before the first was committed.
@@ -80,13 +79,13 @@ pub enum Violation {
     /// A leader changed the membership before it had committed an entry of its own term.
     #[error("{leader} changed the membership in {term} before it committed an entry of that term")]
     ChangeTooEarly { leader: NodeId, term: Term },
-    /// A learner became a voter although it lacks entries from before it became a learner.
+    /// A learner was promoted although it lacks entries from before it was added.
     #[error("{leader} made {node} a voter at {index}, although it is far behind")]
     PromotedTooEarly { leader: NodeId, node: NodeId, index: Index },
-    /// A node campaigned without winning pre-votes and without a request of the leader.
+    /// A node campaigned although it had neither won a pre-vote nor been asked to by the leader.
     #[error("{node} campaigned in {term}, without pre-votes of a majority and without a request of the leader")]
     CampaignWithoutPreVotes { node: NodeId, term: Term },
-    /// A majority lost its leader because of a node that did not hear that leader, or that came back.
+    /// A leader with a healthy majority was deposed by a node that could not hear it, or that had just come back.
     #[error("the leader of {from} was replaced in {to}, although a majority heard it all the time: {status}")]
     Disturbed { from: Term, to: Term, status: String },
     /// A worker's report was accepted although its lease had ended and another one had begun.
@@ -95,7 +94,7 @@ pub enum Violation {
     /// A job ran again after it was completed.
     #[error("job {job} was completed at {first} and again at {second}")]
     CompletedTwice { job: JobId, first: Index, second: Index },
-    /// A job was released although its parent had not ended in a way that lets it run.
+    /// A job was released before its parent had finished with an outcome that allows the job to run.
     #[error("job {child} was released at {index}, although job {parent} had not ended as it must")]
     RanEarly { child: JobId, parent: JobId, index: Index },
     #[error("job {child} did not get the result of job {parent}")]
@@ -103,49 +102,49 @@ pub enum Violation {
     /// A worker got a job of a paused queue.
     #[error("job {job} was claimed at {index}, although its queue was paused at {pause} and not resumed")]
     ClaimedPaused { job: JobId, index: Index, pause: Index },
-    /// Delays would end early.
+    /// Log time has run too far ahead, so delays would end early.
     #[error("log time on {node} is {ahead_ms} ms ahead, but the clocks of a majority were only {allowed_ms} ms ahead")]
     TimeAhead { node: NodeId, ahead_ms: i64, allowed_ms: i64 },
-    /// A lease, an attempt, a registration or a session ended before its time had passed.
+    /// A lease, an attempt, a registration or a session expired early.
     #[error("{what} has ended on {node} at least {early_ms} ms before its time")]
     EndedEarly { what: String, node: NodeId, early_ms: u64 },
-    /// One of the invariants in `load/features.rs`.
+    /// The invariant of a particular feature is broken. Most of these are in `load/features.rs`.
     #[error("the invariant \"{invariant}\" is broken: {evidence}")]
     Feature { invariant: &'static str, evidence: String },
-    /// A time of a schedule is neither in its history nor missed.
+    /// A scheduled run is neither in the schedule's history nor counted as missed.
     #[error("the schedule of each second has no time {time_ms} on {node}, the next is {next_ms}")]
     TimeLost { node: NodeId, time_ms: u64, next_ms: u64 },
-    /// One of the nine invariants in `watchers/invariants.rs`.
+    /// One of the nine invariants in `load/watchers/invariants.rs` is broken.
     #[error("a watch at revision {revision} broke the invariant \"{invariant}\": {evidence}")]
     Watch { invariant: &'static str, revision: i64, evidence: String },
-    /// A reply or a node shows other keys than the whole operations of the log have left.
+    /// The keys in a reply or on a node differ from the result of applying the log's operations atomically.
     #[error("the keys at revision {revision} are wrong: {evidence}")]
     Keys { revision: i64, evidence: String },
-    /// A node deleted a replica on whose vote its group relies.
+    /// A node deleted a replica that its group still counts as a voter.
     #[error("{node} deleted its replica, although it is a voter")]
     VoterDeleted { node: NodeId },
     /// A group has a voter that the placement table does not list.
     #[error("{node} is a voter of group {group}, but not in the placement table of epoch {epoch}")]
     VoterUnlisted { node: NodeId, group: u64, epoch: u64 },
-    /// A node that has no vote leads.
+    /// A node is the leader without being a voter.
     #[error("{leader} leads {term}, but is not a voter in its own membership")]
     LeaderWithoutVote { leader: NodeId, term: Term },
     /// A node keeps more in memory than its limit allows.
     #[error("{node} has {what} of {found}, the limit is {limit}")]
     Unbounded { node: NodeId, what: &'static str, found: usize, limit: usize },
-    /// A healthy majority has failed its clients, because of the other nodes.
+    /// A healthy majority failed to serve its clients because of faults on the other nodes.
     #[error("with a broken minority, {0}")]
     NotServed(String),
     /// A caller got no answer.
     #[error("{count} callers of {node} got no answer")]
     Unanswered { node: NodeId, count: usize },
-    /// The cluster, or a majority of it, was healed and did not recover in time.
+    /// The cluster, or a majority of it, did not recover in time after its faults ended.
     #[error("not recovered {waited_ms} ms after {healed} was healed: {why}")]
     NotSettled { waited_ms: u64, healed: String, why: String },
     /// A node lost acknowledged entries although its disk was not damaged.
     #[error("{node} starts as damaged, although its disk only had crashes and failing writes")]
     DamagedWithoutCause { node: NodeId },
-    /// A node took a message of a correct node for one that no correct node sends.
+    /// A node refused a message from a correct peer as invalid.
     #[error("{node} refused a message of {from}: {why:?}")]
     RefusedWithoutCause { node: NodeId, from: NodeId, why: MessageRefusal },
     /// The storage of a node failed although its disk works.
@@ -157,7 +156,7 @@ pub enum Violation {
 }
 
 impl Violation {
-    /// The violation that a panic of the simulated code means.
+    /// Converts a panic in the simulated code into a violation.
     pub(crate) fn of_panic(panic: &(dyn Any + Send)) -> Violation {
         let words = panic.downcast_ref::<String>().cloned();
         let words = words.or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned())).unwrap_or_default();

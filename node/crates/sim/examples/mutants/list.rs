@@ -1,4 +1,4 @@
-//! The list of mutants, and how they are put into a copy of the sources.
+//! Reads the list of mutants, and inserts them into a copy of the sources.
 
 use std::{collections::BTreeMap, fmt::Write as _, fs, ops::Range, path::Path, sync::Mutex};
 
@@ -8,25 +8,25 @@ use crate::trial::Trial;
 
 const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mutants.toml");
 
-/// The files of a workspace by their paths from its root.
+/// The files of a workspace, keyed by their paths relative to its root.
 pub(crate) type Sources = BTreeMap<String, Vec<u8>>;
 
-/// The environment variable that switches a mutant on: its number in the list, from 1.
+/// The environment variable that enables a mutant. Its value is the mutant's position in the list, starting at 1.
 pub(crate) const SWITCH: &str = "RAFTDECK_MUTANT";
 
 /// A deliberate bug.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Mutant {
     pub(crate) name: String,
-    /// The rule that it breaks.
+    /// The rule that the bug breaks.
     pub(crate) rule: String,
-    /// The number of Raft groups that it needs, if more than one.
+    /// The number of Raft groups needed to trigger the bug, if more than one.
     pub(crate) groups: Option<u64>,
-    /// What caught it when it was last recorded.
+    /// The trial that caught the bug when the list was last recorded.
     pub(crate) caught_by: Option<Trial>,
     #[serde(flatten)]
     pub(crate) edit: Edit,
-    /// Further edits of the same bug.
+    /// Further edits that belong to the same bug.
     #[serde(default)]
     also: Vec<Edit>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Edit {
     by: String,
 }
 
-/// An edit with the position of its code, and the replacement that is used while mutant `number` is on.
+/// An edit that has been located in the sources. `by` replaces the code in `range` while mutant `number` is enabled.
 struct Found<'a> {
     file: String,
     range: Range<usize>,
@@ -57,7 +57,7 @@ pub(crate) fn read() -> Vec<Mutant> {
     toml::from_str::<List>(&text).unwrap_or_else(|error| panic!("node/crates/sim/mutants.toml: {error}")).mutant
 }
 
-/// Writes what catches a mutant into the list, in the line after its name.
+/// Records in `mutants.toml` which trial catches a mutant, on the line after the mutant's name.
 pub(crate) fn record(name: &str, trial: &Trial) -> std::io::Result<()> {
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock();
@@ -75,7 +75,7 @@ pub(crate) fn record(name: &str, trial: &Trial) -> std::io::Result<()> {
     fs::write(LIST, text)
 }
 
-/// Puts all mutants into the sources, each behind its switch, so that one build serves all of them.
+/// Inserts all mutants into the sources. Each is behind a runtime switch, so that they all share one build.
 pub(crate) fn plant(sources: &mut Sources, mutants: &[Mutant]) -> Result<(), String> {
     let mut found = Vec::new();
     for (number, mutant) in (1..).zip(mutants) {
@@ -100,7 +100,7 @@ pub(crate) fn plant(sources: &mut Sources, mutants: &[Mutant]) -> Result<(), Str
     Ok(())
 }
 
-/// The function that a crate with mutants gets.
+/// Returns the source of `mutant_is_on`, which is appended to every crate that contains mutants.
 fn switch() -> String {
     format!(
         "
@@ -113,7 +113,7 @@ pub(crate) fn mutant_is_on(number: u32) -> bool {{
     )
 }
 
-/// The source with `if on(N) { mutant } else { original }` at each edit.
+/// Returns the source with `if on(N) { mutant } else { original }` in place of each edit.
 fn switched(source: &str, edits: &[Found<'_>]) -> Result<String, String> {
     let (mut text, mut end) = (String::new(), 0);
     for same_place in edits.chunk_by(|one, other| one.range == other.range) {
@@ -141,7 +141,7 @@ impl Mutant {
 }
 
 impl Edit {
-    /// The only place of the quoted code, which may be given by its folder.
+    /// Locates the quoted code, which must occur exactly once. `self.file` may name a file or a directory.
     fn find(&self, sources: &Sources) -> Result<(String, Range<usize>), String> {
         let is_meant = |path: &str| path.ends_with(".rs") && Path::new(path).starts_with(&self.file);
         let files = sources.keys().filter(|path| is_meant(path));
@@ -159,7 +159,7 @@ impl Edit {
         })
     }
 
-    /// Where the code to replace occurs in a source. White space does not matter, so that formatting may change.
+    /// Finds all occurrences of the quoted code. Whitespace is ignored, so that reformatting does not break a mutant.
     fn places_in(&self, source: &str) -> Vec<Range<usize>> {
         let parts: Vec<usize> = self.replace.split(['«', '»']).map(|part| dense(part).count()).collect();
         let (before, inside) = if let [before, inside, _] = parts[..] { (before, inside) } else { (0, parts[0]) };
@@ -171,7 +171,7 @@ impl Edit {
     }
 }
 
-/// The characters of a text that are no white space, with their places.
+/// Returns the non-whitespace characters of a text, with their byte offsets.
 fn dense(text: &str) -> impl Iterator<Item = (usize, char)> {
     text.char_indices().filter(|(_, c)| !c.is_whitespace())
 }
@@ -180,7 +180,7 @@ fn text_of<'a>(sources: &'a Sources, file: &str) -> &'a str {
     std::str::from_utf8(&sources[file]).expect("Rust sources are UTF-8")
 }
 
-/// The files under a folder, without build results and hidden files.
+/// Reads all files under a directory, except build output and hidden files.
 pub(crate) fn read_sources(directory: &Path) -> std::io::Result<Sources> {
     let mut sources = Sources::new();
     for entry in fs::read_dir(directory)? {
@@ -199,7 +199,7 @@ pub(crate) fn read_sources(directory: &Path) -> std::io::Result<Sources> {
     Ok(sources)
 }
 
-/// The folder of the workspace.
+/// Returns the root directory of the workspace.
 pub(crate) fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3).expect("this crate is in node/crates/sim")
 }

@@ -1,12 +1,13 @@
-//! The proof of the simulator: deliberate bugs, and what catches each.
+//! Tests the simulator itself, by checking that it catches deliberate bugs (mutants).
 //!
 //! ```text
 //! cargo run --example mutants -- [--record] [--seeds-max N] [NAME ..]
 //! ```
 //!
-//! The bugs are in `node/crates/sim/mutants.toml`, not in the sources. This program builds one copy of the workspace with all of them.
-//! For each bug, it first runs the seed or scenario that the list has recorded, and searches the others only if that one passes.
-//! The same run without the bug is the control, and must pass. `--record` writes what a search has found into the list.
+//! The bugs are listed in `node/crates/sim/mutants.toml`. This program builds one copy of the workspace that contains
+//! all of them. For each bug, it first runs the seed or scenario recorded in the list. If that passes, it searches for
+//! another that fails. As a control, the same run must pass without the bug. `--record` saves the results of searches
+//! in the list.
 
 mod list;
 mod planted;
@@ -24,12 +25,13 @@ struct Arguments {
 
 fn main() -> ExitCode {
     let words: Vec<String> = env::args().skip(1).collect();
+    // The mutated copy of this program is started with these arguments, to run a single trial.
     if let [first, trial, groups] = &words[..]
         && first == planted::TRY
     {
         let trial = Trial::try_from(trial.clone()).expect("a trial");
         let groups = groups.parse().expect("a number of groups");
-        // A failed assertion of the simulated code is a result here.
+        // Panics in the simulated code are expected results here, so don't print them.
         std::panic::set_hook(Box::new(|_| {}));
         print!("{}", trial.run(groups).unwrap_or_default());
         return ExitCode::SUCCESS;

@@ -1,4 +1,4 @@
-//! The copy of this program that has all mutants, each behind its switch.
+//! Builds and runs a copy of this program that contains all mutants, each behind a runtime switch.
 
 use std::{
     env, fs,
@@ -14,7 +14,7 @@ use crate::{
 /// The name of this program in the copy.
 const PLANTED: &str = "mutants-planted";
 
-/// The first argument of the copy. The trial and the number of groups follow.
+/// The first argument when the copy is run. It is followed by the trial and the number of groups.
 pub(crate) const TRY: &str = "try";
 
 pub(crate) struct Planted {
@@ -22,7 +22,7 @@ pub(crate) struct Planted {
 }
 
 impl Planted {
-    /// Copies the workspace to `target/mutants`, puts the mutants into it, and builds it with the profile `sim`.
+    /// Copies the workspace to `target/mutants`, inserts the mutants, and builds the copy with the `sim` profile.
     pub(crate) fn build(mutants: &[Mutant]) -> Result<Planted, String> {
         let target = list::workspace().join("target");
         let copy = target.join("mutants");
@@ -41,7 +41,7 @@ impl Planted {
         Ok(Planted { binary: target.join("sim/examples").join(PLANTED) })
     }
 
-    /// Runs a trial with the mutant of this number switched on, or with none. Returns how it has failed, if it has.
+    /// Runs a trial with the given mutant enabled, or with none. Returns a description of the failure, if any.
     pub(crate) fn run(&self, mutant: Option<usize>, trial: &Trial, groups: u64) -> Result<Option<String>, String> {
         let switch = mutant.unwrap_or(0).to_string();
         if let Trial::Test { package, name } = trial {
@@ -51,14 +51,14 @@ impl Planted {
         command.args([TRY, &trial.to_string(), &groups.to_string()]).env(list::SWITCH, switch);
         let output = command.output().map_err(|error| format!("cannot run {}: {error}", self.binary.display()))?;
         if !output.status.success() {
-            // The trial catches each panic, so something else has ended it, such as a lack of memory.
+            // The trial catches all panics, so something else ended the process, such as running out of memory.
             return Err(format!("{trial} was not completed: {}", output.status));
         }
         Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned()).filter(|failure| !failure.is_empty()))
     }
 }
 
-/// A command of cargo for a package of the copy.
+/// Returns a cargo command for a package in the copy.
 fn cargo(verb: &str, package: &str) -> Command {
     let target = list::workspace().join("target");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -67,7 +67,7 @@ fn cargo(verb: &str, package: &str) -> Command {
     cargo
 }
 
-/// A test that does not compile fails its control too, and so catches nothing.
+/// Runs a unit test. A compile error cannot count as catching the mutant, because the control run fails too.
 fn run_test(package: &str, name: &str, switch: &str) -> Result<Option<String>, String> {
     // The tests that crash a simulated disk after each operation are outside the library.
     let targets: &[&str] = if package == env!("CARGO_PKG_NAME") { &["--lib", "--test", "sim"] } else { &["--lib"] };
@@ -76,8 +76,8 @@ fn run_test(package: &str, name: &str, switch: &str) -> Result<Option<String>, S
     Ok((!output.status.success()).then(|| "it fails".to_owned()))
 }
 
-/// Gives the crates of the copy another version, and this program another name. Both workspaces are built into one
-/// folder, so that they share the crates of others, and cargo would otherwise take the one for the other.
+/// Changes the version of the copied crates and the name of this program. Both workspaces use one target directory in
+/// order to share compiled dependencies, and cargo would otherwise confuse the copy with the original.
 fn rename(sources: &mut Sources) {
     let manifest = sources.get_mut("Cargo.toml").expect("a workspace has a manifest");
     let text = String::from_utf8_lossy(manifest);
@@ -90,7 +90,7 @@ fn rename(sources: &mut Sources) {
     manifest.extend(example.into_bytes());
 }
 
-/// Makes a folder hold exactly these files. What is equal is not touched, so that cargo does not compile it again.
+/// Makes a directory contain exactly these files. Unchanged files are not touched, so that cargo does not rebuild them.
 fn update(directory: &Path, sources: &Sources) -> std::io::Result<()> {
     fs::create_dir_all(directory)?;
     for stale in list::read_sources(directory)?.into_keys().filter(|path| !sources.contains_key(path)) {

@@ -1,4 +1,4 @@
-//! One run that may catch a mutant.
+//! A trial is a single run of a seed, scenario or unit test that may catch a mutant.
 
 use std::{
     fmt, fs,
@@ -9,10 +9,10 @@ use std::{
 use raftdeck_sim::{SwarmOptions, Violation, rewrite, run_seed};
 use serde::Deserialize;
 
-/// The simulated seconds with faults in each seed.
+/// How long each seed injects faults, in simulated seconds.
 const SECONDS: u64 = 20;
 
-/// So many seeds come before the scenarios, because a broken invariant proves more than a changed transcript.
+/// How many seeds to try before the scenarios. A broken invariant is better evidence than a changed transcript.
 const FIRST_SEEDS: u64 = 12;
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -20,7 +20,7 @@ const FIRST_SEEDS: u64 = 12;
 pub(crate) enum Trial {
     Seed(u64),
     Scenario(String),
-    /// A unit test, for a situation that seeds reach too rarely. A search tries none.
+    /// A unit test, for a situation that seeds reach too rarely. Searches never try unit tests.
     Test {
         package: String,
         name: String,
@@ -28,7 +28,7 @@ pub(crate) enum Trial {
 }
 
 impl Trial {
-    /// All trials, in the order of a search.
+    /// Returns all seeds and scenarios, in the order in which a search tries them.
     pub(crate) fn all(seeds_max: u64) -> impl Iterator<Item = Trial> {
         let files = fs::read_dir(scenarios()).expect("the scenarios can be read").flatten();
         let mut names = Vec::from_iter(files.filter_map(|file| Some(file.path().file_stem()?.to_str()?.to_owned())));
@@ -37,7 +37,7 @@ impl Trial {
         first.chain(names.into_iter().map(Trial::Scenario)).chain((FIRST_SEEDS + 1..=seeds_max).map(Trial::Seed))
     }
 
-    /// Runs in this process. Returns how it has failed, if it has. A scenario that no longer exists catches nothing.
+    /// Runs the trial in this process, and describes its failure, if any. A scenario that no longer exists passes.
     pub(crate) fn run(&self, groups: usize) -> Option<String> {
         match self {
             Trial::Seed(seed) => {
@@ -86,7 +86,7 @@ fn scenarios() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
 }
 
-/// The name of the violated invariant and the start of the evidence.
+/// Returns the name of the violation and the start of its evidence.
 fn in_one_line(violation: &Violation) -> String {
     let name: String = format!("{violation:?}").chars().take_while(|c| c.is_alphanumeric()).collect();
     let evidence: String = violation.to_string().chars().take(70).collect();

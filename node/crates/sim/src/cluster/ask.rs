@@ -1,5 +1,5 @@
-//! Requests of clients and operators. Each has a ticket. Its answer, or that there is none because the node crashed, is
-//! among the events of [`Cluster::take_events`].
+//! Sends requests from clients and operators to simulated nodes. Each request gets a ticket, and its answer later
+//! appears in [`Cluster::take_events`]. If the node crashed, that answer is `None`.
 
 use std::time::Duration;
 
@@ -18,24 +18,24 @@ use tokio_rusqlite::rusqlite::Connection;
 use super::{Cluster, Node, Steer, event::ClusterEvent};
 use crate::violation::Violation;
 
-/// The first ticket of requests without a number: a scenario numbers only those of its own clients.
+/// Tickets for internal requests start here, so that a scenario's own clients are numbered without gaps.
 pub(super) const UNNUMBERED: u64 = 1 << 32;
 
-/// Whether the request is one of a client of the scenario.
+/// Whether the ticket belongs to one of the scenario's own clients.
 pub(crate) fn is_numbered(ticket: Ticket) -> bool {
     ticket.0 < UNNUMBERED
 }
 
-/// The names of the handlers that the cluster file does not declare begin with this.
+/// Handlers whose names have this prefix are treated as not declared in the cluster file.
 pub(crate) const UNDECLARED: &str = "undeclared";
 
 impl Cluster {
-    /// Whether the answer to a request is among the events that were not taken yet.
+    /// Whether the answer to a request is waiting in [`Cluster::take_events`].
     pub(crate) fn has_answered(&self, request: Ticket) -> bool {
         self.events.iter().any(|(_, event)| matches!(event, ClusterEvent::Answered(ticket, _) if *ticket == request))
     }
 
-    /// Sends requests without taking a number.
+    /// Runs `send` with internal tickets, so that its requests do not use up the scenario's client numbers.
     pub(crate) fn unnumbered<T>(&mut self, send: impl FnOnce(&mut Cluster) -> T) -> T {
         std::mem::swap(&mut self.last_ticket, &mut self.last_unnumbered);
         let sent = send(self);
@@ -56,7 +56,7 @@ impl Cluster {
         self.call(node, op, None)
     }
 
-    /// Like [`Cluster::request`], as a call of a session if one is given.
+    /// Like [`Cluster::request`], but optionally as part of a session.
     ///
     /// # Errors
     /// If an invariant is broken.
@@ -64,7 +64,7 @@ impl Cluster {
         self.ask(node, op.into(), None, call, None)
     }
 
-    /// Like [`Cluster::call`]. A claim waits up to so many ticks for a job.
+    /// Like [`Cluster::call`], but a claim waits up to `ticks` ticks for a job.
     ///
     /// # Errors
     /// If an invariant is broken.
@@ -72,7 +72,7 @@ impl Cluster {
         self.ask(node, op.into(), None, call, Some(ticks))
     }
 
-    /// Sends an operation on keys.
+    /// Sends an operation to the key-value store.
     ///
     /// # Errors
     /// If an invariant is broken.
@@ -80,7 +80,7 @@ impl Cluster {
         self.ask(node, op.into(), None, None, None)
     }
 
-    /// Sends an operation of a user, as with TLS.
+    /// Sends an operation on behalf of a user, as if authenticated by TLS.
     pub(crate) fn request_as(&mut self, node: NodeId, user: &str, mut op: Op) -> Result<Ticket, Violation> {
         op.assign_to(user);
         self.ask(node, op.into(), Some(user), None, None)
@@ -107,14 +107,14 @@ impl Cluster {
             ticket,
             Request::Op(Proposal { op, session: call, wait, user: user.map(Into::into), audit }),
         )?;
-        // Otherwise it is part of the next round, whatever starts that.
+        // If rounds take time, the request instead waits for whatever triggers the next round.
         if self.options.round_us == 0 {
             self.handle(node, Vec::new())?;
         }
         Ok(ticket)
     }
 
-    /// Gives a request to the scheduler of a node, if that is up.
+    /// Passes a request to a node's scheduler, if the node is up.
     fn enqueue(&mut self, node: NodeId, ticket: Ticket, request: Request) -> Result<(), Violation> {
         match self.up_mut(node).map(|up| up.scheduler.request(ticket, request)) {
             Some(Err(refused)) => self.respond(node, ticket, Err(refused)),
@@ -122,7 +122,7 @@ impl Cluster {
         }
     }
 
-    /// Sends an operation whose reply is kept for a program, instead of being an event.
+    /// Sends an operation for a simulated program. The reply is kept for `take_outcome` and does not become an event.
     pub(super) fn ask_for_program(&mut self, node: NodeId, op: group::Op) -> Result<Ticket, Violation> {
         self.propose_for_program(node, Proposal::of(op))
     }
@@ -138,7 +138,7 @@ impl Cluster {
         self.handle(node, Vec::new()).map(|()| ticket)
     }
 
-    /// Reads the jobs of a node that were cancelled or discarded, as a leader reads them before it retries one.
+    /// Reads a node's cancelled and discarded jobs, in the same way as a leader does before it retries a job.
     ///
     /// # Errors
     /// If the state database is damaged.
@@ -174,12 +174,12 @@ impl Cluster {
         self.nodes[&node].disk.job(id)
     }
 
-    /// `None` if the node is down.
+    /// Runs `read` on a node's state database. Returns `None` if the node is down.
     pub(crate) fn read_state<T>(&self, node: NodeId, read: impl FnOnce(&Connection, &StateStore) -> T) -> Option<T> {
         self.nodes[&node].disk.read_state(read)
     }
 
-    /// Takes the reply that was kept for a program, if it has come.
+    /// Takes the reply to a program's request, if it has arrived.
     pub(crate) fn take_outcome(&mut self, ticket: Ticket) -> Option<group::Outcome<group::Reply>> {
         let outcome = self.passed_on.get_mut(&ticket)?.take()?;
         self.passed_on.remove(&ticket);
@@ -192,7 +192,7 @@ impl Cluster {
         }
     }
 
-    /// Sends any other request to a node.
+    /// Sends a control request to a node, such as a read, a membership change or a leadership transfer.
     ///
     /// # Errors
     /// If an invariant is broken.
@@ -213,10 +213,10 @@ impl Cluster {
         Ok(ticket)
     }
 
-    /// Checks that every caller of a node that is up got an answer.
+    /// Checks that no running node has left a request unanswered.
     ///
     /// # Errors
-    /// If one did not.
+    /// If a request is still unanswered.
     pub fn all_answered(&self) -> Result<(), Violation> {
         let unanswered = |(node, n): (&NodeId, &Node)| {
             let up = n.up.as_ref()?;

@@ -1,4 +1,4 @@
-//! The audit log in a simulation: which operations carry a note, and the invariant that none is applied without its entry.
+//! Attaches audit notes to operations, and checks that every applied operation with a note is in the audit log.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ impl Expected {
     pub(super) fn committed(&mut self, entry: &Entry) {
         let EntryKind::Command(bytes) = &entry.kind else { return };
         let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
-        // A call of a session may have run before.
+        // A call in a session may be a retry of one that has already run, so it need not add an entry.
         if calls.any(|call| call.audit.is_some() && call.session.is_none()) {
             self.0.insert(entry.index.0);
         }

@@ -1,5 +1,5 @@
-//! The invariant of log time, by which delays end: it never gets further ahead of virtual time than the clocks of a majority were,
-//! as one node heard them at about the same time.
+//! Checks log time, the replicated clock that decides when delays end. Log time may only run ahead of virtual time as
+//! far as the clocks of a majority did, as observed by one node at about the same moment.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use raftdeck_replica::group::Input;
 use super::{Cluster, EPOCH_MS, Scheduled};
 use crate::violation::Violation;
 
-/// A node takes readings of a clock that differ by less for the same.
+/// A node treats clock readings that differ by less than this as equal.
 const SLACK_MS: i64 = 2_000;
 
 /// How long [`Cluster::flash_clock`] lasts: several heartbeats.
@@ -17,7 +17,8 @@ pub(super) const FLASH_US: u64 = 300_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Readings {
-    /// For each node, the clocks that it has read lately and that were ahead: whose, by how much, and when in microseconds.
+    /// For each node, its recent readings of clocks that were ahead: (clock's owner, ms ahead) to time of reading in
+    /// µs.
     ahead: BTreeMap<NodeId, BTreeMap<(NodeId, i64), u64>>,
     /// How far log time may be ahead.
     allowed_ms: i64,
@@ -28,12 +29,13 @@ impl Cluster {
         unix_ms.cast_signed() - (EPOCH_MS + self.now_us / 1000).cast_signed()
     }
 
-    /// Steps all wall clocks, as a time server does.
+    /// Shifts all wall clocks by the same amount, as a time server would.
     pub fn step_clocks(&mut self, by_ms: i64) {
         self.nodes.values_mut().for_each(|node| node.clock.ahead_ms += by_ms);
     }
 
-    /// Sets a wall clock ahead for a moment. The node may crash at its end, so that nobody hears that the clock is right again.
+    /// Briefly sets a node's wall clock ahead. With `crashes`, the node crashes before its peers see the clock
+    /// corrected.
     pub(crate) fn flash_clock(&mut self, node: NodeId, by_ms: i64, crashes: bool) {
         self.step_clock(node, by_ms);
         self.schedule(FLASH_US, node, Scheduled::FlashEnds { node, by_ms, crashes });
@@ -45,12 +47,12 @@ impl Cluster {
         }
     }
 
-    /// A node starts with this log time, which may be that of another cluster.
+    /// Allows the log time that a node starts with, which may come from another cluster's backup.
     pub(super) fn inherit_log_time(&mut self, log_ms: u64) {
         self.readings.allowed_ms = self.readings.allowed_ms.max(self.ahead_ms(log_ms) - SLACK_MS);
     }
 
-    /// A node is about to handle its inputs.
+    /// Records the clock readings among the inputs that a node is about to handle.
     pub(super) fn note_readings(&mut self, id: NodeId) {
         for input in self.nodes[&id].up.iter().flat_map(|up| up.scheduler.inputs()) {
             if let Input::Clock(of, unix_ms) = input
@@ -62,9 +64,10 @@ impl Cluster {
         self.allow_log_time(id);
     }
 
+    /// Raises the allowed lead of log time to what a majority of voters has recently reported to this node.
     fn allow_log_time(&mut self, id: NodeId) {
         let (Some(heard), Some(node)) = (self.readings.ahead.get_mut(&id), self.nodes.get(&id)) else { return };
-        // An election timeout on a slow clock, and a short pause of the process.
+        // Readings stay relevant for an election timeout on a slow clock, plus a short pause of the process.
         let lately_us = self.options.timing.election_max_ms * 25 * node.clock.tick_percent.max(100);
         heard.retain(|_, at_us| self.now_us - *at_us <= lately_us);
         let membership = node.up.as_ref().map(|up| up.scheduler.replica().raft().membership());
@@ -74,7 +77,7 @@ impl Cluster {
         }
     }
 
-    /// Checks a node after a round.
+    /// Checks a node's log time after a round.
     pub(super) fn check_log_time(&mut self, id: NodeId) -> Result<(), Violation> {
         self.allow_log_time(id); // The membership may have changed.
         let ahead_ms = self.replica(id).map_or(0, |replica| self.ahead_ms(replica.machine().now_ms()));

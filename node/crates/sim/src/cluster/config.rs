@@ -1,4 +1,4 @@
-//! The invariant that a replica has the settings and the addresses that were committed last, also after a restart or a snapshot.
+//! Checks that a replica has the most recently committed settings and addresses, even after a restart or a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use raftdeck_replica::group::{Command, Op, Replica};
 
 use crate::Violation;
 
-/// The last change of each committed entry that has one, by index.
+/// The last configuration change in each committed entry that contains any, by log index.
 #[derive(Debug, Default)]
 pub(super) struct Expected(BTreeMap<u64, ConfigChange>);
 

@@ -1,11 +1,11 @@
-//! The events of a simulated cluster, as its caller gets them.
+//! The events that a simulated cluster reports to its caller.
 
 use std::time::Duration;
 
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Event, Refused, Ticket};
 
-/// The length of a tick, by which replicas measure time.
+/// The length of a tick, the unit in which replicas measure time.
 pub(crate) const TICK: Duration = Duration::from_micros(TICK_US);
 
 pub(crate) const TICK_US: u64 = 10_000;
@@ -15,9 +15,9 @@ pub(crate) const TICK_US: u64 = 10_000;
 pub enum ClusterEvent {
     /// An event of a node's replica.
     Observed(NodeId, Event),
-    /// The answer to an operation of the state machine; `None` if its node crashed.
+    /// The answer to a state machine operation, or `None` if the node crashed.
     Answered(Ticket, Option<Result<Applied, Refused>>),
-    /// The answer to any other request; `None` if its node crashed.
+    /// The answer to a control request, or `None` if the node crashed.
     Steered(Ticket, Option<Result<Index, Refused>>),
     /// A node's process ended because its disk failed.
     DiskFailed(NodeId, String),

@@ -1,7 +1,7 @@
-//! Faults of the network, of clocks, processes and disks. Each lasts until it is ended.
+//! Injects faults into the network, clocks, processes and disks. A fault lasts until the caller ends it.
 //!
-//! Invariant: disks are damaged only as far as the group can recover ([`Cluster::may_damage`]). Losing more would lose
-//! acknowledged data for good, and prove nothing.
+//! Disks are only damaged when the group can recover from it ([`Cluster::may_damage`]). More damage would destroy
+//! acknowledged data for good, and the resulting failure would not point to a bug.
 
 use std::collections::BTreeSet;
 
@@ -20,12 +20,12 @@ use super::{Clock, Cluster, Node, Scheduled, network::NetworkConditions};
 use crate::{disk::vfs::Drive, violation::Violation};
 
 impl Cluster {
-    /// Cuts a link in one direction, for messages of a kind.
+    /// Cuts a link in one direction, for one kind of message.
     pub fn cut_one_way(&mut self, from: NodeId, to: NodeId, traffic: Traffic) {
         self.network.cut(from, to, traffic);
     }
 
-    /// From now on no node crashes during a truncation.
+    /// Stops crashing nodes in the middle of log truncations.
     pub fn spare_truncations(&mut self) {
         self.options.crash_truncating = 0.0;
     }
@@ -36,17 +36,17 @@ impl Cluster {
         self.network.cut(other, one, Traffic::All);
     }
 
-    /// Ends all cuts.
+    /// Restores all cut links.
     pub fn heal(&mut self) {
         self.network.heal();
     }
 
-    /// Ends the cut of all messages from one node to another.
+    /// Undoes a cut of all traffic from one node to another.
     pub(crate) fn heal_one_way(&mut self, from: NodeId, to: NodeId) {
         self.network.heal_one_way(from, to);
     }
 
-    /// Gives the messages from one node to another conditions of their own, or those of the network again.
+    /// Overrides the network conditions for one direction of a link. `None` removes the override.
     pub(crate) fn set_link(&mut self, from: NodeId, to: NodeId, conditions: Option<super::network::NetworkConditions>) {
         match conditions {
             Some(conditions) => self.network.links.insert((from, to), conditions),
@@ -54,7 +54,7 @@ impl Cluster {
         };
     }
 
-    /// Whether a node runs, and can exchange messages with a majority of its voters.
+    /// Whether a node is running and can exchange messages with a majority of the voters.
     pub(crate) fn reaches_majority(&self, node: NodeId) -> bool {
         let runs =
             |id: NodeId| self.nodes.get(&id).and_then(|node| node.up.as_ref()).is_some_and(|up| up.paused.is_none());
@@ -65,17 +65,17 @@ impl Cluster {
         2 * reached.count() > voters.len()
     }
 
-    /// Ends the cuts between these nodes.
+    /// Restores the links between these nodes.
     pub fn heal_among(&mut self, nodes: &BTreeSet<NodeId>) {
         self.network.heal_among(nodes);
     }
 
-    /// From now on, messages of a kind from one node to another wait on their way, even if the nodes crash.
+    /// Holds back one kind of message from one node to another. The messages stay in flight even if the nodes crash.
     pub fn clog(&mut self, from: NodeId, to: NodeId, traffic: Traffic) {
         self.network.clog(from, to, traffic);
     }
 
-    /// Ends a clog: the waiting messages arrive. Returns them in the order in which they were sent.
+    /// Unclogs a link, and delivers the held messages as `arrival` specifies. Returns them in the order they were sent.
     pub fn unclog(&mut self, from: NodeId, to: NodeId, arrival: Arrival) -> Vec<Envelope> {
         let waited = self.network.unclog(from, to);
         let arriving: Vec<&Envelope> = match arrival {
@@ -91,7 +91,7 @@ impl Cluster {
         waited
     }
 
-    /// The conditions of the network.
+    /// Returns the current network conditions.
     #[must_use]
     pub fn conditions(&self) -> &NetworkConditions {
         &self.network.conditions
@@ -109,13 +109,13 @@ impl Cluster {
         }
     }
 
-    /// Lets a node say that it reads only this format of log entries, as an older release does.
+    /// Makes a node announce that it only reads log entries up to this format, as an older release would.
     pub fn set_format(&mut self, id: NodeId, format: u32) {
         self.formats.insert(id, format);
         self.tell_formats(id);
     }
 
-    /// A node connects to the others, and each says which format it reads.
+    /// Simulates the handshake between a node and its peers, in which both sides announce the log format they read.
     pub(super) fn tell_formats(&mut self, id: NodeId) {
         let state_bytes = self.budget().state_bytes;
         for (from, to) in self.ids().into_iter().filter(|peer| *peer != id).flat_map(|peer| [(id, peer), (peer, id)]) {
@@ -126,20 +126,20 @@ impl Cluster {
         }
     }
 
-    /// A node fails to reach the api port of its leader.
+    /// Tells a node that it failed to forward a request to its leader's API port.
     pub fn fail_forward(&mut self, from: NodeId, leader: NodeId) {
         if let Some(up) = self.nodes.get_mut(&from).and_then(|node| node.up.as_mut()) {
             up.scheduler.forward_failed(leader);
         }
     }
 
-    /// Sets all wall clocks to virtual time. Their speed stays as it is.
+    /// Resets all wall clocks to virtual time, without changing their speed.
     pub fn set_clocks_right(&mut self) {
         self.nodes.values_mut().for_each(|node| node.clock.ahead_ms = 0);
         self.queue.retain(|_, (_, event)| !matches!(event, Scheduled::FlashEnds { .. }));
     }
 
-    /// Pauses a node's process. Its inputs wait.
+    /// Pauses a node's process. Its inputs are queued until it resumes.
     pub fn pause(&mut self, id: NodeId) {
         let now = self.now_us;
         if let Some(up) = self.nodes.get_mut(&id).and_then(|n| n.up.as_mut()).filter(|up| up.paused.is_none()) {
@@ -148,7 +148,7 @@ impl Cluster {
         }
     }
 
-    /// Resumes a paused node, which then handles the inputs that waited.
+    /// Resumes a paused node, which then handles its queued inputs.
     ///
     /// # Errors
     /// If an invariant is broken.
@@ -162,11 +162,11 @@ impl Cluster {
         self.handle(id, slept.into_iter().chain(waited).collect())
     }
 
-    /// Whether this node's disk may be damaged so that the group can still recover: only one disk at a time, and only
-    /// while every node is up and knows the data directories of all voters, and no change of the members is half done: the
-    /// next leader might need the lost node to end it. A second disk before the first has recovered might hold the last
-    /// copy of an entry. Corruption may be found long after it happened, so after a disk was corrupted, no other one is
-    /// damaged any more.
+    /// Whether the group could recover from damage to this node's disk. That requires all of the following:
+    /// - every node is up and knows the data directories of all voters, of which there are at least three;
+    /// - no membership change is in progress, since the next leader might need the damaged node to finish it;
+    /// - the previously damaged node has caught up, since this disk might otherwise hold the last copy of an entry;
+    /// - no other disk was ever corrupted, since corruption can go unnoticed for a long time.
     #[must_use]
     pub fn may_damage(&self, id: NodeId) -> bool {
         let Some(leader) = self.leader().and_then(|leader| self.replica(leader)) else { return false };
@@ -188,10 +188,10 @@ impl Cluster {
             && self.nodes.contains_key(&id)
     }
 
-    /// Ends a node's process and returns its drive, to be damaged.
+    /// Crashes a node and returns its drive for the caller to damage.
     ///
-    /// The mark is synced before. A node whose log and mark both lose the last few milliseconds cannot notice it: the
-    /// documentation says so (`node/crates/replica/src/storage/log/mark.rs`), and the simulator proves everything else.
+    /// The mark is synced first, because a node cannot detect that both its log and its mark have lost the last few
+    /// milliseconds. That limitation is documented in `node/crates/replica/src/storage/log/mark.rs`.
     pub fn damage(&mut self, id: NodeId, by_corruption: bool) -> Option<&Drive> {
         self.sync_mark(id);
         self.crash(id);
@@ -199,7 +199,7 @@ impl Cluster {
         self.drive(id)
     }
 
-    /// Ends a node's process, with a wrong checksum on the last entry that its state database has.
+    /// Crashes a node, and corrupts the checksum of the last log entry that was applied to its state database.
     pub(crate) fn crash_with_corrupt_old_entry(&mut self, id: NodeId) {
         if let Some(scheduler) = self.scheduler(id) {
             self.nodes[&id].disk.corrupt_entry(scheduler.persisted());
@@ -208,24 +208,24 @@ impl Cluster {
         self.crash(id);
     }
 
-    /// Ends a node's process, and makes its table of finished jobs unreadable.
+    /// Crashes a node, and makes its table of finished jobs unreadable.
     pub fn break_finished_jobs(&mut self, id: NodeId) {
         self.damage(id, true).into_iter().for_each(crate::disk::corruption::break_finished_jobs);
     }
 
-    /// Flips a bit of a job on a node. Returns false unless that node is up and has stored the job.
+    /// Flips a bit in a stored job. Returns false if the node is down or has not stored the job.
     pub fn flip_job(&self, id: NodeId, job: JobId) -> bool {
         self.nodes[&id].disk.flip_job(job)
     }
 
-    /// Ends a node's process and replaces its data directory by an old copy.
+    /// Crashes a node, and replaces its data directory with an old copy.
     pub(crate) fn restore_old_copy(&mut self, id: NodeId) {
         if self.damage(id, false).is_some() {
             self.nodes[&id].disk.restore_old_copy();
         }
     }
 
-    /// Records that a node's disk is damaged. It has recovered when it has everything that is committed now.
+    /// Records that a node's disk is damaged. The node counts as recovered once it reaches the current commit index.
     pub(super) fn note_damage(&mut self, id: NodeId, by_corruption: bool) {
         self.damaged = Some(id);
         self.checks.note_damage(id);
@@ -236,7 +236,8 @@ impl Cluster {
         }
     }
 
-    /// Lets a node find corruption that it has not read yet. Its process ends, and restarts without the corrupt data.
+    /// Makes the node with the corrupt disk check its whole state database. If it finds corruption, it restarts without
+    /// the corrupt data.
     ///
     /// # Errors
     /// As [`Cluster::start`].
@@ -255,14 +256,15 @@ impl Cluster {
         self.start(id)
     }
 
-    /// Resets the connections to a node, as its host does when the process has ended. The process may still run.
+    /// Resets the connections to a node, as its host would after the process exits. The process may in fact keep
+    /// running.
     pub fn reset(&mut self, id: NodeId) {
         for at in self.ids().into_iter().filter(|at| *at != id) {
             self.schedule(1_000, at, Scheduled::Reset { at, peer: id });
         }
     }
 
-    /// Delivers a message that no correct node sends, in the name of a peer.
+    /// Delivers an invalid message that appears to come from a peer.
     ///
     /// # Errors
     /// If an invariant is broken.
@@ -284,35 +286,35 @@ impl Cluster {
         }
     }
 
-    /// Stalls a disk: it accepts writes and completes none.
+    /// Stalls a disk, so that it accepts log writes but never completes them.
     pub fn hold_disk(&mut self, id: NodeId) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.disk_held = true;
         }
     }
 
-    /// Lets each write of a node's log take so many microseconds.
+    /// Makes each write to a node's log take `write_us` microseconds.
     pub fn slow_disk(&mut self, id: NodeId, write_us: u64) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.disk_us = Some(write_us);
         }
     }
 
-    /// Ends the stall of a disk, or its slowness.
+    /// Returns a stalled, hanging or slow disk to normal.
     pub fn release_disk(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         (node.disk_held, node.disk_hangs, node.disk_us) = (false, false, None);
         self.release_tasks(id);
     }
 
-    /// Lets a disk complete no task, also none on the state database or a snapshot.
+    /// Hangs a disk. Unlike a stall, this also blocks tasks on the state database and on snapshots.
     pub fn hang_disk(&mut self, id: NodeId) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.disk_hangs = true;
         }
     }
 
-    /// Lets a node's election timeout expire now.
+    /// Makes a node's election timeout expire now.
     ///
     /// # Errors
     /// If an invariant is broken.

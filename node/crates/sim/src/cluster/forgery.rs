@@ -1,13 +1,13 @@
-//! Messages that no correct node sends, in the name of a peer. A node must ignore them.
+//! Forges messages that no correct node would send. The receiver must ignore them.
 
 use bytes::Bytes;
 use raftdeck_raft::{Append, Body, Entry, EntryKind, Envelope, Index, NodeId, Raft, StorageId, Term};
 use raftdeck_scenario::messages::Forgery;
 
-/// The id of every forged message. Nodes count theirs from 1.
+/// The id of every forged message. Real message ids start at 1.
 pub(crate) const FORGED: u64 = 0;
 
-/// Returns the message to a node; `None` if the node has no committed entry that it could replace.
+/// Forges a message to `to`. Returns `None` if the forgery should overwrite a committed entry, but there is none.
 pub(crate) fn forge(forgery: Forgery, from: NodeId, to: &Raft) -> Option<Envelope> {
     let (log, commit, next_term) = (to.log(), to.commit(), to.term().next());
     let append = |prev: (Index, Term), kind| {

@@ -1,7 +1,7 @@
-//! The invariants that are checked after every event, with a view of all nodes and of everything that happened before.
+//! Checks Raft's invariants after every event, using a global view of all nodes and their history.
 //!
-//! Log matching is cheap to check: for every entry that was ever in a log, [`Checks`] keeps a hash of the whole log up
-//! to it. So each new entry costs one comparison, however many nodes there are.
+//! To check log matching cheaply, [`Checks`] remembers every entry that was ever in a log, together with a hash of the
+//! whole log up to that entry. Each new entry then costs one comparison, however many nodes there are.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,17 +17,17 @@ use raftdeck_replica::group::{Replica, Ticket};
 use super::forgery::FORGED;
 use crate::violation::Violation;
 
-/// Everything that the invariants need to know about the past.
+/// The history that the invariants are checked against.
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     leaders: BTreeMap<Term, NodeId>,
-    /// Where the log begins since a recovery or a restore. Of earlier entries nothing is promised any more.
+    /// Where the log starts after a recovery or a restore. No guarantees apply to earlier entries.
     base: LogStart,
-    /// The entries after the base.
+    /// The committed entries after `base`.
     committed: Vec<Entry>,
-    /// For each of them, the term of the node that committed it first.
+    /// For each committed entry, the term of the first node that committed it.
     committed_in: Vec<Term>,
-    /// For each entry, the hash of the log that ends with it.
+    /// For each entry, a hash of the log up to and including that entry.
     chains: BTreeMap<(Index, Term), u64>,
     states: BTreeMap<u64, (NodeId, u64)>,
     audited: super::audit::Expected,
@@ -36,18 +36,18 @@ pub(crate) struct Checks {
     votes: BTreeMap<(NodeId, StorageId, Term), NodeId>,
     /// Nodes whose disks were damaged at any time.
     damaged: BTreeSet<NodeId>,
-    /// Nodes that have learned of a later generation. They store that as damage until they have its snapshot. From then on, the value
-    /// is the end of their log at that moment: once a later entry is durable, their disk must show no damage.
+    /// Nodes that have learned of a newer generation. Their disks may report damage until they have installed its
+    /// snapshot. The value is then set to the end of their log. Once a later entry is durable, the damage must be gone.
     superseded: BTreeMap<NodeId, Option<Index>>,
     /// The nodes that granted a pre-vote to a candidate in a term.
     pre_votes: BTreeMap<(NodeId, Term), BTreeSet<NodeId>>,
-    /// The nodes that a leader asked to campaign, with the leader's term.
+    /// The nodes that a leader asked to campaign, each with that leader's term.
     campaign_requests: BTreeSet<(NodeId, Term)>,
-    /// What each leader knew each follower to have on disk.
+    /// The match index that a leader last had for a follower, keyed by leader, term and follower.
     matched: BTreeMap<(NodeId, Term, NodeId), Index>,
     /// Reads in flight, each with the highest index that was acknowledged when it began.
     reads: BTreeMap<Ticket, Index>,
-    /// The highest index that any client got in an answer.
+    /// The highest index that any client has seen in an answer.
     acknowledged: Index,
 }
 
@@ -57,17 +57,17 @@ struct Seen {
     term: Term,
     commit: Index,
     now_ms: u64,
-    /// The last entry after which its state was compared.
+    /// The applied index at which the node's state was last compared with the others.
     compared: Option<u64>,
-    /// The end of its log, while it leads.
+    /// While the node is the leader: its term, and the index and term of its last entry.
     led: Option<(Term, Index, Term)>,
-    /// The data directory, and the highest term that it has shown to a peer, in any run.
+    /// The node's data directory, and the highest term that it has ever sent to a peer from that directory.
     shown: (StorageId, Term),
 }
 
 impl Checks {
-    /// A node starts. It may have lost what was only in memory, but not the term and vote that it has shown, unless its
-    /// disk was replaced. Crashes and failing writes must not leave a disk that reports damage.
+    /// Checks a node that has just started. Unless its disk was replaced, the node must remember any term and vote that
+    /// it has sent to a peer. Crashes and failed writes alone must never make it report a damaged disk.
     pub(crate) fn started(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let seen = self.seen.entry(node).or_default();
         let (storage, term) = (replica.raft().storage(), replica.raft().term());
@@ -78,7 +78,7 @@ impl Checks {
         } else if !self.damaged.contains(&node) && !self.superseded.contains_key(&node) {
             return Err(Violation::DamagedWithoutCause { node });
         }
-        // A damaged disk may have lost the vote. Then the node knows of the damage, and does not vote.
+        // A damaged disk may have lost the vote. That is safe, because a node that knows of damage does not vote.
         let shown_vote = self.votes.get(&(node, storage, term)).filter(|_| !replica.raft().is_damaged());
         if let Some(candidate) = shown_vote.copied().filter(|c| replica.raft().voted_for() != Some(*c)) {
             return Err(Violation::VoteForgotten { node, term, candidate });
@@ -86,7 +86,7 @@ impl Checks {
         if shown <= term { Ok(()) } else { Err(Violation::Fell { node, what: "term", from: shown.0, to: term.0 }) }
     }
 
-    /// The log begins anew, far after its end.
+    /// Restarts the history at `start`, far beyond the end of the old log. Used after a recovery or a restore.
     pub(crate) fn begin_at(&mut self, start: LogStart) {
         self.audited = Default::default();
         self.configured = Default::default();
@@ -103,9 +103,10 @@ impl Checks {
         usize::try_from(index.0 - self.base.index.0 - 1).expect("a simulated log is short")
     }
 
-    /// A node sends a message. It has not entered the term of a request for a pre-vote.
+    /// Records an outgoing message, and checks that its sender votes at most once per term.
     pub(crate) fn sent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
         let (node, term) = (envelope.from, envelope.term);
+        // A pre-vote request carries a term that the sender has not entered yet.
         if !matches!(envelope.body, Body::RequestVote { pre: true, .. }) {
             let seen = self.seen.entry(node).or_default();
             seen.shown.1 = seen.shown.1.max(term);
@@ -164,6 +165,7 @@ impl Checks {
                 return Err(Violation::Fell { node, what, from, to });
             }
         }
+        // A leader only appends to its log.
         let leads = raft.role() == RoleKind::Leader;
         if let (true, Some((term, index, index_term))) = (leads, seen.led)
             && term == raft.term()
@@ -180,6 +182,7 @@ impl Checks {
         let news = seen.commit.max(self.base.index).next();
         let led = leads.then_some((raft.term(), last, last_term));
         *seen = Seen { term: raft.term(), commit: raft.commit(), now_ms, led, ..*seen };
+        // Match indexes must not decrease, and newly committed entries must equal those committed by other nodes.
         self.matched_grows(node, replica)?;
         for entry in raft.log().range(news, raft.commit()) {
             match self.committed.get(self.place(entry.index)) {
@@ -199,12 +202,13 @@ impl Checks {
         }
         self.audited.check(node, replica)?;
         self.configured.check(node, replica)?;
+        // All replicas must have the same state at the same applied index.
         let hash = replica.machine().state_hash();
         let (first, known) = *self.states.entry(applied).or_insert((node, hash));
         if known == hash { Ok(()) } else { Err(Violation::StatesDiffer { node, first, applied }) }
     }
 
-    /// A node observed something.
+    /// Checks the invariants that apply to an observation from the Raft core.
     pub(crate) fn observed(&mut self, node: NodeId, replica: &Replica, observed: &Observed) -> Result<(), Violation> {
         match &observed.what {
             Observation::Appended { first, last, .. } => self.appended(node, replica, *first, *last),
@@ -236,7 +240,7 @@ impl Checks {
         }
     }
 
-    /// Entries were appended: the log up to each of them must equal every other log that has that entry.
+    /// Checks log matching for newly appended entries, and the rules for appending membership changes.
     fn appended(&mut self, node: NodeId, replica: &Replica, first: Index, last: Index) -> Result<(), Violation> {
         let log = replica.raft().log();
         for entry in log.range(first, last) {
@@ -254,7 +258,7 @@ impl Checks {
                 return Err(differs);
             }
         }
-        // Only changes of its own term: earlier ones may be committed without the leader knowing it.
+        // Count only changes from the current term. Earlier ones may be committed without the leader knowing it.
         let own = replica.raft().term();
         let changes = log.range(replica.raft().commit().next(), log.last().0).iter().filter(|e| e.term == own);
         let count = changes.filter(|e| matches!(e.kind, EntryKind::Membership(_))).count();
@@ -266,8 +270,9 @@ impl Checks {
         if leads && count > 1 { Err(Violation::TwoChanges { leader: node, count }) } else { Ok(()) }
     }
 
-    /// A node campaigns. A majority, or all if its log is empty, must have granted it a pre-vote, or the leader of the term before must have asked
-    /// it to take over (thesis 9.6, 3.10). Otherwise it would raise the term of a cluster that has a leader.
+    /// Checks that a node may campaign, so that it does not disrupt a cluster that has a leader (thesis 9.6, 3.10). It
+    /// needs either a transfer request from the previous term's leader, or pre-votes from a majority. If its log is
+    /// empty, it needs pre-votes from all voters.
     fn campaigns(&self, node: NodeId, replica: &Replica, term: Term, cause: Cause) -> Result<(), Violation> {
         let raft = replica.raft();
         if raft.term() != term || raft.role() == RoleKind::Follower {
@@ -286,13 +291,14 @@ impl Checks {
         if is_asked { Ok(()) } else { Err(Violation::CampaignWithoutPreVotes { node, term }) }
     }
 
-    /// A node's disk is damaged by the simulator.
+    /// Records that the simulator has damaged a node's disk.
     pub(crate) fn note_damage(&mut self, node: NodeId) {
         self.damaged.insert(node);
     }
 
-    /// What a leader knows a follower to have must not shrink, for example by a late message. Exceptions are a follower
-    /// whose disk was damaged, and one that is not bound to a data directory yet and may come back with another.
+    /// Checks that a follower's match index never decreases, for example due to a late message. It may decrease if the
+    /// follower's disk was damaged, or if the follower is not yet bound to a data directory and may return with
+    /// another.
     fn matched_grows(&mut self, node: NodeId, replica: &Replica) -> Result<(), Violation> {
         let (raft, term) = (replica.raft(), replica.raft().term());
         for (peer, view) in raft.followers() {
@@ -310,8 +316,8 @@ impl Checks {
         Ok(())
     }
 
-    /// A leader promoted learners by itself. Each must have at least the entry that made it a learner. `has` returns
-    /// whether a node that is up and undamaged has an entry on disk.
+    /// Checks an automatic promotion: each promoted learner must at least have the entry that made it a learner. `has`
+    /// returns whether a node has an entry on disk, and is true for nodes that are down or damaged.
     pub(crate) fn promoted(
         &self,
         leader: NodeId,
@@ -324,7 +330,7 @@ impl Checks {
             return Ok(());
         }
         let (before, now) = (log.membership_at(index.prev()), log.membership_at(index));
-        // A damaged disk may have lost entries that the leader rightly counts.
+        // Skip damaged nodes: they may have lost entries that the leader correctly counted.
         let is_new = |n: &&NodeId| before.learners.contains_key(n) && !self.damaged.contains(n);
         for node in now.voters.iter().filter(is_new) {
             let start = log.start();
@@ -333,7 +339,7 @@ impl Checks {
                 EntryKind::Membership(membership) => Some((e.index, e.term, &**membership)),
                 EntryKind::Noop | EntryKind::Command(_) => None,
             });
-            // Of compacted entries, the membership at the start of the log is known.
+            // Compacted entries are gone, but we still know the membership at the start of the log.
             let memberships = memberships.chain([(start.index, start.term, &start.membership)]);
             let since = memberships.take_while(|(.., m)| m.learners.contains_key(node)).last();
             if since.is_some_and(|(index, term, _)| !has(*node, index, term)) {
@@ -343,7 +349,7 @@ impl Checks {
         Ok(())
     }
 
-    /// A node became leader.
+    /// Checks a new leader: it must be the only one in its term, be a voter, and have all committed entries.
     fn leads(&mut self, node: NodeId, replica: &Replica, term: Term) -> Result<(), Violation> {
         let raft = replica.raft();
         let one = *self.leaders.entry(term).or_insert(node);
@@ -363,16 +369,16 @@ impl Checks {
             e.index < log.start().index
                 || log.term_at(e.index) == Some(e.term) && log.get(e.index).is_none_or(|l| l == e)
         };
-        // A candidate may get its votes so late that later terms have committed entries. It need not have these.
+        // Votes can arrive so late that later terms have already committed entries. This leader need not have those.
         let lacks = self.committed.iter().zip(&self.committed_in).find(|(e, at)| **at <= term && !has(e));
         lacks.map_or(Ok(()), |(e, _)| Err(Violation::LeaderLacksEntry { leader: node, term, index: e.index }))
     }
 
-    /// A client got an answer for an entry. `durable` returns the nodes that have an entry on disk. They must be a
-    /// majority in the membership of at least one node.
+    /// Checks that an entry was durable before a client got its answer. `durable` returns the nodes that have an entry
+    /// on disk. They must form a majority in the membership of at least one node.
     ///
-    /// A repeated call gets the answer of the first call. By then, a change of members may be under way, and the new members
-    /// may lack the entry. So for a repeated answer, a majority of a committed membership is enough.
+    /// A retried call gets the answer of the first call. A membership change may have begun in the meantime, and the
+    /// new members may lack the entry. For such an answer, a majority of a committed membership is enough.
     pub(crate) fn acknowledged(
         &mut self,
         index: Index,
@@ -393,12 +399,12 @@ impl Checks {
         Err(Violation::AcknowledgedTooEarly { index, term, on: on.into_iter().collect() })
     }
 
-    /// A read begins. It must see everything that was acknowledged before.
+    /// Records the start of a read, which must see everything acknowledged so far.
     pub(crate) fn read_begins(&mut self, ticket: Ticket) {
         self.reads.insert(ticket, self.acknowledged);
     }
 
-    /// A read was answered at an index, or failed.
+    /// Checks that a read was not stale. `index` is `None` if the read failed.
     pub(crate) fn read_ends(&mut self, ticket: Ticket, index: Option<Index>) -> Result<(), Violation> {
         let (Some(acknowledged), Some(index)) = (self.reads.remove(&ticket), index) else { return Ok(()) };
         self.acknowledged = self.acknowledged.max(index);
@@ -409,7 +415,7 @@ impl Checks {
         }
     }
 
-    /// The highest index that was ever committed.
+    /// Returns the highest index that was ever committed.
     pub(crate) fn committed(&self) -> Index {
         Index(self.base.index.0 + self.committed.len() as u64)
     }
@@ -419,12 +425,12 @@ impl Checks {
     }
 }
 
-/// The limit in the configuration of every node.
+/// Returns the maximum number of appends in flight to a follower, which is the same for all nodes.
 fn window_batches_max() -> usize {
     Config::new(NodeId(1), StorageId(1), Membership::default(), 0).window_batches_max
 }
 
-/// A leader commits an entry of its own term, and earlier ones only with it (paper 5.4.2).
+/// Checks that a leader only commits entries of earlier terms by committing one of its own term (paper 5.4.2).
 fn commits_own_term(node: NodeId, replica: &Replica, term: Term, index: Index) -> Result<(), Violation> {
     let raft = replica.raft();
     let leads = raft.role() == RoleKind::Leader && raft.term() == term;
@@ -432,7 +438,7 @@ fn commits_own_term(node: NodeId, replica: &Replica, term: Term, index: Index) -
     if !leads || is_own { Ok(()) } else { Err(Violation::CommittedByCounting { leader: node, term, index }) }
 }
 
-/// The majorities of a membership must share a node with those of the one before it.
+/// Checks that every majority of the membership at `index` overlaps every majority of the previous membership.
 fn membership_follows(node: NodeId, replica: &Replica, index: Index) -> Result<(), Violation> {
     let log = replica.raft().log();
     if index <= log.start().index {
@@ -440,7 +446,7 @@ fn membership_follows(node: NodeId, replica: &Replica, index: Index) -> Result<(
     }
     let (before, now) = (log.membership_at(index.prev()), log.membership_at(index));
     if before.voters.is_empty() {
-        return Ok(()); // The node joins, and had no membership before.
+        return Ok(()); // A joining node has no previous membership.
     }
     let follows = match (before.is_joint(), now.is_joint()) {
         (false, false) => before.voters == now.voters,

@@ -1,8 +1,9 @@
-//! Callers that leave before their answer, as after a timeout or a closed connection.
+//! Simulates callers that give up before they get an answer, as after a timeout or a closed connection.
 //!
 //! Invariants:
 //! - a request that the scheduler has dropped gets no response;
-//! - a waiting claim enters the log only while its caller is there. Nobody would run its jobs, and each would lose an attempt.
+//! - a waiting claim is only appended to the log while its caller is still there. Otherwise it would lease jobs that
+//!   nobody runs, and each of them would lose an attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +14,17 @@ use raftdeck_replica::group::{Applied, Ticket};
 use super::Cluster;
 use crate::violation::Violation;
 
-/// The callers that have left one run of a node.
+/// The callers that have left since the node last started.
 #[derive(Debug, Default)]
 pub(super) struct Departures {
     left: BTreeSet<Ticket>,
-    /// For each waiting claim among them, the last index of the log when its caller left.
+    /// For each abandoned waiting claim, the last log index at the time its caller left.
     claims: BTreeMap<Ticket, Index>,
     dropped: BTreeSet<Ticket>,
 }
 
 impl Departures {
-    /// Answers the scheduler, which drops the request if its caller is gone.
+    /// Tells the scheduler whether a caller has left. If so, the scheduler drops the request.
     pub(super) fn is_gone(&mut self, ticket: Ticket) -> bool {
         let is_gone = self.left.contains(&ticket);
         if is_gone {
@@ -53,12 +54,13 @@ impl Departures {
 }
 
 impl Cluster {
-    /// Lets the caller of a request leave, unless it has its answer. The workload still sees a response that the node sends.
+    /// Makes the caller of an unanswered request leave. If the node responds anyway, the workload still sees the
+    /// response.
     pub(crate) fn leave(&mut self, ticket: Ticket, is_waiting_claim: bool) {
         let mut running = self.nodes.values_mut().filter_map(|node| node.up.as_mut());
         let Some(up) = running.find(|up| up.tickets.contains(&ticket)) else { return };
         up.departures.left.insert(ticket);
-        // A request among the inputs is already on its way into the log.
+        // If inputs are pending, the claim may already be on its way into the log, so we cannot check it.
         if is_waiting_claim && up.scheduler.inputs().is_empty() {
             up.departures.claims.insert(ticket, up.scheduler.replica().raft().log().last().0);
         }

@@ -1,9 +1,9 @@
-//! A simulated cluster: events in the order of virtual time.
+//! A simulated cluster, driven by a queue of events in virtual time.
 //!
-//! An event is a tick, a message that arrives, or a task of a disk that ends. [`Cluster::step`] takes the next event, lets
-//! the node's scheduler handle it, and puts the events that follow into the queue. Faults are not events, but a state of
-//! the network, the disks and the clocks. The caller takes the observations with [`Cluster::take_events`], or gets
-//! them at once as an observer (`watch`).
+//! An event is a tick, the arrival of a message, or the completion of a disk task. [`Cluster::step`] pops the next
+//! event, passes it to the node's scheduler, and queues the resulting events. Faults are not events: they change the
+//! state of the network, the disks or the clocks. The caller can collect what happened with [`Cluster::take_events`],
+//! or attach an observer that is told immediately (see `watch`).
 
 pub(crate) mod ask;
 mod audit;
@@ -70,9 +70,9 @@ pub struct Options {
     pub conditions: NetworkConditions,
     /// The duration of a disk write in microseconds.
     pub disk_us: RangeInclusive<u64>,
-    /// The largest number of entries in an append. A small number reveals bugs that batches hide.
+    /// Maximum number of entries in an append. A small value reveals bugs that batching hides.
     pub batch_entries_max: usize,
-    /// A node handles everything that arrives within so many microseconds in one round, as a busy node does.
+    /// Messages that arrive within this many microseconds are handled in a single round, as on a busy node.
     pub round_us: u64,
     /// Whether the members are bound to their data directories from the start. Otherwise the first leader binds them.
     pub bound: bool,
@@ -80,22 +80,23 @@ pub struct Options {
     pub timing: Timing,
     /// How much of the log is kept.
     pub compaction: LogCompaction,
-    /// How long work waits for other work.
+    /// Batching, and the intervals of background work.
     pub pacing: Pacing,
-    /// Tasks on the state database take no time. Otherwise they take as long as a write of the log.
+    /// Whether tasks on the state database complete instantly. Otherwise they take as long as a log write.
     pub is_state_instant: bool,
     /// The memory budget of each node.
     pub budget_bytes: u64,
-    /// A node whose drive has a limit is low on disk space with less than this.
+    /// A node is low on disk space if its drive has fewer free bytes than this.
     pub free_bytes_min: u64,
     /// The fraction of truncating writes during which the node crashes.
     pub crash_truncating: f64,
-    /// The fraction of snapshots of which a byte is misread after they were sealed.
+    /// The fraction of snapshots in which one byte reads back wrong after sealing.
     pub corrupt_snapshots: f64,
 }
 
 impl Options {
-    /// No faults: a message takes 0.5 ms, a write 0.2 ms. No request waits for another, so that transcripts are easy to follow.
+    /// Returns options without faults: a message takes 0.5 ms and a write 0.2 ms. Batching is off, so that transcripts
+    /// are easy to follow.
     #[must_use]
     pub fn calm(nodes: u64, seed: u64) -> Options {
         Options {
@@ -134,31 +135,31 @@ struct Up {
     scheduler: Scheduler,
     started_us: u64,
     tasks: BTreeMap<Lane, Task>,
-    /// The tasks that would have ended, if no fault held them up.
+    /// Tasks that are due to complete, but are blocked by a fault.
     stuck: Vec<Lane>,
-    /// An operator waits for the tasks, so they take no time.
+    /// Whether an operator is waiting for a recovery. Tasks then complete instantly.
     is_recovering: bool,
-    /// The next round has an operator's change of the members.
+    /// Whether the next round contains a membership change requested by an operator.
     is_asked_to_change: bool,
-    /// Unanswered operations of the state machine.
+    /// Unanswered state machine operations.
     tickets: BTreeSet<Ticket>,
-    /// The replies to claims whose unreadable jobs are being given back.
+    /// Claim replies that are held back until their unreadable jobs have been returned to the queue.
     held_claims: BTreeMap<Ticket, raftdeck_replica::group::Outcome<raftdeck_jobs::Reply>>,
     departures: leaving::Departures,
     /// Unanswered `Steer` requests.
     steering: BTreeSet<Ticket>,
-    /// Inputs that wait while the process is paused; `None` while it runs.
+    /// Inputs queued while the process is paused. `None` while it is running.
     paused: Option<Vec<Input>>,
     paused_at: u64,
-    /// The number of the last tick that the scheduler got, and how many ticks the node has slept through since.
+    /// The last tick delivered to the scheduler. `slept_ticks` counts the ticks that have passed since.
     last_tick: u64,
     slept_ticks: u64,
-    /// When the mark is to be synced; `None` if the log was not written since the last sync.
+    /// When to sync the mark. `None` if the log has not been written since the last sync.
     mark_due_us: Option<u64>,
 }
 
 impl Up {
-    /// The time as its scheduler counts it.
+    /// Converts virtual time to the scheduler's time: milliseconds since the node started.
     fn ms_at(&self, now_us: u64) -> u64 {
         (now_us - self.started_us) / 1000
     }
@@ -174,37 +175,37 @@ impl Up {
 /// How a node's clock differs from virtual time.
 #[derive(Clone, Copy, Debug)]
 struct Clock {
-    /// The length of its ticks in percent.
+    /// The length of a tick, as a percentage of the normal length.
     tick_percent: u64,
-    /// How far its wall clock is ahead.
+    /// How far the wall clock is ahead.
     ahead_ms: i64,
 }
 
 #[derive(Debug)]
 struct Node {
     disk: Disk,
-    /// The disk is stalled: no write of the log completes.
+    /// Whether the disk is stalled, so that log writes never complete.
     disk_held: bool,
-    /// No task completes.
+    /// Whether the disk hangs, so that no task completes at all.
     disk_hangs: bool,
-    /// The duration of its writes, if it is not the usual one.
+    /// Overrides the duration of a write.
     disk_us: Option<u64>,
     low_disk: Option<DiskSpace>,
     clock: Clock,
     /// The data directory of a founding member; `None` for a node that joined later.
     bootstrapped: Option<StorageId>,
-    /// The byte of its snapshot that is wrong when it is read.
+    /// The offset of a byte in the snapshot that reads back wrong.
     misread_byte: Option<usize>,
-    /// Counts its starts: events of an earlier run are ignored.
+    /// Incremented on each start, so that events from an earlier run can be ignored.
     run: u64,
     up: Option<Up>,
-    /// It does not start.
+    /// Whether the node is switched off. It then ignores attempts to start it.
     is_off: bool,
-    /// It is a founder of its group, or was sent a message.
+    /// Whether this replica needs to run: it is a founder of its group, or has been sent a message.
     is_needed: bool,
-    /// The data directory and the placement that its replica of group 1 had when it started.
+    /// The data directory and placement that this node's replica of group 1 had at startup.
     first: (StorageId, Placement),
-    /// It started as a new member. Each group has a disk of its own here, so that may be so in one of them.
+    /// Whether the node started as a new member. Each group has its own simulated disk, so this can differ by group.
     joins: bool,
     work: placed::Work,
     snapshot_gate: SnapshotGate,
@@ -215,12 +216,12 @@ struct Node {
 pub struct Cluster {
     options: Options,
     group: GroupId,
-    /// The first placement table, if there are several groups.
+    /// The initial placement table, if there are several groups.
     first_table: Option<Table>,
     tick_us: u64,
     rng: StdRng,
     now_us: u64,
-    /// Events by time and then by number, each with the run of its node.
+    /// Pending events, ordered by time and then by sequence number. Each records the run of its node.
     queue: BTreeMap<(u64, u64), (u64, Scheduled)>,
     last_event: u64,
     requests_dropped: u64,
@@ -229,31 +230,31 @@ pub struct Cluster {
     checks: Checks,
     readings: clocks::Readings,
     last_ticket: u64,
-    /// The last ticket of a request that does not come from a scenario's numbered clients.
+    /// The last ticket used for an internal request, as opposed to one from a scenario's clients.
     last_unnumbered: u64,
     acknowledged: BTreeSet<JobId>,
-    /// The entry that made each of these jobs.
+    /// The log entry that created each acknowledged job.
     submitted_at: BTreeMap<JobId, Index>,
-    /// How often the group was recovered.
+    /// How many times the group has been recovered.
     generation: u32,
     is_restored: bool,
-    /// The number of jobs with which this generation or restored cluster began.
+    /// The number of jobs that this generation or restored cluster started with.
     jobs_at_base: u64,
     events: Vec<(u64, ClusterEvent)>,
     events_handled: u64,
-    /// The node whose disk was damaged last, and the commit index at that time.
+    /// The node whose disk was damaged most recently. `damaged_at` is the commit index at that time.
     damaged: Option<NodeId>,
     damaged_at: Index,
     /// The node with a corrupt disk.
     corrupt: Option<NodeId>,
     snapshots_lost: u64,
-    /// The nodes that say that they read another format of entries than this release.
+    /// Nodes that announce a log format other than this release's.
     formats: BTreeMap<NodeId, u32>,
-    /// The observer.
+    /// The observer, if one is attached.
     watch: Option<Watch>,
-    /// The requests of programs, with their replies.
+    /// Requests from simulated programs, each with its reply once that has arrived.
     passed_on: BTreeMap<Ticket, Option<Outcome<Reply>>>,
-    /// What programs watch on each node.
+    /// The key ranges that programs are watching on each node.
     pub(crate) watched: BTreeMap<NodeId, Vec<Span>>,
 }
 
@@ -369,7 +370,8 @@ impl Cluster {
             }
             Scheduled::FlashEnds { node, by_ms, crashes } => {
                 if crashes {
-                    // Messages carry the clock as of their arrival, so it stays wrong while some are on their way.
+                    // A message carries its sender's clock as of its arrival. So keep the clock wrong while messages
+                    // are in flight.
                     self.crash(node);
                     self.schedule(clocks::FLASH_US, node, Scheduled::FlashEnds { node, by_ms, crashes: false });
                 } else {
@@ -397,7 +399,7 @@ impl Cluster {
         }
         let Some(up) = self.up_mut(node) else { return Ok(()) };
         up.slept_ticks += 1;
-        // As a server does, the node sleeps until its next deadline or event.
+        // Like a real server, the node sleeps until its next deadline or event.
         if up.slept_ticks < up.scheduler.sleep_ticks(up.last_tick) {
             return Ok(());
         }
@@ -414,8 +416,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets time pass until there is an event for [`Cluster::take_events`], at most until this time. Returns whether
-    /// `until` was reached.
+    /// Runs until there is a new event for [`Cluster::take_events`], or until the time `until`. Returns whether `until`
+    /// was reached.
     ///
     /// # Errors
     /// If an invariant is broken.
@@ -435,31 +437,31 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Virtual time since the start, in microseconds.
+    /// Returns the virtual time since the start, in microseconds.
     #[must_use]
     pub fn now_us(&self) -> u64 {
         self.now_us
     }
 
-    /// The number of events so far.
+    /// Returns the number of events handled so far.
     #[must_use]
     pub fn events(&self) -> u64 {
         self.events_handled
     }
 
-    /// How often messages were lost, duplicated and delivered again.
+    /// Returns how many messages were lost, duplicated and replayed.
     #[must_use]
     pub fn message_faults(&self) -> &BTreeMap<&'static str, u64> {
         &self.network.counts
     }
 
-    /// The number of snapshots that were discarded because they were corrupt.
+    /// Returns the number of snapshots that were discarded as corrupt.
     #[must_use]
     pub fn snapshots_lost(&self) -> u64 {
         self.snapshots_lost
     }
 
-    /// All nodes, members or not.
+    /// Returns the ids of all nodes, including non-members.
     #[must_use]
     pub fn ids(&self) -> Vec<NodeId> {
         self.nodes.keys().copied().collect()
@@ -475,7 +477,7 @@ impl Cluster {
         self.nodes.get(&id).and_then(|n| n.up.as_ref()).is_some_and(|up| up.paused.is_some())
     }
 
-    /// The inputs that accompany each message of a node: its wall clock, and whether it is low on disk space.
+    /// Returns the inputs that accompany each message from a node: its wall clock, and whether it is low on disk space.
     fn said_by(&self, id: NodeId) -> [Input; 2] {
         [Input::Clock(id, self.wall_ms(id)), Input::DiskSpace(id, Some(self.disk_space(id)).filter(DiskSpace::is_low))]
     }
@@ -495,25 +497,25 @@ impl Cluster {
         self.nodes.get_mut(&id)?.up.as_mut()
     }
 
-    /// A node's scheduler, if it is up.
+    /// Returns a node's scheduler, if the node is up.
     #[must_use]
     pub fn scheduler(&self, id: NodeId) -> Option<&Scheduler> {
         self.nodes.get(&id)?.up.as_ref().map(|up| &up.scheduler)
     }
 
-    /// A node's replica, if it is up.
+    /// Returns a node's replica, if the node is up.
     #[must_use]
     pub fn replica(&self, id: NodeId) -> Option<&Replica> {
         self.scheduler(id).map(Scheduler::replica)
     }
 
-    /// The drive of a node, to damage it while the node is down, or to plan faults.
+    /// Returns a node's drive, so that the caller can schedule faults on it, or damage it while the node is down.
     #[must_use]
     pub fn drive(&self, id: NodeId) -> Option<&Drive> {
         self.nodes.get(&id).map(|node| node.disk.drive())
     }
 
-    /// The leader of the highest term among the nodes that are up.
+    /// Returns the leader with the highest term among the nodes that are up.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let leaders = self.ids().into_iter().filter_map(|id| Some((self.replica(id)?.raft(), id)));
@@ -523,31 +525,31 @@ impl Cluster {
             .map(|(_, id)| id)
     }
 
-    /// All nodes in the role of a leader, deposed ones included.
+    /// Returns all nodes that consider themselves leader, including stale leaders.
     #[must_use]
     pub fn leaders(&self) -> Vec<NodeId> {
         let leads = |id: &NodeId| self.replica(*id).is_some_and(|r| r.raft().role() == RoleKind::Leader);
         self.ids().into_iter().filter(leads).collect()
     }
 
-    /// Jobs whose submit was acknowledged.
+    /// Returns the jobs whose submission was acknowledged.
     #[must_use]
     pub fn acknowledged(&self) -> &BTreeSet<JobId> {
         &self.acknowledged
     }
 
-    /// The highest index that was ever committed.
+    /// Returns the highest index that was ever committed.
     #[must_use]
     pub fn committed(&self) -> Index {
         self.checks.committed()
     }
 
-    /// All entries that were ever committed.
+    /// Returns all entries that were ever committed.
     pub(crate) fn committed_entries(&self) -> &[raftdeck_raft::Entry] {
         self.checks.committed_entries()
     }
 
-    /// The names of the forms in which operations on jobs were committed.
+    /// Returns the names of the `Logged` variants that occur among the committed job operations.
     pub(crate) fn committed_operations(&self) -> BTreeSet<String> {
         let commands = self.committed_entries().iter().filter_map(|entry| match &entry.kind {
             EntryKind::Command(bytes) => Command::decode(bytes).ok(),
@@ -567,12 +569,12 @@ impl Cluster {
         names.collect()
     }
 
-    /// A number that changes with each start of a node.
+    /// Returns a number that changes each time the node starts.
     pub(crate) fn starts(&self, id: NodeId) -> u64 {
         self.nodes[&id].run
     }
 
-    /// The events since the last call, each with its time.
+    /// Takes the events since the last call, each with its time.
     pub fn take_events(&mut self) -> Vec<(u64, ClusterEvent)> {
         self.look();
         if let Some(watch) = &mut self.watch {

@@ -1,7 +1,7 @@
-//! The network between simulated nodes. It may lose, delay, duplicate and reorder messages, and deliver old ones again.
+//! The simulated network, which can lose, delay, duplicate, reorder and replay messages.
 //!
-//! What happens to a message is drawn at random when it is sent; a cut link loses what arrives while it is cut. Some
-//! messages are kept and delivered again later, after any number of elections and restarts.
+//! The fate of a message is chosen at random when it is sent. Cuts are checked on arrival, so they also drop messages
+//! already in flight. Some messages are saved and replayed later, possibly after several elections and restarts.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -12,13 +12,13 @@ use raftdeck_raft::{Body, Envelope, NodeId};
 use raftdeck_scenario::messages::Traffic;
 use rand::{RngExt as _, rngs::StdRng};
 
-/// Messages that are kept to be delivered again.
+/// Maximum number of messages saved for replay.
 const KEPT_MAX: usize = 256;
 
-/// How much later a request to campaign may be delivered again.
+/// The delay with which a `TimeoutNow` message may be replayed.
 const ORDER_LATE_US: RangeInclusive<u64> = 100_000..=2_500_000;
 
-/// The conditions under which messages travel.
+/// The latency and fault rates of the network.
 #[derive(Clone, Debug)]
 pub struct NetworkConditions {
     /// The delay of a message in microseconds. A wide range reorders messages.
@@ -27,12 +27,12 @@ pub struct NetworkConditions {
     pub loss: f64,
     /// The fraction that arrives twice.
     pub duplicate: f64,
-    /// The fraction that arrives again, seconds later.
+    /// The fraction that is replayed, possibly seconds later.
     pub replay: f64,
 }
 
 impl NetworkConditions {
-    /// Half a millisecond for every message, and no faults.
+    /// Returns conditions without faults, where every message takes half a millisecond.
     #[must_use]
     pub fn calm() -> NetworkConditions {
         NetworkConditions { delay_us: 500..=500, loss: 0.0, duplicate: 0.0, replay: 0.0 }
@@ -58,14 +58,14 @@ pub(crate) fn traffic_of(body: &Body) -> Traffic {
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) conditions: NetworkConditions,
-    /// The links that have conditions of their own, by sender and receiver.
+    /// Links that override `conditions`, by sender and receiver.
     pub(crate) links: BTreeMap<(NodeId, NodeId), NetworkConditions>,
-    /// Sender, receiver and kind of the messages that do not arrive.
+    /// The sender, receiver and kind of the messages to drop.
     cut: BTreeSet<(NodeId, NodeId, Traffic)>,
-    /// For each clogged link, which messages wait there, and those that are waiting.
+    /// For each clogged link, the kind of message to hold back, and the messages held so far.
     clogged: BTreeMap<(NodeId, NodeId), (Traffic, Vec<Envelope>)>,
     kept: VecDeque<Envelope>,
-    /// How often messages were lost, duplicated and delivered again.
+    /// How many messages were lost, duplicated and replayed.
     pub(crate) counts: BTreeMap<&'static str, u64>,
 }
 
@@ -81,8 +81,7 @@ impl Network {
         }
     }
 
-    /// The deliveries that follow from sending a message, each with its delay in microseconds. There may be none, or
-    /// several.
+    /// Decides what happens to a sent message. Returns zero or more deliveries, each with its delay in microseconds.
     pub(crate) fn fate(&mut self, envelope: &Envelope, rng: &mut StdRng) -> Vec<(u64, Envelope)> {
         let NetworkConditions { delay_us, loss, duplicate, replay } =
             self.links.get(&(envelope.from, envelope.to)).unwrap_or(&self.conditions).clone();
@@ -105,7 +104,7 @@ impl Network {
             self.count("message-replayed");
             arrivals.push((rng.random_range(delay_us), old));
         }
-        // Heartbeats outnumber requests to campaign, which would hardly ever be drawn from the kept messages.
+        // `TimeoutNow` is so much rarer than heartbeats that the random replay above would hardly ever pick it.
         if replay > 0.0 && envelope.body == Body::TimeoutNow && rng.random_bool(0.5) {
             self.count("order-replayed");
             arrivals.push((rng.random_range(ORDER_LATE_US), envelope.clone()));
@@ -123,33 +122,33 @@ impl Network {
         !(stops(Traffic::All) || stops(traffic_of(&envelope.body)))
     }
 
-    /// Whether exactly these messages are cut.
+    /// Whether there is a cut for exactly this kind of traffic. A cut of `Traffic::All` does not match other kinds.
     pub(crate) fn is_cut(&self, from: NodeId, to: NodeId, traffic: Traffic) -> bool {
         self.cut.contains(&(from, to, traffic))
     }
 
-    /// The receivers and kinds of messages that are cut from a node.
+    /// Returns the receiver and kind of traffic for each of a node's outgoing cuts.
     pub(crate) fn cuts(&self, from: NodeId) -> impl Iterator<Item = (NodeId, Traffic)> {
         let here = self.cut.range((from, NodeId(0), Traffic::All)..).take_while(move |(at, _, _)| *at == from);
         here.filter(move |(_, to, _)| *to != from).map(|(_, to, traffic)| (*to, *traffic))
     }
 
-    /// The receivers and kinds of messages from a node that wait on their way.
+    /// Returns the receiver and kind of traffic for each of a node's outgoing clogs.
     pub(crate) fn clogs(&self, from: NodeId) -> impl Iterator<Item = (NodeId, Traffic)> {
         self.clogged.iter().filter(move |((at, _), _)| *at == from).map(|((_, to), (traffic, _))| (*to, *traffic))
     }
 
-    /// From now on, loses messages of a kind from one node to another.
+    /// Starts dropping one kind of message from one node to another.
     pub(crate) fn cut(&mut self, from: NodeId, to: NodeId, traffic: Traffic) {
         self.cut.insert((from, to, traffic));
     }
 
-    /// From now on, lets messages of a kind wait on their way.
+    /// Starts holding back one kind of message from one node to another.
     pub(crate) fn clog(&mut self, from: NodeId, to: NodeId, traffic: Traffic) {
         self.clogged.entry((from, to)).or_insert((traffic, Vec::new())).0 = traffic;
     }
 
-    /// Takes a message that has to wait. Returns whether it does.
+    /// Holds back a message if its link is clogged. Returns whether it did.
     pub(crate) fn hold_up(&mut self, envelope: &Envelope) -> bool {
         match self.clogged.get_mut(&(envelope.from, envelope.to)) {
             Some((traffic, waiting)) if matches!(traffic, Traffic::All) || *traffic == traffic_of(&envelope.body) => {
@@ -160,7 +159,7 @@ impl Network {
         }
     }
 
-    /// Ends a clog and returns the messages that waited.
+    /// Unclogs a link and returns the held messages.
     pub(crate) fn unclog(&mut self, from: NodeId, to: NodeId) -> Vec<Envelope> {
         self.clogged.remove(&(from, to)).map(|(_, waiting)| waiting).unwrap_or_default()
     }
@@ -169,12 +168,12 @@ impl Network {
         self.cut.remove(&(from, to, Traffic::All));
     }
 
-    /// Ends all cuts.
+    /// Restores all cut links.
     pub(crate) fn heal(&mut self) {
         self.cut.clear();
     }
 
-    /// Ends the cuts between these nodes.
+    /// Restores the links between these nodes.
     pub(crate) fn heal_among(&mut self, nodes: &BTreeSet<NodeId>) {
         self.cut.retain(|(from, to, _)| !(nodes.contains(from) && nodes.contains(to)));
     }

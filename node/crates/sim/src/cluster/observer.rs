@@ -1,4 +1,4 @@
-//! What an observer of a simulated cluster gets, and in which order.
+//! Collects the updates for an observer of a simulated cluster, and numbers them in order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,13 +23,13 @@ use super::{
     transcript,
 };
 
-/// The step between the numbers of two updates in one millisecond. The console numbers its own notes in between.
+/// The gap between the numbers of consecutive updates in one millisecond. It leaves room for the console's own notes.
 const BETWEEN: u32 = 16;
 
 /// The payload of the panic that ends a simulation when its observer has left.
 pub(crate) struct ObserverLeft;
 
-/// The state of an observation.
+/// An attached observer, and what it has been told so far.
 pub(super) struct Watch {
     observer: Observer,
     /// Whether the observer gets the answers to clients.
@@ -40,17 +40,17 @@ pub(super) struct Watch {
     pub(super) keys: BTreeMap<NodeId, Arc<wire::KeysSummary>>,
     /// The number of observations of each node.
     pub(super) seqs: BTreeMap<NodeId, u64>,
-    /// When each node last received a message of each other node.
+    /// When each node last received a message from each peer.
     pub(super) last_contact_us: BTreeMap<(NodeId, NodeId), u64>,
-    /// The reasons of nodes that are about to go down.
+    /// Why a node is about to go down.
     pub(super) down_reasons: BTreeMap<NodeId, String>,
-    /// The millisecond of the last update, and its number there.
+    /// The millisecond of the last update, and its number within that millisecond.
     order: (u64, u32),
-    /// The number of cluster events that were sent.
+    /// How many of the cluster's events have been sent to the observer.
     pub(super) seen: usize,
     pub(super) next_status_us: u64,
     pub(super) last_frame_us: u64,
-    /// The messages since the last frame. They follow the observations that caused them.
+    /// Messages sent since the last frame. They are reported after the observations that caused them.
     sent: Vec<wire::SentMessage>,
     pub(super) updates: Vec<Update>,
 }
@@ -62,7 +62,7 @@ impl fmt::Debug for Watch {
 }
 
 impl Watch {
-    /// `about` are the first lines that the observer gets.
+    /// Attaches an observer, which first receives the lines in `about` as an introduction.
     pub(super) fn new(observer: Observer, with_answers: bool, about: impl IntoIterator<Item = String>) -> Watch {
         let updates: Vec<Update> = about.into_iter().map(|line| Update::Action(line, ActionKind::Comment)).collect();
         Watch {
@@ -82,12 +82,12 @@ impl Watch {
         }
     }
 
-    /// A message has reached a node that is up.
+    /// Records that a message has reached a running node.
     pub(super) fn record_contact(&mut self, envelope: &Envelope, at_us: u64) {
         self.last_contact_us.insert((envelope.to, envelope.from), at_us);
     }
 
-    /// A node has sent a message, which takes so long, or never arrives.
+    /// Records a sent message. `delay_us` is `None` if the message is lost.
     pub(super) fn sent(&mut self, envelope: &Envelope, delay_us: Option<u64>) {
         let delay_ms = u32::try_from(delay_us.unwrap_or_default() / 1000).unwrap_or(u32::MAX);
         let summary = summary::of_message(&encode(GroupId::FIRST, envelope.clone()));
@@ -107,12 +107,12 @@ impl Watch {
         self.next_status_us = 0;
     }
 
-    /// The events of the cluster were taken by its caller.
+    /// Resets our position in the cluster's events, after the caller has taken them.
     pub(super) fn forget(&mut self) {
         self.seen = 0;
     }
 
-    /// Sends the present time if it is later than the last frame.
+    /// Sends a frame if time has advanced since the last one.
     pub(super) fn catch_up(&mut self, now_us: u64) {
         if now_us > self.last_frame_us {
             self.send(now_us);
@@ -123,7 +123,7 @@ impl Watch {
         self.last_frame_us = at_us;
         let frame = Frame { at_us, updates: std::mem::take(&mut self.updates) };
         if (self.observer)(frame).is_break() {
-            // Ends whatever loop of the simulation this is in, without calling the panic hook.
+            // Unwind out of whichever simulation loop we are in. `resume_unwind` skips the panic hook.
             resume_unwind(Box::new(ObserverLeft));
         }
     }
@@ -145,7 +145,7 @@ impl Watch {
         }
     }
 
-    /// The number of the next update: its millisecond, and its number there.
+    /// Allocates the position of the next update: its millisecond, and its number within that millisecond.
     pub(super) fn next_number(&mut self, at_us: u64) -> (u64, u32) {
         let at_ms = at_us / 1000;
         let (ms, before) = self.order;

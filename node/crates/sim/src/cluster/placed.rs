@@ -1,4 +1,4 @@
-//! The cluster as one of several groups: its replicas follow the placement table.
+//! Lets a [`Cluster`] act as one of several Raft groups, whose replicas follow the placement table.
 
 use raftdeck_placement::{Op, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership, NodeId, StorageId};
@@ -11,21 +11,21 @@ use raftdeck_scenario::messages::Traffic;
 use super::{Cluster, Options};
 use crate::{disk::Started, violation::Violation};
 
-/// What a replica had to do.
+/// Counters for the work that a replica has done.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Work {
-    /// Messages that were sent to it, except heartbeats.
+    /// Messages sent to the replica, except heartbeats.
     pub messages: u64,
-    /// Heartbeats, and replies to them, that were sent to it.
+    /// Heartbeats and heartbeat replies sent to the replica.
     pub heartbeats: u64,
-    /// Entries that it wrote.
+    /// Log entries written.
     pub entries: u64,
-    /// How often a timer or an event woke it.
+    /// Wakeups by a timer or an event.
     pub wakeups: u64,
 }
 
 impl Cluster {
-    /// Makes a group whose replicas are all off. Without a table, it is the only one of its cluster.
+    /// Creates a group with all replicas switched off. If there is no table, this is the cluster's only group.
     pub(crate) fn placed(options: Options, tick_us: u64, group: GroupId, table: Option<&Table>) -> Cluster {
         let mut cluster = Cluster { group, tick_us, first_table: table.cloned(), ..Cluster::without_nodes(options) };
         cluster.options.bound = false;
@@ -42,17 +42,18 @@ impl Cluster {
         self.group
     }
 
-    /// Ends a replica, or adds one. Only [`Cluster::switch_on`] starts it.
+    /// Switches a replica off, adding it first if it is new. Only [`Cluster::switch_on`] starts it again.
     pub(crate) fn switch_off(&mut self, id: NodeId) {
         let is_new = !self.nodes.contains_key(&id);
         self.add_node(id).is_off = true;
         if is_new {
-            self.tell_formats(id); // A node connects once for all groups, also for those of which it has no replica.
+            // Nodes share one connection for all groups, including groups that they have no replica of.
+            self.tell_formats(id);
         }
         self.crash(id);
     }
 
-    /// Starts a replica. `first` is group 1, unless this is.
+    /// Starts a replica. `first` is group 1, or `None` if this group is group 1.
     pub(crate) fn switch_on(&mut self, id: NodeId, first: Option<&Cluster>) -> Result<(), Violation> {
         let node = self.add_node(id);
         (node.is_off, node.first) = (false, first.map(|first| first.nodes[&id].first.clone()).unwrap_or_default());
@@ -70,7 +71,7 @@ impl Cluster {
         self.nodes[&id].is_needed
     }
 
-    /// Lets the empty replicas start, too.
+    /// Marks all replicas as needed, so that the empty ones start too.
     pub(crate) fn need_all(&mut self) {
         self.nodes.values_mut().for_each(|node| node.is_needed = true);
     }
@@ -79,19 +80,19 @@ impl Cluster {
         self.is_up(id) && !self.is_paused(id)
     }
 
-    /// Whether a node would answer a call of another.
+    /// Whether node `id` would answer a call from `caller`.
     pub(crate) fn answers(&self, id: NodeId, caller: NodeId) -> bool {
         let is_cut = |from, to| self.network.is_cut(from, to, Traffic::All);
         self.is_running(id) && (id == caller || !(is_cut(id, caller) || is_cut(caller, id)))
     }
 
-    /// What the replica of a node has done so far.
+    /// Returns the work that a node's replica has done so far.
     #[must_use]
     pub fn work(&self, id: NodeId) -> Work {
         self.nodes[&id].work
     }
 
-    /// The table in the state of a replica of group 1.
+    /// Returns the placement table stored in a node's replica. Only group 1 stores one.
     pub(crate) fn stored_table(&self, id: NodeId) -> Option<&Table> {
         self.replica(id)?.machine().service().placement.table()
     }
@@ -107,7 +108,7 @@ impl Cluster {
             .first_members(self.group, is_empty)
     }
 
-    /// Proposes a change of the table.
+    /// Proposes a change to the placement table.
     pub(crate) fn place(&mut self, id: NodeId, op: Op) -> Result<Ticket, Violation> {
         self.ask_for_program(id, op.into())
     }
@@ -116,8 +117,8 @@ impl Cluster {
         self.passed_on[&ticket].is_some()
     }
 
-    /// Takes a step towards the table that the node has in group 1, which is `first` or this one. Returns whether the
-    /// replica is being deleted.
+    /// Lets a replica take one step towards the placement table in its node's replica of group 1. `first` is group 1,
+    /// or `None` if this group is group 1. Returns whether the replica is being deleted.
     pub(crate) fn follow_table(
         &mut self,
         id: NodeId,
@@ -144,7 +145,7 @@ impl Cluster {
         Ok(is_deleted)
     }
 
-    /// The newest membership that any node has committed.
+    /// Returns the newest membership that any node has committed.
     pub(crate) fn committed_membership(&self) -> Option<&Membership> {
         let newest = self.committed_entries().iter().rev().find_map(|entry| match &entry.kind {
             EntryKind::Membership(membership) => Some(&**membership),
@@ -153,8 +154,8 @@ impl Cluster {
         newest.or(Some(&self.checks.base().membership).filter(|first| !first.voters.is_empty()))
     }
 
-    /// Whether the group can recover if a node or its disk is lost. This is [`Cluster::may_damage`] for the nodes that vote
-    /// or are about to.
+    /// Whether the group could recover from losing this node or its disk. Like [`Cluster::may_damage`], but only
+    /// considers the nodes that are voters or about to become voters.
     pub(crate) fn may_lose(&self, id: NodeId) -> bool {
         if self.first_table.is_none() {
             return self.may_damage(id);

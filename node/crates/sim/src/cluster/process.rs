@@ -1,4 +1,4 @@
-//! Starts and crashes of nodes.
+//! Starts and crashes simulated nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,11 +18,11 @@ use tokio_rusqlite::rusqlite::ErrorCode;
 use super::{Cluster, Options, Scheduled, Up, ask::UNDECLARED, event::ClusterEvent};
 use crate::{disk::Started, violation::Violation};
 
-/// With several groups, the state is written less often: that saves time, and a restart has more entries to apply.
+/// With several groups, we write the state less often. This saves time, and gives restarts more entries to apply.
 const GROUP_WRITE_EVERY_MS: u64 = 1_000;
 
 impl Cluster {
-    /// Starts a node that is no member of the group, so that it can be added.
+    /// Starts a node that is not yet a member, so that it can be added to the group.
     ///
     /// # Errors
     /// If it does not start.
@@ -31,7 +31,7 @@ impl Cluster {
         self.start(id)
     }
 
-    /// Ends a node's process, with everything that its disk had not finished.
+    /// Crashes a node. Disk writes that have not completed may be lost.
     pub fn crash(&mut self, id: NodeId) {
         self.drop_callers(id);
         let Some(node) = self.nodes.get_mut(&id) else { return };
@@ -43,7 +43,7 @@ impl Cluster {
         }
     }
 
-    /// The callers of a node learn that they will get no answer.
+    /// Tells all callers waiting on a node that they will get no answer.
     pub(super) fn drop_callers(&mut self, id: NodeId) {
         let Some(up) = self.up_mut(id) else { return };
         let lost = std::mem::take(&mut up.tickets).into_iter().map(|ticket| ClusterEvent::Answered(ticket, None));
@@ -153,7 +153,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A node has a new replica, after a start or in the place of another.
+    /// Updates and checks the invariants when a node has started or replaced its replica.
     pub(super) fn note_start(&mut self, id: NodeId) -> Result<(), Violation> {
         let replica = self.replica(id).expect("the node is up");
         let (log_ms, start) = (replica.machine().now_ms(), replica.raft().log().start().clone());
@@ -170,13 +170,13 @@ impl Cluster {
         Budget::new(self.options.budget_bytes, &file)
     }
 
-    /// The nodes that have `joins` in the cluster file.
+    /// Returns the nodes added after bootstrap. In a real cluster file, they would have `joins` set.
     pub(crate) fn later_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.keys().copied().filter(|id| id.0 > self.options.nodes)
     }
 
-    /// The members when the group was founded. A node that lost its disk starts with them too, but is not bound to the
-    /// data directory that the others know.
+    /// Returns the group's initial membership. A node that has lost its disk starts with this too, but without the
+    /// bindings to data directories, since its own directory is no longer the one that its peers know.
     fn bootstrap(&self, storage: StorageId) -> Membership {
         let founders = self.nodes.iter().filter_map(|(id, n)| Some((*id, n.bootstrapped?)));
         let storages: BTreeMap<NodeId, StorageId> = founders.collect();

@@ -1,4 +1,4 @@
-//! What a node does for the programs on its machine: it passes their requests on to the leader, and reports their watches.
+//! Serves the simulated programs on a node's machine: forwards their requests to the leader, and reports their watches.
 
 use std::task::Poll;
 
@@ -15,21 +15,21 @@ use super::{Cluster, EPOCH_MS};
 use crate::violation::Violation;
 
 impl Cluster {
-    /// The nodes that the messages of a node reach, including itself.
+    /// Returns the nodes that a node can send messages to, including itself.
     pub(crate) fn reached_by(&self, node: NodeId) -> Vec<NodeId> {
         let is_reached =
             |to: &NodeId| self.is_up(node) && self.is_up(*to) && !self.network.is_cut(node, *to, Traffic::All);
         self.ids().into_iter().filter(is_reached).collect()
     }
 
-    /// Sends an operation to the leader that a node knows, if it reaches one.
+    /// Forwards an operation to the node's leader. Returns `None` if the node knows no leader or cannot reach it.
     pub(crate) fn pass_on(&mut self, node: NodeId, op: Op) -> Result<Option<Ticket>, Violation> {
         let leader = self.replica(node).and_then(|replica| replica.raft().leader());
         let Some(leader) = leader.filter(|leader| self.reached_by(node).contains(leader)) else { return Ok(None) };
         self.ask_for_program(leader, op.into()).map(Some)
     }
 
-    /// Takes the reply to such an operation; `None` if it was refused.
+    /// Polls for the reply to a forwarded operation. The reply is `None` if the operation was refused.
     pub(crate) fn passed_on_reply(&mut self, ticket: Ticket) -> Poll<Option<Reply>> {
         let Some(outcome) = self.take_outcome(ticket) else { return Poll::Pending };
         Poll::Ready(if let Ok(Applied { reply: group::Reply::Keys(reply), .. }) = outcome {
@@ -39,7 +39,7 @@ impl Cluster {
         })
     }
 
-    /// The summary of a node's keys; `None` while the node is down, or if no key was ever written.
+    /// Summarises a node's keys. Returns `None` if the node is down, or if no key was ever written.
     pub(super) fn keys_summary(&self, node: NodeId) -> Option<KeysSummary> {
         let keys = &self.replica(node)?.machine().service().keys;
         let watched = self.watched.get(&node).map_or(&[][..], Vec::as_slice);

@@ -1,6 +1,7 @@
-//! A replica is deleted, an operator recovers the group from one replica, or restores it from a backup in another cluster.
+//! Operations that replace a replica's state: deleting the replica, recovering the group from one surviving replica,
+//! and restoring a backup into a new cluster.
 //!
-//! Invariant: the new state has every acknowledged job that its source had, and gives out no id again.
+//! Invariant: the new state has every acknowledged job that its source had, and never reuses a job id.
 
 use std::collections::BTreeSet;
 
@@ -20,16 +21,16 @@ use raftdeck_shared::groups::job_id_offset;
 use super::Cluster;
 use crate::violation::Violation;
 
-/// What a backup has of one group.
+/// One group's part of a backup.
 pub(crate) struct Copy {
     database: Vec<u8>,
     pub(crate) index: u64,
 }
 
-/// What a state must have.
+/// The jobs that a recovered or restored state must contain.
 pub(crate) struct ExpectedJobs {
     ids: BTreeSet<JobId>,
-    /// The number of jobs with which the generation or the restored cluster began.
+    /// The number of jobs that the generation or the restored cluster started with.
     earlier: u64,
     is_first_epoch: bool,
 }
@@ -39,12 +40,13 @@ impl Cluster {
         self.generation
     }
 
-    /// Entries up to here belong to an earlier generation or cluster.
+    /// Returns the last index that belongs to an earlier generation or cluster.
     pub(crate) fn base(&self) -> Index {
         self.checks.base().index
     }
 
-    /// A replica starts. If it is the first of a generation or of a restored cluster, the invariants begin with it.
+    /// Called when a replica starts. The first replica of a new generation or restored cluster resets the checked
+    /// history.
     pub(super) fn note_generation(&mut self, generation: u32, start: &LogStart, jobs: u64) {
         let is_restored = self.is_restored && self.base() == Index(0);
         if generation > self.generation || is_restored {
@@ -55,7 +57,7 @@ impl Cluster {
         }
     }
 
-    /// A node is about to delete its log. No voter may.
+    /// Checks a node that is about to delete its log. A voter must never do so.
     pub(super) fn check_deletion(&mut self, id: NodeId) -> Result<(), Violation> {
         if self.membership_that_counts(id).is_some() {
             return Err(Violation::VoterDeleted { node: id });
@@ -64,7 +66,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// A node is about to delete its state. A voter may do so only if a majority without it has what it has compacted.
+    /// Checks a node that is about to delete its state. A voter may only do so if the other nodes that have its
+    /// compacted entries form a majority.
     pub(super) fn check_dropped_state(&self, id: NodeId) -> Result<(), Violation> {
         let start = self.replica(id).expect("the node is up").raft().log().start();
         let Some(members) = self.membership_that_counts(id) else { return Ok(()) };
@@ -77,7 +80,7 @@ impl Cluster {
         self.committed_membership().filter(|members| !raft.is_superseded() && members.counts(id, raft.storage()))
     }
 
-    /// Asks a node to continue the group. Returns whether it does.
+    /// Asks a node to recover the group. Returns whether the recovery happened.
     pub(crate) fn recover(&mut self, order: &Order, lineage: &Lineage) -> Result<bool, Violation> {
         let id = order.recovery.node;
         let expected = self.expected_jobs(self.committed_on(id));
@@ -105,7 +108,7 @@ impl Cluster {
         Ok(is_recovered)
     }
 
-    /// The last committed entry that a replica has.
+    /// Returns the index of the last committed entry in a replica's log.
     fn committed_on(&self, id: NodeId) -> Index {
         let Some(log) = self.replica(id).map(|replica| replica.raft().log()) else { return Index(0) };
         let shared = self.committed_entries().iter().rev().find(|entry| log.term_at(entry.index) == Some(entry.term));
@@ -115,14 +118,14 @@ impl Cluster {
     /// Checks that a state has the jobs that were acknowledged.
     pub(crate) fn has_jobs(&self, node: NodeId, machine: &Machine, expected: &ExpectedJobs) -> Result<(), Violation> {
         let jobs = &machine.service().jobs;
-        // Within an epoch, ids have no gaps. So the last one tells how many jobs there must be.
+        // Ids have no gaps within an epoch, so the last id tells us how many jobs there must be.
         let (Some(first), Some(last)) = (expected.ids.first(), expected.ids.last()) else { return Ok(()) };
         let first = if expected.is_first_epoch { job_id_offset(self.group) + 1 } else { first.0 };
         let is_counted = jobs.total_counts().total() > expected.earlier + (last.0 - first);
         if is_counted && jobs.was_made(*last) { Ok(()) } else { Err(Violation::Lost { job: *last, node }) }
     }
 
-    /// The jobs of this generation that were acknowledged up to an entry.
+    /// Returns the acknowledged jobs that this generation created up to the given index.
     pub(crate) fn expected_jobs(&self, up_to: Index) -> ExpectedJobs {
         let own = self.submitted_at.iter().filter(|(_, index)| self.base() < **index && **index <= up_to);
         let mut ids = own.map(|(job, _)| *job).collect::<BTreeSet<_>>();
@@ -133,7 +136,7 @@ impl Cluster {
         ExpectedJobs { ids, earlier: self.jobs_at_base, is_first_epoch }
     }
 
-    /// Copies the group from a replica that has all committed entries, if there is one whose disk works.
+    /// Backs up the group from a replica that has all committed entries and a working disk, if there is one.
     pub(crate) fn back_up(&self) -> Option<Copy> {
         let is_complete = |id: &NodeId| {
             self.is_running(*id)
@@ -146,7 +149,8 @@ impl Cluster {
         (index > self.base().0).then_some(Copy { database, index })
     }
 
-    /// Begins a new cluster, whose nodes are off, with a copy of `old`. `indexes` are those of the copies of all groups.
+    /// Restores a backup of `old` into this new cluster, whose nodes must be off. `indexes` has the last index of each
+    /// group in the backup.
     pub(crate) fn restore(
         &mut self,
         (old, copy): (&Cluster, &Copy),
@@ -181,7 +185,8 @@ mod tests {
     use super::*;
     use crate::{cluster::Options, load::Workload};
 
-    /// Seeds rarely get here, because the state database is written long before their operator acts.
+    /// Seeds rarely cover this case, because the state database is written long before their operator starts a
+    /// recovery.
     #[test]
     fn a_recovery_keeps_a_job_that_only_the_log_has() {
         let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();

@@ -1,4 +1,4 @@
-//! Runs the scheduler of a node, checks its output, and passes it on.
+//! Runs a node's scheduler, checks its output against the invariants, and delivers its messages, replies and tasks.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::{Cluster, Node, Scheduled, event::ClusterEvent, network::traffic_of, 
 use crate::violation::Violation;
 
 impl Cluster {
-    /// Takes the messages that arrive at a node within the length of a round.
+    /// Takes all messages that arrive at a node within one round, so that they are handled as a batch.
     pub(super) fn take_arrivals(&mut self, to: NodeId) -> Vec<Envelope> {
         if self.options.round_us == 0 {
             return Vec::new();
@@ -32,7 +32,7 @@ impl Cluster {
         arrived.filter(|envelope| network.passes(envelope)).collect()
     }
 
-    /// Gives a node some inputs, and lets it work.
+    /// Passes inputs to a node and runs its scheduler. A paused node only queues them.
     pub(super) fn handle(&mut self, id: NodeId, inputs: Vec<Input>) -> Result<(), Violation> {
         let own = self.said_by(id);
         let Some(up) = self.up_mut(id) else { return Ok(()) };
@@ -44,7 +44,7 @@ impl Cluster {
         self.run_scheduler(id)
     }
 
-    /// Runs a scheduler until it waits for something.
+    /// Runs a node's scheduler until it has nothing left to do but wait.
     pub(super) fn run_scheduler(&mut self, id: NodeId) -> Result<(), Violation> {
         self.wake(id);
         loop {
@@ -56,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// Gives a scheduler the ticks that its node has slept through.
+    /// Delivers the ticks that passed while the node was asleep.
     fn wake(&mut self, id: NodeId) {
         let (unix_ms, disk) = (self.wall_ms(id), self.disk_space(id));
         let Some(Node { up: Some(up), work, .. }) = self.nodes.get_mut(&id) else { return };
@@ -68,7 +68,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the lanes whose new tasks take no time.
+    /// Runs one round of the scheduler. Returns the lanes whose new tasks complete instantly.
     fn run_once(&mut self, id: NodeId) -> Result<Vec<Lane>, Violation> {
         self.note_readings(id);
         let Some(up) = self.nodes.get_mut(&id).and_then(|node| node.up.as_mut()) else { return Ok(Vec::new()) };
@@ -83,6 +83,7 @@ impl Cluster {
                 }
                 is_gone
             });
+        // Check the invariants before any of the output takes effect.
         if let Some(index) = diverged {
             return Err(Violation::Diverged { node: id, index });
         }
@@ -132,12 +133,14 @@ impl Cluster {
         {
             done.for_each_key(&mut |key| _ = self.add_value(id, key));
         }
+        // Replies to simulated programs are stored until the program polls for them.
         if let Some(awaited) = self.passed_on.get_mut(&ticket) {
             *awaited = Some(reply);
             return Ok(());
         }
         if let Some(up) = self.up_mut(id) {
             up.tickets.remove(&ticket);
+            // If this is the result of giving back unreadable jobs (see below), release the held claim reply.
             if let Some(claimed) = up.held_claims.remove(&ticket) {
                 self.happened(ClusterEvent::Answered(ticket, reply.is_ok().then_some(claimed)));
                 return Ok(());
@@ -159,7 +162,8 @@ impl Cluster {
             self.happened(ClusterEvent::Answered(ticket, Some(reply)));
             return Ok(());
         }
-        // As in a server, the reply waits until these jobs are back in their queues. If that fails, its outcome is unknown.
+        // Like a real server, hold the reply until the unreadable jobs are back in their queues. If giving them back
+        // fails, the outcome of the claim is unknown.
         let up = self.up_mut(id).expect("the node is up");
         if up.scheduler.request(ticket, Proposal::of(give_back(&unread)).into()).is_ok() {
             up.tickets.insert(ticket);
@@ -170,7 +174,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Reads the payloads of cold jobs, and takes out the jobs without one. Unlike a server, it does not wait for a repair.
+    /// Loads the payloads of cold jobs from disk. Removes and returns the jobs whose payload cannot be read. Unlike a
+    /// real server, this does not wait for a repair.
     fn add_payloads(&mut self, id: NodeId, jobs: &mut Vec<ClaimedJob>) -> Vec<ClaimedJob> {
         let mut requests = Vec::new();
         for job in jobs.iter_mut().filter(|job| job.absent.is_some()) {
@@ -181,13 +186,13 @@ impl Cluster {
             }
         }
         for request in requests {
-            // The repair of an old corruption is refused at once, and goes on all the same.
+            // If the corruption has been known for a while, the request is refused at once, but the repair continues.
             let _ = self.up_mut(id).expect("the node is up").scheduler.request(Ticket::OWN, request);
         }
         jobs.extract_if(.., |job| job.absent.is_some()).collect()
     }
 
-    /// Adds an absent value, as a node does for a client. Returns false if it cannot.
+    /// Loads a key's value if it is not in memory, as a node does before it replies. Returns false if that fails.
     pub(crate) fn add_value(&self, id: NodeId, key: &mut KeyValue) -> bool {
         let keys = self.replica(id).map(|replica| &replica.machine().service().keys);
         let Some((place, change)) = keys.filter(|_| key.is_absent()).and_then(|keys| keys.stored_as(key)) else {

@@ -1,5 +1,5 @@
-//! Performs the tasks of the schedulers. Each takes some virtual time, and has its effect on the disk at the end of that time. An
-//! error of the disk ends the process of its node.
+//! Performs the disk tasks that the schedulers issue. Each task takes some virtual time, and only affects the disk when
+//! that time is up. A disk error crashes the node.
 
 use raftdeck_raft::NodeId;
 use raftdeck_replica::storage::{
@@ -11,7 +11,7 @@ use rand::RngExt as _;
 use super::{Cluster, Scheduled, event::ClusterEvent};
 use crate::violation::Violation;
 
-/// The kind of a task. A node has at most one of each in flight.
+/// The kind of a task. A node has at most one task in flight per lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
     Log,
@@ -20,7 +20,7 @@ pub(super) enum Lane {
 }
 
 impl Cluster {
-    /// Returns the lane of the task if it takes no time.
+    /// Starts a task. If the task takes no time, returns its lane for the caller to complete it.
     pub(super) fn begin_task(&mut self, id: NodeId, task: Task) -> Option<Lane> {
         let node = self.nodes.get_mut(&id)?;
         let up = node.up.as_mut()?;
@@ -39,11 +39,11 @@ impl Cluster {
         None
     }
 
-    /// Performs the task of a lane, unless its disk hangs. Its result waits for the next run of the scheduler.
+    /// Completes the task in a lane, unless a fault blocks it. The scheduler handles the result on its next run.
     pub(super) fn end_task(&mut self, id: NodeId, lane: Lane) -> Result<(), Violation> {
         let node = self.nodes.get_mut(&id).expect("the node exists");
         let Some(up) = node.up.as_mut() else { return Ok(()) };
-        // A paused process does not replace its state database either.
+        // State tasks also wait for a paused process, which could not replace its state database.
         if node.disk_hangs || (node.disk_held && lane == Lane::Log) || (up.paused.is_some() && lane == Lane::State) {
             up.stuck.push(lane);
             return Ok(());
@@ -100,7 +100,7 @@ impl Cluster {
         self.nodes[&id].disk.largest_state_write
     }
 
-    /// Lets the tasks end that a fault has held up.
+    /// Reschedules the tasks that were blocked by a fault.
     pub(super) fn release_tasks(&mut self, id: NodeId) {
         for lane in self.up_mut(id).map(|up| std::mem::take(&mut up.stuck)).unwrap_or_default() {
             self.schedule(0, id, Scheduled::TaskEnds(id, lane));
@@ -113,7 +113,7 @@ impl Cluster {
         }
     }
 
-    /// Ends the process, because nothing is known about its disk any more.
+    /// Crashes a node after a disk error, because the state of the disk is now unknown.
     pub(super) fn disk_failed(&mut self, id: NodeId, error: &StorageError) {
         self.happened(ClusterEvent::DiskFailed(id, error.to_string()));
         self.crash(id);

@@ -1,4 +1,4 @@
-//! The lines of a transcript.
+//! Formats events, messages and node state as lines of a transcript.
 
 use raftdeck_jobs::Reply;
 use raftdeck_raft::{
@@ -20,7 +20,7 @@ use super::{
     event::{ClusterEvent, TICK},
 };
 
-/// Describes a event; nothing if it would repeat another line.
+/// Describes an event. Returns `None` for internal requests, and for events that would repeat another line.
 pub(crate) fn line(event: &ClusterEvent) -> Option<String> {
     match event {
         ClusterEvent::Observed(node, event) => observation(*node, event),
@@ -37,7 +37,7 @@ pub(crate) fn line(event: &ClusterEvent) -> Option<String> {
     }
 }
 
-/// Describes what a client learns; `None` if its node crashed.
+/// Describes the outcome that a client sees. `answer` is `None` if the node crashed.
 fn outcome<T>(answer: Option<&Result<T, Refused>>, done: impl Fn(&T) -> String) -> String {
     match answer {
         None => "unknown outcome: its node crashed".into(),
@@ -69,7 +69,7 @@ fn describe_reply(index: Index, reply: &Reply) -> String {
     }
 }
 
-/// The messages that a fault on a link is about.
+/// Names the kind of traffic that a link fault affects.
 pub(crate) fn traffic(traffic: Traffic) -> &'static str {
     match traffic {
         Traffic::All => "messages",
@@ -119,7 +119,7 @@ pub(crate) fn membership(membership: &Membership) -> String {
     describe::membership(&membership::to_wire(membership), &|node| node.to_string())
 }
 
-/// Describes the membership in a node's log, and the entry that has it.
+/// Describes the membership in a node's log, and which entry it comes from.
 pub(crate) fn members(node: NodeId, replica: Option<&Replica>) -> String {
     let Some(replica) = replica else { return format!("{node} down") };
     let log = replica.raft().log();
@@ -144,7 +144,7 @@ pub(crate) fn followers(node: NodeId, replica: Option<&Replica>) -> Vec<String> 
     replica.raft().followers().map(follower).collect()
 }
 
-/// Describes an observation, unless it repeats another line: a role change says the term, a voter says its vote.
+/// Describes an observation, unless another line already covers it. For example, a role change shows the new term.
 fn observation(node: NodeId, event: &Event) -> Option<String> {
     let term = match event {
         Event::Core(Observed { what, .. }, _) if repeats_a_line(what) => return None,

@@ -1,13 +1,13 @@
-//! An observer of a simulated cluster, such as the console: it gets what real nodes would send, made by the same
-//! functions.
+//! Reports a simulated cluster to an observer, such as the console. The observer gets the same data as from real nodes,
+//! built by the same functions.
 //!
-//! After each event that changed something, the observer gets a [`Frame`](raftdeck_scenario::observer::Frame): the observations of nodes, and then the new
-//! status of each node that changed. Ten times a second it gets the status of every node. Virtual time begins at 0.
+//! After each event that changed something, the observer gets a [`Frame`](raftdeck_scenario::observer::Frame) with the
+//! nodes' observations, followed by the new status of each node that changed. It also gets the status of every node ten
+//! times a second. Virtual time starts at 0.
 //!
 //! Invariants:
-//! - observing changes nothing: it draws no random number and creates no event, so an observed run equals the same run
-//!   without an observer;
-//! - observations come in causal order: those of one millisecond are numbered across all nodes;
+//! - observing uses no random numbers and creates no events, so a run is the same with or without an observer;
+//! - observations arrive in causal order, because those within one millisecond are numbered across all nodes;
 //! - the simulation waits for a slow observer, and ends when the observer leaves.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -26,21 +26,20 @@ use raftdeck_shared::wire::{self, fault_spec::Fault};
 
 use super::{Cluster, Node, event::TICK_US, observer::Watch, transcript};
 
-/// The interval between two status reports of every node.
+/// How often the status of every node is reported.
 const STATUS_EVERY_US: u64 = 100_000;
 
 /// The name of a simulated cluster.
 const CLUSTER: &str = "sim";
 
 impl Cluster {
-    /// Adds an observer, which first gets an introduction.
+    /// Attaches an observer, and sends it the lines in `about` as an introduction.
     pub(crate) fn watch(&mut self, observer: Observer, with_answers: bool, about: impl IntoIterator<Item = String>) {
         self.watch = Some(Watch::new(observer, with_answers, about));
         self.look();
     }
 
-    /// Sends an action to the observer. It comes before the changes that it causes, even if those have happened
-    /// already.
+    /// Reports an action to the observer. The action is listed before its effects, even if they have already happened.
     pub(crate) fn announce(&mut self, action: ActionKind, line: impl FnOnce() -> String) {
         if let Some(watch) = &mut self.watch {
             watch.updates.push(Update::Action(line(), action));
@@ -93,13 +92,13 @@ impl Cluster {
                 watch.updates.push(Update::Keys(*id, keys));
             }
         }
-        // The observer learns of the passing time even if nothing changes.
+        // Send a frame at least once per tick, so that the observer sees time pass even when nothing changes.
         if !watch.updates.is_empty() || self.now_us >= watch.last_frame_us + TICK_US {
             watch.send(self.now_us);
         }
     }
 
-    /// The state of a node's replica; `None` while the node is down.
+    /// Returns the status of a node's replica, or `None` if the node is down.
     pub(crate) fn status(&self, id: NodeId) -> Option<wire::NodeStatus> {
         let up = self.nodes.get(&id)?.up.as_ref()?;
         let status = replica_status(
@@ -111,7 +110,7 @@ impl Cluster {
         Some(wire::NodeStatus { node: id.0, repaired_records: up.scheduler.health().repaired_records, ..status })
     }
 
-    /// The state of a node; `None` while it is down.
+    /// Returns a node's status with its links and faults, or `None` if the node is down.
     fn view(&self, id: NodeId, watch: &Watch) -> Option<NodeView> {
         let node = self.nodes.get(&id)?;
         let mut status = self.status(id)?;
@@ -151,7 +150,7 @@ impl Cluster {
 }
 
 impl Node {
-    /// The faults of the node itself.
+    /// Describes the faults on the node itself, as opposed to those on its links.
     fn faults(&self) -> Vec<(Option<NodeId>, String)> {
         let mut faults = Vec::new();
         if self.disk_held {
@@ -170,7 +169,7 @@ impl Node {
     }
 }
 
-/// A link that is cut, as a node reports it.
+/// Describes a cut link the way a real node would report it.
 fn cut(at: NodeId, peer: NodeId, is_both_ways: bool) -> wire::Fault {
     let fault = if is_both_ways {
         Fault::Cut(wire::CutFault { peer: peer.0 })
@@ -180,7 +179,7 @@ fn cut(at: NodeId, peer: NodeId, is_both_ways: bool) -> wire::Fault {
     lasting(at.min(peer).0 * 100 + at.max(peer).0, fault)
 }
 
-/// A fault without an end time, because the scenario ends it.
+/// Builds a fault without an end time. The scenario decides when it ends.
 fn lasting(id: u64, fault: Fault) -> wire::Fault {
     wire::Fault { id, spec: Some(wire::FaultSpec { fault: Some(fault) }), left_ms: u64::MAX, ..Default::default() }
 }

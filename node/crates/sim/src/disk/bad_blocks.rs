@@ -1,4 +1,4 @@
-//! The invariant that a block which cannot be read costs a salvage no more than a block of zeros, and never ends it.
+//! Checks that salvage survives an unreadable block, and loses no more data than if the block were zeroed.
 
 use raftdeck_raft::{GroupId, LogStart};
 use raftdeck_replica::storage::{
@@ -13,7 +13,8 @@ use crate::violation::Violation;
 
 const BLOCK_BYTES: usize = 4096;
 
-/// Salvages two copies of a drive, in which the same block of a database is unreadable or zeroed.
+/// Salvages two copies of a drive and compares the results. A random block is unreadable in one and zeroed in the
+/// other.
 pub(crate) fn check_salvage(drive: &Drive, rng: &mut StdRng) -> Result<(), Violation> {
     let is_database = |name: &str| name.starts_with(STATE) || name.starts_with(LOG);
     let files = drive.save().into_iter().filter(|(name, bytes)| is_database(name) && bytes.len() >= BLOCK_BYTES);

@@ -1,7 +1,8 @@
 //! Corrupts a state database.
 //!
-//! A simulated database is so small that nearly all of it is in its write-ahead log, whose frames have checksums. The pages of a
-//! real one have none. So the functions for a node that is down make a checkpoint first.
+//! A simulated database is so small that nearly all of it is in the write-ahead log, whose frames have checksums. In a
+//! real database, most data is in pages without checksums. To be realistic, we checkpoint before we corrupt the
+//! database of a node that is down.
 
 use raftdeck_replica::storage::STATE;
 use rand::{Rng, RngExt as _, seq::IteratorRandom as _};
@@ -9,9 +10,9 @@ use tokio_rusqlite::rusqlite::{self, Connection, OptionalExtension as _};
 
 use super::vfs::Drive;
 
-/// Flips a bit of a byte that is in use: the free part of a page is zero.
+/// Flips a bit in a random non-zero byte. Zero bytes are skipped because they are usually a page's free space.
 pub(crate) fn flip_used_bit(drive: &Drive, rng: &mut impl Rng) {
-    // A full disk, or one that is corrupt already, stays without a checkpoint.
+    // The checkpoint may fail if the disk is full or already corrupt. We go on without it.
     let _ = after_checkpoint(drive, |_| Ok(()));
     let bytes = drive.save().remove(STATE).unwrap_or_default();
     if let Some(byte) = (0..bytes.len()).filter(|byte| bytes[*byte] != 0).choose(rng) {
@@ -19,14 +20,14 @@ pub(crate) fn flip_used_bit(drive: &Drive, rng: &mut impl Rng) {
     }
 }
 
-/// Gives the first page of the finished jobs a type that SQLite does not know.
+/// Corrupts the root page of the `finished` table by giving it an invalid page type.
 pub(crate) fn break_finished_jobs(drive: &Drive) {
     if let Ok(byte) = after_checkpoint(drive, first_byte_of_finished) {
         drive.flip(STATE, byte as usize, 7);
     }
 }
 
-/// The same through the connection of a running node.
+/// Like [`break_finished_jobs`], but through the connection of a running node.
 pub(crate) fn break_finished_jobs_in_use(drive: &Drive, conn: &Connection) -> rusqlite::Result<()> {
     conn.execute_batch("pragma wal_checkpoint(truncate); pragma shrink_memory")?;
     drive.flip(STATE, first_byte_of_finished(conn)? as usize, 7);
@@ -38,8 +39,8 @@ fn first_byte_of_finished(conn: &Connection) -> rusqlite::Result<u32> {
     conn.query_row(sql, [], |row| row.get(0))
 }
 
-/// Flips a bit of a job through the connection of a running node: in its long payload, or else in its record. Returns whether the
-/// job is stored.
+/// Flips a bit in a job, through the connection of a running node. The bit is in the payload if that is stored
+/// separately, and otherwise in the job's record. Returns whether the job was found.
 pub(super) fn flip_job(conn: &Connection, job: i64) -> rusqlite::Result<bool> {
     for (table, column) in [("payloads", "bytes"), ("live", "record"), ("finished", "record")] {
         let stored = conn

@@ -1,7 +1,7 @@
-//! A node's disk: the node's own storage functions on a simulated [`Drive`].
+//! A node's disk, which runs the real storage code on a simulated [`Drive`].
 //!
-//! The simulator decides when a write completes. A crash is the end of the process or a power failure, at random. If a
-//! write was in flight, any number of its operations may have happened before.
+//! The simulator decides when a write completes. A crash is randomly either a killed process or a power failure. If a
+//! write was in flight, any number of its file operations may have happened before the crash.
 
 pub(crate) mod bad_blocks;
 pub(crate) mod corruption;
@@ -29,10 +29,10 @@ use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value}
 
 use self::vfs::{Drive, Image, Survivors};
 
-/// A write of a few entries takes at most this many operations.
+/// Maximum number of file operations that a write of a few entries takes.
 const OPERATIONS_MAX: u64 = 24;
 
-/// Small enough that the snapshot of a small state has several chunks.
+/// The snapshot chunk size. It is small, so that even the snapshot of a small state has several chunks.
 const CHUNK_BYTES: usize = 24 << 10;
 
 /// The state that a node finds when it starts.
@@ -41,7 +41,7 @@ pub(crate) struct Started {
     pub(crate) storage: StorageId,
     pub(crate) restart: Restart,
     pub(crate) machine: Machine,
-    /// The node is new: it is to join a group.
+    /// Whether the node is new and has yet to join a group.
     pub(crate) joins: bool,
 }
 
@@ -50,18 +50,18 @@ pub(crate) struct Started {
 pub(crate) struct Disk {
     identity: Identity,
     drive: Drive,
-    /// Random numbers of its own, so that a crash does not change what else is drawn.
+    /// A separate generator, so that a crash does not affect the other random choices.
     rng: StdRng,
     open: Option<Open>,
-    /// The log on disk, by which the checks count majorities.
+    /// The log on disk. The invariant checks use this to count majorities.
     holds: Holds,
-    /// The log on disk when it was last damaged. Entries that were committed with its help before stay committed.
+    /// The log on disk just before it was last damaged. Entries that this copy helped to commit stay committed.
     held: Holds,
-    /// Replaced rows of the log, as they were.
+    /// The old contents of log rows that were overwritten.
     replaced: BTreeMap<Index, Vec<Value>>,
     /// A copy of the data directory from before the last start.
     old_copy: Image,
-    /// The bytes of the largest transaction on the state database.
+    /// The size of the largest transaction on the state database, in bytes.
     pub(crate) largest_state_write: usize,
 }
 
@@ -103,13 +103,14 @@ impl Disk {
         &self.drive
     }
 
-    /// The state that a node finds when it starts.
+    /// Opens the storage, and returns the state that the node starts with.
     pub(crate) fn start(&mut self) -> Result<Started, StorageError> {
         self.open = None;
         self.drive.reopen();
         let (copy, id, generation) = (self.drive.save(), self.drive.storage_id(), self.drive.last_generation());
         let opened = storage::open(&self.drive, &self.identity)?;
-        // A node can recognize only a copy that has its storage id and an intact generation, which it has advanced since.
+        // Keep the copy only if the node could later detect it as old. For that, the copy needs the node's storage id
+        // and an intact generation, and the node must have advanced the generation since.
         let is_recognizable = id.ok().flatten().as_ref() == Some(&opened.found.storage_id)
             && copy.get(GENERATION) == generation.as_ref().ok()
             && self.drive.last_generation().ok() != generation.ok();
@@ -129,9 +130,9 @@ impl Disk {
         Ok(Started { storage, restart, machine: opened.machine, joins: found.joins })
     }
 
-    /// Replaces the data directory by a copy from before the last start, or empties it if there is none.
+    /// Replaces the data directory with a copy from before the last start, or empties it if there is no copy.
     pub(crate) fn restore_old_copy(&self) {
-        // A new disk has also lost the files beside the directory, which expose a copy.
+        // A replaced disk has also lost the files beside the directory, so the node could not detect an old copy.
         if self.drive.has_id_file() { self.drive.restore(&self.old_copy) } else { self.drive.wipe() }
     }
 
@@ -151,12 +152,12 @@ impl Disk {
         Ok(seq)
     }
 
-    /// Whether writes remove entries that are on disk.
+    /// Whether these writes remove entries that are already on disk.
     pub(crate) fn truncates(&self, writes: &[Write]) -> bool {
         writes.iter().any(|write| write.from <= self.holds.end())
     }
 
-    /// Keeps the rows that writes replace. If they cannot be read, the writes will return the error.
+    /// Saves the rows that these writes will overwrite. Read errors are ignored here, since the write will report them.
     fn keep_replaced(&mut self, writes: &[Write]) {
         let (end, from) = (self.holds.end(), writes.iter().map(|write| write.from).min().unwrap_or_default());
         let rows = last_rows(&self.opened().log_conn, (end.0 + 1).saturating_sub(from.0)).unwrap_or_default();
@@ -177,7 +178,8 @@ impl Disk {
         is_done
     }
 
-    /// The newest jobs that match a query without ages, at most 20. `jobs` are those in the memory of the node.
+    /// Returns the 20 newest jobs that match a query, which must not filter by age. `jobs` is the node's in-memory
+    /// state.
     pub(crate) fn search(&self, jobs: &Jobs, query: &Query) -> Result<Vec<JobId>, StorageError> {
         let open = self.open.as_ref().expect("the node is up");
         let mut found = Vec::new();
@@ -197,7 +199,7 @@ impl Disk {
         self.open.as_ref().map(|open| read(&open.state_conn, &open.state))
     }
 
-    /// The values of keys at these places.
+    /// Reads the values stored at these places in the key history.
     pub(crate) fn values(&self, places: &[u64]) -> Result<Vec<(u64, bytes::Bytes)>, StorageError> {
         let changes = StateStore::key_changes(&self.open.as_ref().expect("the node is up").state_conn, places)?;
         Ok(changes.into_iter().map(|(place, change)| (place, change.value)).collect())
@@ -224,7 +226,7 @@ impl Disk {
         StateStore::check_all(&self.open.as_ref().expect("the node is up").state_conn)
     }
 
-    /// Performs a task of the scheduler. Sometimes the process ends in the middle of replacing its replica.
+    /// Performs a scheduler task. Tasks that replace the replica are sometimes interrupted by a crash.
     pub(crate) fn perform(&mut self, group: GroupId, task: Task) -> Result<Done, StorageError> {
         let operations = match task {
             Task::Log(LogTask::Delete) | Task::State(StateTask::Clear) => 4 * OPERATIONS_MAX,
@@ -257,7 +259,7 @@ impl Disk {
         })
     }
 
-    /// The database of a backup, and its last entry.
+    /// Makes a backup. Returns its database and the index of its last entry.
     pub(crate) fn back_up(&self, group: GroupId, tail: Tail) -> Result<(Vec<u8>, u64), StorageError> {
         let files = &self.drive;
         let exported = backup::finish_salvage(backup::begin_salvage(files, group, vec![tail], &|| ())?, files, group)?;
@@ -268,7 +270,7 @@ impl Disk {
         Ok((files.save().remove(BACKUP).expect("it was sealed"), index))
     }
 
-    /// Begins a new disk with the database of a backup.
+    /// Replaces the disk with a new one, and restores a backup's database onto it.
     pub(crate) fn restore(
         &mut self,
         database: &[u8],
@@ -283,7 +285,7 @@ impl Disk {
         restore::restore_group(&files, &mut opened, group, members, false)
     }
 
-    /// The node crashes while it writes `in_flight`.
+    /// Simulates a crash in the middle of writing `in_flight`.
     pub(crate) fn crash(&mut self, in_flight: &[Write]) {
         let Some(mut open) = self.open.take() else { return };
         if !in_flight.is_empty() && self.rng.random_bool(0.5) {
@@ -299,18 +301,18 @@ impl Disk {
         }
     }
 
-    /// The simulator damages the disk.
+    /// Remembers the current log, before the simulator damages the disk.
     pub(crate) fn note_damage(&mut self) {
         self.held = self.holds.clone();
     }
 
-    /// Whether an entry is on disk, or is part of the compacted state, or was before the disk was damaged.
+    /// Whether an entry is on disk, either in the log or compacted. Entries that were lost to damage still count.
     pub(crate) fn has(&self, index: Index, term: Term) -> bool {
         self.holds.has(index, term) || self.held.has(index, term)
     }
 }
 
-/// The last rows of the log with all their columns, newest first.
+/// Returns the last `count` rows of the log with all their columns, newest first.
 fn last_rows(conn: &Connection, count: u64) -> rusqlite::Result<Vec<Vec<Value>>> {
     let mut select = conn.prepare("select * from entries order by key desc limit ?")?;
     let columns = select.column_count();

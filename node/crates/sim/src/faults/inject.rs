@@ -1,5 +1,5 @@
-//! Executes one fault. Its target is drawn from the seed and the number of the fault alone, so that leaving out one
-//! fault does not change the others.
+//! Injects a single random fault. The random choices depend only on the seed and the fault's number, so that skipping
+//! one fault does not change the others.
 
 use std::ops::Range;
 
@@ -18,10 +18,10 @@ use crate::{
     violation::Violation,
 };
 
-/// The largest number of nodes.
+/// Maximum number of nodes.
 const NODES_MAX: u64 = 9;
 
-/// How far a clock is ahead that is plainly wrong.
+/// How far ahead to set a clock that should be obviously wrong.
 const AHEAD_MS: Range<i64> = 60_000..172_800_000;
 
 /// The result of [`inject`].
@@ -31,13 +31,13 @@ pub(crate) enum Injected {
     Nothing,
 }
 
-/// Executes the fault with a number, or ends some faults.
+/// Injects the fault with the given number. Some numbers repair existing faults instead.
 pub(crate) fn inject(cluster: &mut Cluster, plan: &Plan, seed: u64, number: u32) -> Result<Injected, Violation> {
     inject_at(cluster, plan, (seed, number), cluster.leader(), Cluster::may_damage)
 }
 
-/// Like [`inject`], but the caller names the leader and the disks that may be damaged. So the fault is the same in all
-/// clusters that have the same nodes.
+/// Like [`inject`], but the caller chooses the leader and which disks may be damaged. This allows the same fault to be
+/// injected into every group that runs on the same nodes.
 pub(crate) fn inject_at(
     cluster: &mut Cluster,
     plan: &Plan,
@@ -54,6 +54,7 @@ pub(crate) fn inject_at(
     let any = *ids.iter().choose(rng).expect("a cluster has nodes");
     let leader = leader.unwrap_or(any);
     let others = || ids.iter().copied().filter(move |id| *id != leader);
+    // Connection resets and forged messages come on top of the main fault, and use their own generators.
     let resets = &mut StdRng::seed_from_u64(seed ^ (u64::from(number) << 32) ^ 0x7e5e7);
     if resets.random_bool(plan.resets) {
         cluster.reset(if resets.random_bool(0.5) { leader } else { any });
@@ -118,7 +119,7 @@ pub(crate) fn inject_at(
         }
         Kind::ClockFlash => cluster.flash_clock(any, rng.random_range(AHEAD_MS), false),
         Kind::CrashWrongClock => {
-            // With one more clock, they would be a majority.
+            // Pick just under a majority: one more wrong clock would be enough to move log time.
             let minority = others().sample(rng, ids.len() / 2);
             minority.iter().for_each(|node| cluster.flash_clock(*node, rng.random_range(AHEAD_MS), true));
             return Ok(minority.first().map_or(Injected::Nothing, |node| Injected::Fault(kind, *node)));
@@ -141,7 +142,7 @@ fn drive(cluster: &Cluster, node: NodeId, work: impl FnOnce(&Drive)) {
     }
 }
 
-/// Damages a disk while its node is down. The node finds the damage when it starts, or when it reads that part.
+/// Crashes a node and damages its disk. The node finds the damage when it starts, or when it reads the affected part.
 fn damage(cluster: &mut Cluster, kind: Kind, node: NodeId, rng: &mut StdRng) {
     let Some(drive) = cluster.damage(node, matches!(kind, Kind::CorruptDisk | Kind::CutFile)) else { return };
     let files: Vec<(String, usize)> =
@@ -158,7 +159,7 @@ fn damage(cluster: &mut Cluster, kind: Kind, node: NodeId, rng: &mut StdRng) {
     }
 }
 
-/// Asks the leader for a change of the membership.
+/// Asks the leader for a random membership change.
 fn change(cluster: &mut Cluster, kind: Kind, leader: NodeId, rng: &mut StdRng) -> Result<Injected, Violation> {
     let Some(membership) = cluster.replica(leader).map(|r| r.raft().membership().clone()) else {
         return Ok(Injected::Nothing);
@@ -189,7 +190,7 @@ fn change(cluster: &mut Cluster, kind: Kind, leader: NodeId, rng: &mut StdRng) -
     Ok(Injected::Fault(kind, leader))
 }
 
-/// Ends some faults: those of the network, and those of some nodes.
+/// Repairs the network and each node, each with a probability of one half.
 fn repair(cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
     if rng.random_bool(0.5) {
         cluster.heal();
@@ -202,7 +203,7 @@ fn repair(cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Ends all faults of a node except those of its clock.
+/// Repairs all faults on a node, except those of its clock.
 pub(crate) fn repair_node(cluster: &mut Cluster, id: NodeId) -> Result<(), Violation> {
     drive(cluster, id, |drive| drive.limit(None));
     cluster.release_disk(id);

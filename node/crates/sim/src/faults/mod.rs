@@ -1,4 +1,4 @@
-//! The random faults of a seed: `plan` draws which kinds it has, and `inject` causes one.
+//! Random faults. `plan` chooses the kinds of fault that a seed uses, and `inject` injects them one at a time.
 
 pub(crate) mod inject;
 pub(crate) mod plan;

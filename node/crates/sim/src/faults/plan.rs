@@ -1,7 +1,7 @@
-//! What a seed draws before its run begins: the kinds of faults, how often they happen, and the state of the network.
+//! The plan that a seed chooses before its run: which kinds of fault occur, how often, and how bad the network is.
 //!
-//! Each seed has only some of the faults (swarm testing, Groce et al. 2012). A run with all faults at once would never
-//! get far enough to meet the rarer combinations.
+//! Each seed enables only some of the faults (swarm testing, Groce et al. 2012). With all faults at once, a run would
+//! never make enough progress to reach the rarer combinations.
 
 use std::ops::RangeInclusive;
 
@@ -12,7 +12,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::cluster::{Options, network::NetworkConditions};
 
-/// A kind of fault, or of an operator's action.
+/// A kind of fault or operator action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Crash,
@@ -117,7 +117,7 @@ impl Kind {
         }
     }
 
-    /// Whether the fault concerns the leader instead of a random node.
+    /// Whether the fault targets the leader instead of a random node.
     pub(crate) fn hits_the_leader(self) -> bool {
         matches!(
             self,
@@ -167,31 +167,31 @@ impl Kind {
     }
 }
 
-/// Selects the random numbers that decide on corrupt snapshots. They are separate, so that seeds kept in tests stay as
-/// they were.
+/// Seeds the generator that decides on corrupt snapshots. It is separate from the main generator, so that it does not
+/// change the behaviour of seeds that tests rely on.
 const CORRUPTION_STREAM: u64 = 12 << 32;
 
-/// Selects the random numbers that decide on reset connections.
+/// Seeds the generator that decides on connection resets.
 const RESET_STREAM: u64 = 13 << 32;
 
-/// Selects the random numbers that decide on forged messages.
+/// Seeds the generator that decides on forged messages.
 const FORGERY_STREAM: u64 = 14 << 32;
 
-/// One seed in so many restores old copies. This is not drawn, so that the other seeds stay as they were.
+/// One in this many seeds restores old copies of data directories. A random choice would change all other seeds.
 const RESTORE_COPY_EVERY: u64 = 11;
 
-/// In this fraction of the seeds, every other fault is one of [`OF_CLOCKS`]: it takes several of them to mislead a group.
+/// The fraction of seeds in which half of the faults come from [`OF_CLOCKS`]. It takes several to mislead a group.
 const ABOUT_CLOCKS: f64 = 0.2;
 const OF_CLOCKS: [Kind; 4] = [Kind::CrashWrongClock, Kind::ClockFlash, Kind::StepAllClocks, Kind::ClockFlash];
 
 /// The plan of one seed.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// A kind that is listed more often is drawn more often.
+    /// The enabled kinds of fault. Listing a kind several times makes it more likely.
     pub(crate) kinds: Vec<Kind>,
     /// The mean time between two faults.
     pub(crate) every_us: u64,
-    /// The fraction of steps that end faults instead of beginning one.
+    /// The fraction of steps that repair faults instead of injecting one.
     pub(crate) repairs: f64,
     pub(crate) conditions: NetworkConditions,
     pub(crate) disk_us: RangeInclusive<u64>,
@@ -199,14 +199,14 @@ pub(crate) struct Plan {
     pub(crate) round_us: u64,
     pub(crate) bound: bool,
     pub(crate) compaction: LogCompaction,
-    /// The fraction of truncating writes during which the node crashes. Both are rare, and would hardly ever coincide
-    /// by themselves.
+    /// The fraction of log truncations during which the node crashes. Truncations and crashes are both rare, so they
+    /// would hardly ever coincide by chance.
     pub(crate) crash_truncating: f64,
     /// The fraction of snapshots that become corrupt after they were taken.
     pub(crate) corrupt_snapshots: f64,
-    /// The fraction of faults with which the connections to a node are reset too, whether or not it is up.
+    /// The fraction of faults that also reset the connections to a node, whether or not it is up.
     pub(crate) resets: f64,
-    /// The fraction of faults with which a node also gets a message that no correct node sends.
+    /// The fraction of faults that also send a forged message to a node.
     pub(crate) forgeries: f64,
 }
 
@@ -265,7 +265,7 @@ impl Plan {
             compaction: self.compaction,
             crash_truncating: self.crash_truncating,
             corrupt_snapshots: self.corrupt_snapshots,
-            // Most seeds wait as a server does.
+            // Three in four seeds batch their work like a real server.
             pacing: Pacing {
                 batches: !seed.is_multiple_of(4),
                 write_every_ms: 100,
@@ -277,14 +277,14 @@ impl Plan {
         }
     }
 
-    /// The network after the faults.
+    /// Returns the network conditions to use once the faults have ended.
     pub(crate) fn calm_network(&self) -> NetworkConditions {
         let delay_us = &self.conditions.delay_us;
-        // An election timeout must be several times as long as a round trip; otherwise no leader can be expected.
+        // Cap the delay. Elections are only reliable if the timeout is several times as long as a round trip.
         NetworkConditions { delay_us: *delay_us.start()..=(*delay_us.end()).min(20_000), ..NetworkConditions::calm() }
     }
 
-    /// Uses random numbers of its own, see [`CORRUPTION_STREAM`].
+    /// Chooses the fraction of corrupt snapshots, using the generator for [`CORRUPTION_STREAM`].
     fn draw_corruption(rng: &mut StdRng) -> f64 {
         if rng.random_bool(0.3) { rng.random_range(0.1..0.8) } else { 0.0 }
     }

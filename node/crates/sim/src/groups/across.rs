@@ -1,14 +1,16 @@
-//! What crosses groups: jobs that wait for jobs of other groups, events for groups that were down, and sessions of all groups.
-//! Parents are completed, cancelled, retried and deleted. The leaders decide with the code of the server: `OutboxSender`, `Arrival`
-//! and `Lookup`. OutboxBatches and their answers are lost, late and repeated.
+//! A workload for features that span groups: jobs that wait for parents in other groups, events for groups that were
+//! down, and sessions shared by all groups.
 //!
-//! # The invariants
+//! Parents are completed, cancelled, retried and deleted at random. The leaders use the server's own `OutboxSender`,
+//! `Arrival` and `Lookup`, while outbox batches and their answers are lost, delayed and duplicated.
 //!
-//! - A child is released only after its parent has ended, and in a way that lets the child run.
-//! - A child gets the result of a completed parent, unless that was deleted before it was read. At rest, no result is kept that no job needs.
-//! - At rest, no child waits for a parent that has ended, every event has reached the job that waited for it, and all outboxes
-//!   are empty.
-//! - A call of a session of all groups gets one answer, whatever the leader has read for it.
+//! # Invariants
+//!
+//! - A child is only released after its parent has finished, with an outcome that allows the child to run.
+//! - A child gets the result of a completed parent, unless the parent was deleted before its result was read.
+//! - Once the cluster has settled, no child waits for a finished parent, every event has reached the job waiting for
+//!   it, all outboxes are empty, and no result is kept unless a job needs it.
+//! - A call in a shared session always gets the same answer, regardless of what the leader read for each attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,19 +29,19 @@ use crate::{
     violation::Violation,
 };
 
-/// Separates its random numbers from those of the seed.
+/// Mixed into the seed to give this workload its own random numbers.
 const SALT: u64 = 0x6163_726f_7373;
 
-/// The queue of all its jobs, and the handler of parents. No other client works on them.
+/// The queue for all jobs of this workload, and the handler of the parents. No other client touches these jobs.
 const PARENT: &str = "parent";
 
-/// The handler of the jobs that wait. Nobody claims them, so their history stays in memory.
+/// The handler of the waiting jobs. No worker asks for it by name, so their history usually stays in memory.
 const CHILD: &str = "child";
 
-/// Time after which a sender gives a delivery up.
+/// How long a sender waits for a delivery before it gives up.
 const DELIVERY_MS: u64 = 1_500;
 
-/// A leader: the place of its group, its node and its term.
+/// A leader: the position of its group, its node, and its term.
 type Leader = (usize, NodeId, Term);
 
 #[derive(Clone, Debug)]
@@ -57,21 +59,21 @@ enum Purpose {
         parent: JobId,
         if_failed: IfFailed,
         call: Option<SessionCall>,
-        /// The only attempt of this submit has the result of the parent.
+        /// Whether this submit is sent only once, and includes the parent's result.
         has_result: bool,
     },
     Waiter,
     Event(JobId),
     Retry(JobId),
-    /// A claim of parents, or a new session.
+    /// Any other request, such as a claim of parents or a new session.
     Other,
-    /// The receiver of a batch confirms that it leads.
+    /// The read with which the receiver of a batch confirms that it is the leader.
     Read(NodeId, Delivery),
-    /// With the watches that are received once more.
+    /// The operation that applies a received batch, and any watches from that batch that must be received again.
     Arrival(Delivery, Option<OutboxBatch>),
 }
 
-/// What happens after a delay.
+/// An action that is performed after a delay.
 #[derive(Clone, Debug)]
 enum Later {
     Request(usize, Op, Option<SessionCall>, Purpose),
@@ -84,21 +86,22 @@ pub(super) struct Across {
     senders: BTreeMap<Leader, OutboxSender>,
     later: Vec<(u64, Later)>,
     asked: BTreeMap<(usize, Ticket), Purpose>,
-    /// Each parent with the ways in which a replica has seen it end. `None`: it was lost or deleted.
+    /// For each parent, the final states that any replica has shown for it. `None` means lost or deleted.
     parents: BTreeMap<JobId, Vec<Option<JobState>>>,
-    /// The children that were last seen blocked.
+    /// The children that were blocked when we last looked, each with its parent.
     children: BTreeMap<JobId, (JobId, IfFailed)>,
-    /// The children that their parent has cancelled, and that may be retried.
+    /// The children that were cancelled because of their parent, and that we may retry.
     cancelled: BTreeSet<JobId>,
-    /// The children whose submit had the result of their parent, so that no deletion excuses its lack. A retry reads it again.
+    /// The children whose submit included the parent's result. They must get that result even if the parent is deleted.
+    /// A retry reads the parent again, and removes the child from this set.
     supplied: BTreeSet<JobId>,
     /// The jobs whose event was acknowledged.
     waiters: BTreeSet<JobId>,
-    /// The time that each event has in its outbox.
+    /// The timestamp of each event, as recorded in its outbox.
     happened_ms: BTreeMap<String, u64>,
-    /// For each group, the time before which it may have deleted the jobs that finished.
+    /// For each group, a cutoff time: jobs that finished before it may have been deleted.
     trimmed_ms: BTreeMap<usize, u64>,
-    /// The log time at which a parent was submitted.
+    /// The log time at which each parent was submitted.
     made_ms: BTreeMap<JobId, u64>,
     sessions: BTreeMap<usize, SessionCall>,
     answers: BTreeMap<(SessionId, u64), Applied>,
@@ -142,7 +145,7 @@ impl Across {
         }
     }
 
-    /// Perhaps lets a client begin something.
+    /// With some probability, schedules a random client request.
     pub(super) fn ask(&mut self, groups: &[Cluster]) {
         if groups.len() < 2 || !self.rng.random_bool(0.2) {
             return;
@@ -180,7 +183,7 @@ impl Across {
                 let before_ms = now_ms.saturating_sub(self.rng.random_range(0..3_000));
                 self.may_delete(at, before_ms);
                 let expiry = Expiry { queues: Queues::AllBut(BTreeSet::new()), through_seq: 0, before_ms };
-                // The first is how a log with older members has it.
+                // Also test the older form of `Trim`, which is logged while the group has members of older releases.
                 let trim = match before_ms % 3 {
                     0 => Trim::before(before_ms),
                     _ => Trim { before_ms: 0, expiries: vec![expiry] },
@@ -206,13 +209,14 @@ impl Across {
             call.seq += 1;
             *call
         });
-        // One attempt has read the parent. For the other, the parent's group did not answer.
+        // Make two attempts: one that has read the parent, and one for which the parent's group did not answer. Without
+        // a session, only one of them is sent.
         let read = read_parent(groups, parent);
         let mut attempts = vec![Parents::from_iter(&read), Parents::default()];
         if call.is_none() {
             attempts.remove(self.rng.random_range(0..2));
         }
-        // A leader that cannot read a parent of its own group proposes nothing.
+        // A leader never proposes without having read a parent that is in its own group.
         attempts.retain(|parents| place(parent) != at || !parents.states.is_empty());
         for parents in attempts {
             let has_result = call.is_none() && !parents.results.is_empty();
@@ -245,7 +249,7 @@ impl Across {
         self.later.push((now_ms(groups) + self.rng.random_range(0..max_ms), later));
     }
 
-    /// Checks the invariants, and lets the leaders send. Returns the situations that were reached.
+    /// Checks the invariants, and sends the outbox batches and requests that are due. Returns the situations reached.
     pub(super) fn step(&mut self, groups: &mut [Cluster]) -> Result<Vec<&'static str>, Violation> {
         self.watch_parents(groups);
         self.check_children(groups)?;
@@ -282,6 +286,7 @@ impl Across {
                         self.happened_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms)));
                     }
                     self.later.push((now_ms(groups) + DELIVERY_MS, Later::GiveUp(from, to)));
+                    // Usually deliver the batch once, but sometimes lose or duplicate it.
                     for _ in 0..[0, 1, 1, 1, 1, 1, 1, 2][self.rng.random_range(0..8)] {
                         self.delay(groups, Later::OutboxBatch(Delivery { from, to, batch: batch.clone() }));
                     }
@@ -292,11 +297,11 @@ impl Across {
         self.senders = senders;
     }
 
-    /// Takes an event of the group at a place.
+    /// Handles an event from the group at position `at`.
     pub(super) fn happened(&mut self, groups: &[Cluster], at: usize, event: &ClusterEvent) -> Result<(), Violation> {
         if let ClusterEvent::Observed(_, Event::Applied { what, .. }) = event {
             match what {
-                // The operator of a group's own load purges parents, too.
+                // The operator in the group's own workload can purge parents too.
                 JobEvent::Purged { jobs } if jobs.state.is_none_or(|state| state == JobState::Completed) => {
                     self.may_delete(at, jobs.before_ms);
                 }
@@ -398,7 +403,7 @@ impl Across {
             }
             (_, Reply::Claimed(jobs)) if !jobs.is_empty() => {
                 for (child, parent) in jobs.iter().flat_map(|job| job.parents.iter().map(|parent| (job.id, parent))) {
-                    // A parent that was deleted before it was read has left at most its state.
+                    // If the parent was deleted before it was read, the child gets no result, and at most its state.
                     let made_ms = self.made_ms.get(&parent.id).copied().unwrap_or(0);
                     let may_be_deleted = !self.supplied.contains(&child)
                         && self.trimmed_ms.get(&place(parent.id)).is_some_and(|ms| made_ms <= *ms);
@@ -418,9 +423,11 @@ impl Across {
         Ok(())
     }
 
-    /// Records how parents have ended: by their history, or by what a machine remembers of one that has left memory.
+    /// Records how parents have finished. If a parent is no longer in memory, uses what the state machine remembers of
+    /// it.
     fn watch_parents(&mut self, groups: &[Cluster]) {
-        // A group that goes on from an older copy can end a completed job again, in another way.
+        // After a restore or recovery, a group continues from an older state, so a completed job can finish
+        // differently.
         let went_back = has_skipped(groups);
         let may_change = |ends: &[Option<JobState>]| went_back || !ends.contains(&Some(JobState::Completed));
         for (id, ends) in self.parents.iter_mut().filter(|(_, ends)| may_change(ends)) {
@@ -445,6 +452,7 @@ impl Across {
         }
     }
 
+    /// Checks that each child that is no longer blocked was allowed to run by its parent's outcome.
     fn check_children(&mut self, groups: &[Cluster]) -> Result<(), Violation> {
         for (id, (parent, if_failed)) in self.children.clone() {
             let mut replicas = machines(&groups[place(id)]).filter_map(|jobs| jobs.job(id));
@@ -453,7 +461,7 @@ impl Across {
             };
             self.children.remove(&id);
             self.cancelled.extend(child.cancelled_by().map(|_| id));
-            // An operator may have retried or cancelled it.
+            // Only check children that the parent released, not those that an operator retried or cancelled.
             let is_released = child.history.len() == 1
                 || child.numbered_events().any(|(number, event)| number == 1 && event.what == HistoryKind::Unblocked);
             let allows = |end: &Option<JobState>| {
@@ -472,7 +480,7 @@ impl Across {
         Ok(())
     }
 
-    /// Returns what is left to do after all faults have ended.
+    /// Checks that no work is outstanding after the faults have ended. Otherwise returns the group and what it lacks.
     pub(super) fn at_rest(&self, groups: &[Cluster]) -> Result<(), (GroupId, String)> {
         let jobs_of = |group: usize| leader(&groups[group]).map(|(_, machine)| &machine.service().jobs);
         let may_be_lost = has_skipped(groups);
@@ -491,7 +499,7 @@ impl Across {
                     Condition::Finished(parent) => jobs_of(place(*parent))
                         .and_then(|jobs| jobs.job(*parent))
                         .is_none_or(|job| job.state.is_final()),
-                    // With a wrong log time, the event may count as the earlier one.
+                    // If log time was wrong, the event may appear to predate the job, which then does not get it.
                     Condition::Event(event) => {
                         let is_later =
                             self.happened_ms.get(event.as_str()).is_none_or(|at_ms| *at_ms >= child.submitted_at_ms);
@@ -512,7 +520,7 @@ fn job(handler: &str) -> NewJob {
     NewJob { queue: PARENT.into(), handler: handler.into(), ..NewJob::default() }
 }
 
-/// The place of a job's group.
+/// Returns the position of a job's group.
 fn place(job: JobId) -> usize {
     GroupId(job.group()).position()
 }
@@ -529,12 +537,12 @@ fn machines(group: &Cluster) -> impl Iterator<Item = &Jobs> {
     group.ids().into_iter().filter_map(|node| Some(&group.replica(node)?.machine().service().jobs))
 }
 
-/// `None` if the node cannot read its disk.
+/// Completes a lookup from a node's state database. Returns `None` if the node cannot read its disk.
 fn completed(group: &Cluster, node: NodeId, mut lookup: Lookup) -> Option<Lookup> {
     lookup.complete(|id| group.stored_job(node, id)).ok().map(|()| lookup)
 }
 
-/// Whether a group was restored or recovered, and so may have lost what it had acknowledged.
+/// Whether any group was restored or recovered, and may therefore have lost acknowledged data.
 fn has_skipped(groups: &[Cluster]) -> bool {
     groups.iter().any(|group| group.base().0 > 0)
 }
@@ -543,11 +551,11 @@ fn read_parent(groups: &[Cluster], parent: JobId) -> Option<Lookup> {
     let from = &groups[place(parent)];
     let (node, machine) = leader(from)?;
     let read = completed(from, node, machine.service().jobs.look_up_parent(parent, machine.applied()));
-    // A leader that is behind would not have passed its read.
+    // Ignore a leader that does not know the parent yet. On a real server, its read barrier would not have passed.
     read.filter(|lookup| lookup.parent() != Parent::Unknown)
 }
 
-/// What a parent returns.
+/// Returns the result that a parent completes with.
 fn result_of(parent: JobId) -> Bytes {
     parent.to_string().into()
 }

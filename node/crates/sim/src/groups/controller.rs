@@ -1,4 +1,4 @@
-//! Runs a controller on each node that takes itself for the leader of group 1, as `node/src/runtime/controller.rs` does.
+//! Runs a placement controller on each node that believes it leads group 1, like `node/src/runtime/controller.rs`.
 
 use std::collections::BTreeMap;
 
@@ -19,10 +19,10 @@ pub(super) struct Controller {
     since_ms: u64,
     surveyed_ms: u64,
     sleeps_until_ms: u64,
-    /// The decision, until it is proposed. The table and the groups may change meanwhile.
+    /// A decision that has not been proposed yet. The table and the groups may change in the meantime.
     decided: Option<Op>,
     proposed: Option<Ticket>,
-    /// The last survey, if it showed nothing to do.
+    /// The last survey, if it found nothing to do.
     pub(super) settled: Option<Survey>,
 }
 
@@ -61,6 +61,7 @@ impl Controller {
         let Some(mut survey) = Survey::of(replica.raft(), table, now_ms - self.since_ms, timeouts) else {
             return Ok(());
         };
+        // Survey the nodes. A node that does not answer makes the survey take longer.
         let mut takes_ms = rng.random_range(0..100);
         for node in survey.to_ask() {
             if !first.answers(node, self.node) {
@@ -81,7 +82,7 @@ impl Controller {
     }
 }
 
-/// The controllers of a cluster in which every node has every group, so that no replica moves.
+/// The controllers for a cluster in which every node has a replica of every group, so that replicas never move.
 #[derive(Default)]
 pub(super) struct Controllers(BTreeMap<(NodeId, Term), Controller>);
 

@@ -1,5 +1,5 @@
-//! A group loses its majority for good. From then on, an operator recovers each group that stays without a leader, also one
-//! whose replicas are only cut off.
+//! Makes a group lose its majority, possibly for good. From then on, an operator recovers any group that stays
+//! leaderless, even if its replicas are merely cut off.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use super::{nodes::Nodes, routines::Act};
 use crate::{cluster::Cluster, violation::Violation};
 
-/// The operator acts when a group has had no leader for so long, and begins again if that has not helped.
+/// How long a group must be leaderless before the operator orders a recovery. The operator retries at the same
+/// interval.
 const OPERATOR_TIMEOUT_MS: u64 = 3_000;
 
 pub(super) struct Rescue {
@@ -24,12 +25,12 @@ pub(super) struct Rescue {
 #[derive(Default)]
 struct Case {
     led_ms: u64,
-    /// The last generation that the operator has ordered.
+    /// The generation of the last recovery that the operator ordered.
     generation: u32,
     order: Option<Order>,
 }
 
-/// Harms most or all replicas of a group, if the cluster is whole.
+/// Damages or crashes most or all voters of a random group. Does nothing unless the cluster is healthy.
 pub(super) fn strike(nodes: &mut Nodes, rng: &mut StdRng) -> Option<(Rescue, (&'static str, NodeId))> {
     let voters = nodes.groups.iter().choose(rng)?.committed_membership().map(|members| members.voters.clone());
     let voters = voters.unwrap_or_else(|| nodes.first().members());
@@ -48,7 +49,7 @@ pub(super) fn strike(nodes: &mut Nodes, rng: &mut StdRng) -> Option<(Rescue, (&'
             "lose-marks" => {
                 for drive in nodes.groups.iter_mut().filter_map(|group| group.damage(node, false)) {
                     drive.reopen();
-                    let _ = drive.remove(MARK); // A planned fault may prevent it.
+                    let _ = drive.remove(MARK); // A scheduled disk fault may make this fail.
                 }
             }
             _ => nodes.groups[0].crash(node),
@@ -59,7 +60,7 @@ pub(super) fn strike(nodes: &mut Nodes, rng: &mut StdRng) -> Option<(Rescue, (&'
 }
 
 impl Rescue {
-    /// Whether the table may list other nodes than the group has.
+    /// Whether a recovery may have left the placement table out of step with the group's members.
     pub(super) fn is_misplaced(&self, nodes: &Nodes, group: &Cluster) -> bool {
         self.groups[group.group().position()].generation > group.generation() || nodes.first().generation() > 0
     }
@@ -103,7 +104,7 @@ fn working_leader(group: &Cluster) -> Option<NodeId> {
     (raft.in_touch() && can_commit).then_some(raft.id())
 }
 
-/// Chooses the replica with the newest log, and announces the recovery.
+/// Chooses the replica with the newest log to recover from, and announces the recovery to the controller.
 fn order(nodes: &mut Nodes, at: usize, generation: u32, rng: &mut StdRng) -> Result<Option<Order>, Violation> {
     let (first, group) = (nodes.first(), &nodes.groups[at]);
     let controller = working_leader(first).filter(|_| at > 0);

@@ -1,4 +1,4 @@
-//! The invariants of placement. They do not use the controller's code to judge a placement.
+//! Checks the invariants of replica placement, independently of the controller's own code.
 
 use raftdeck_placement::{Epoch, Group, State, Table};
 use raftdeck_raft::{GroupId, Index, NodeId};
@@ -7,7 +7,7 @@ use raftdeck_replica::group::placement::is_forgotten;
 use super::{disaster::Rescue, nodes::Nodes};
 use crate::{cluster::Cluster, violation::Violation};
 
-/// At all times, the newest table lists every voter. Otherwise an operator could remove a node that a group needs.
+/// Checks that the newest table lists every voter. Otherwise an operator could remove a node that a group needs.
 pub(super) fn voters_are_listed(nodes: &Nodes, table: &Table, rescue: Option<&Rescue>) -> Result<(), Violation> {
     let is_placed = |group: &Cluster| nodes.groups.len() > 1 && !rescue.is_some_and(|r| r.is_misplaced(nodes, group));
     for (group, (id, row)) in nodes.groups.iter().zip(table.groups()).filter(|(group, _)| is_placed(group)) {
@@ -19,7 +19,7 @@ pub(super) fn voters_are_listed(nodes: &Nodes, table: &Table, rescue: Option<&Re
     Ok(())
 }
 
-/// Returns what is left to do after all faults have ended.
+/// Checks that placement has settled after the faults have ended. Otherwise returns the group and what it lacks.
 pub(super) fn at_rest(nodes: &Nodes, table: &Table) -> Result<(), (GroupId, String)> {
     if let [only] = &nodes.groups[..] {
         return only.at_rest().map_err(|why| (GroupId::FIRST, why));
@@ -31,7 +31,7 @@ pub(super) fn at_rest(nodes: &Nodes, table: &Table) -> Result<(), (GroupId, Stri
     table.groups().iter().try_for_each(|(id, row)| is_placed_well(table, row).map_err(|why| (*id, why)))
 }
 
-/// The group is as its row says, and no other node of the cluster has its data.
+/// Checks that a group matches its row in the table, and that no other node still has the group's data.
 fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
     if row.moving.is_some() {
         return Err("a move is left".into());
@@ -39,7 +39,7 @@ fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
     let leader = group.replica(row.leader).filter(|_| group.leader() == Some(row.leader));
     let membership = leader.ok_or("the wanted leader does not lead")?.raft().membership();
     let is_first = group.group() == GroupId::FIRST;
-    // A recovered group does not give votes to the dead nodes for which there was no spare one.
+    // A dead node stays in the table if there is no spare to replace it, but a recovered group gives it no vote.
     let stays_out = |id: &NodeId| group.generation() > 0 && nodes.first().is_off(*id) && row.replicas.contains(id);
     let has_voters = membership.voters.symmetric_difference(&row.replicas).all(stays_out);
     if !has_voters || !(is_first || membership.learners.keys().all(stays_out)) {
@@ -58,7 +58,7 @@ fn follows(nodes: &Nodes, group: &Cluster, row: &Group) -> Result<(), String> {
     group.all_answered().map_err(|violation| violation.to_string())
 }
 
-/// The table has the members of group 1, and knows which of them are dead.
+/// Checks that the table lists the members of group 1, and marks the right ones as dead.
 fn knows_nodes(nodes: &Nodes, table: &Table) -> Result<(), String> {
     let first = nodes.first();
     for id in first.ids() {
@@ -77,7 +77,8 @@ fn knows_nodes(nodes: &Nodes, table: &Table) -> Result<(), String> {
     Ok(())
 }
 
-/// No move would empty an unwanted node, spread the group over more zones, or even out replicas or leaders.
+/// Checks that no move could improve a group's placement: by emptying an inactive node, by spreading the group over
+/// more zones, or by balancing replicas or leaders.
 fn is_placed_well(table: &Table, row: &Group) -> Result<(), String> {
     let (nodes, rows) = (table.nodes(), || table.groups().values());
     let is_active = |node: NodeId| nodes[&node].state == State::Active;

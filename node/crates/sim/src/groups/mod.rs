@@ -1,7 +1,10 @@
-//! Runs a seed with several groups. Faults hit whole nodes while clients work and an operator changes the cluster. Then all
-//! faults end, and the groups must come to rest in a good placement with every acknowledged job.
+//! Runs a seed with several Raft groups.
 //!
-//! With one group there is no table and no controller, and the faults change the members.
+//! Faults hit whole nodes while clients send requests and an operator changes the cluster. Then all faults end, and the
+//! groups must settle into a good placement without having lost any acknowledged job.
+//!
+//! A seed may also choose a single group. There is then no placement table and no controller, and membership changes
+//! are injected as faults.
 
 mod across;
 mod controller;
@@ -44,10 +47,10 @@ use crate::{
     violation::Violation,
 };
 
-/// The time within which a healed cluster must come to rest.
+/// How long a healed cluster has to settle.
 const SETTLE_MS: u64 = 60_000;
 
-/// The faults that wait for a move, to hit the controller then.
+/// Faults that are held back until a replica is moving, and then hit the controller.
 const FOR_CONTROLLER: [(Kind, &str); 3] = [
     (Kind::CrashLeader, "controller-killed-in-move"),
     (Kind::IsolateLeader, "controller-cut-off-in-move"),
@@ -73,14 +76,14 @@ struct GroupsRun<'a> {
     controllers: BTreeMap<(NodeId, Term), Controller>,
     /// The newest table that any node has had.
     table: Table,
-    /// The nodes that get heartbeats of group 1, but no entries.
+    /// Nodes whose placement table is frozen: they get heartbeats from group 1, but no entries.
     frozen: Vec<NodeId>,
     routine: Option<Routine>,
-    /// Since a group has lost its majority.
+    /// The operator's recovery work. Set once a group has lost its majority.
     rescue: Option<Rescue>,
-    /// One for each group. Of several, group 1 has no queues.
+    /// One workload per group. If there are several groups, group 1 has no queues.
     workloads: Vec<Workload>,
-    /// Where the log of each group began when its clients did.
+    /// The log base of each group at the time its workload started.
     bases: Vec<Index>,
     across: Across,
     counts: Counts,
@@ -92,15 +95,15 @@ impl GroupsRun<'_> {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut plan = Plan::draw(&mut rng, seed);
         let groups = match options.groups {
-            // Most seeds have few groups, because they are quicker.
+            // Favour small numbers of groups, which run faster.
             ANY_GROUPS => [1, 2, 2, 2, 3, 3, 4, rng.random_range(5..=16)][rng.random_range(0..8)],
             groups => groups,
         };
         if groups > 1 {
-            // The operator changes the members, through the table.
+            // With several groups, only the operator changes the membership, through the placement table.
             plan.kinds.retain(|kind| !matches!(kind, Kind::AddNode | Kind::RemoveNode | Kind::ReplaceVoters));
         }
-        // In a small cluster, faults and moves meet more often.
+        // Favour small clusters, where faults are more likely to hit a moving replica.
         let maximum = if rng.random_bool(0.3) { 20 } else { 7 };
         let count = options.nodes.unwrap_or(rng.random_range(3..=maximum));
         let nodes = Nodes::draw(count, groups, &plan, &mut rng);
@@ -125,12 +128,12 @@ impl GroupsRun<'_> {
         }
     }
 
-    /// Faults happen while clients and the operator work.
+    /// Runs the phase with faults, while clients and the operator send requests.
     fn live(&mut self) -> Result<(), Violation> {
         self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))?;
-        // Each fault has random numbers of its own, so that leaving out one does not change the others.
+        // Each fault gets its own generator, so that skipping one fault does not change the others.
         let mut schedule = StdRng::seed_from_u64(self.rng.random());
-        // A third of the seeds may lose data by an operator's decision, and so check less.
+        // A third of the seeds allow disasters and restores. These can lose data, so such seeds check less.
         let kinds = if schedule.random_bool(0.33) { 28 } else { 23 };
         let (mut next_ms, mut number, mut waiting) = (self.plan.every_us / 1000, 0, None);
         while self.nodes.now_ms() < self.options.seconds * 1000 {
@@ -151,7 +154,7 @@ impl GroupsRun<'_> {
                         1..8 => {
                             self.inject(number, &self.plan.clone(), rng.random_range(0..self.nodes.groups.len()))?;
                         }
-                        // Moves need more working nodes than a single group does.
+                        // Repair more often than with a single group, because moves need more working nodes.
                         8..11 => self.inject(number, &Plan { repairs: 1.0, ..self.plan.clone() }, 0)?,
                         11 => self.freeze_tables(number, rng),
                         20..23 => self.routine = self.routine.take().or_else(|| Routine::draw(&self.nodes, rng)),
@@ -173,7 +176,7 @@ impl GroupsRun<'_> {
         Ok(())
     }
 
-    /// The positions of the groups that have queues.
+    /// Returns the positions of the groups that have queues.
     fn with_queues(&self) -> Range<usize> {
         usize::from(self.nodes.groups.len() > 1)..self.nodes.groups.len()
     }
@@ -184,7 +187,7 @@ impl GroupsRun<'_> {
         self.note_fault(number, harm);
     }
 
-    /// Continues the run with a new cluster, which is restored from a backup of this one.
+    /// Backs up the cluster, restores the backup into a new cluster, and continues the run there.
     fn restore(&mut self, number: u32, rng: &mut StdRng) -> Result<(), Violation> {
         let count = self.options.nodes.unwrap_or(rng.random_range(3..=6));
         let mut new = Nodes::draw(count, self.nodes.groups.len(), &self.plan, rng);
@@ -199,7 +202,7 @@ impl GroupsRun<'_> {
         self.nodes.first().ids().into_iter().try_for_each(|node| self.nodes.add(node))
     }
 
-    /// Lets the operator go on with what takes a while.
+    /// Advances the operator's long-running routines and recoveries.
     fn operate(&mut self) -> Result<(), Violation> {
         let (nodes, rng) = (&mut self.nodes, &mut self.rng);
         self.routine.take_if(|routine| routine.is_over(nodes.now_ms()));
@@ -214,14 +217,14 @@ impl GroupsRun<'_> {
         Ok(())
     }
 
-    /// Lets some nodes go on with an old table, as if they waited for a large snapshot of group 1.
+    /// Leaves some nodes with a stale placement table, as if they were waiting for a large snapshot of group 1.
     fn freeze_tables(&mut self, number: u32, rng: &mut StdRng) {
         self.frozen = self.nodes.first().ids();
         self.frozen.retain(|node| !self.table.groups()[&GroupId::FIRST].uses(*node) && rng.random_bool(0.6));
         self.frozen.clone().into_iter().for_each(|node| self.note_fault(number, ("freeze-table", node)));
     }
 
-    /// Executes the same fault in all groups. A fault for a leader hits the leader of the group at `aim`.
+    /// Injects the same fault into all groups. A fault that targets a leader hits the leader of the group at `aim`.
     fn inject(&mut self, number: u32, plan: &Plan, aim: usize) -> Result<(), Violation> {
         let (leader, controller) = (self.nodes.groups[aim].leader(), self.nodes.first().leader());
         let mut losable = self.nodes.first().ids();
@@ -242,7 +245,7 @@ impl GroupsRun<'_> {
         Ok(())
     }
 
-    /// All faults end. The cluster must take a job in each group, and come to rest.
+    /// Ends all faults. The cluster must then accept a job in each group, and settle.
     fn rest(&mut self) -> Result<(), Violation> {
         self.say(|| "everything is healed".into());
         for group in &mut self.nodes.groups {
@@ -280,7 +283,7 @@ impl GroupsRun<'_> {
         }
     }
 
-    /// Repairs all nodes, because a planned disk fault may happen late, and lets a little time pass.
+    /// Repairs all nodes and runs for a moment. We repair repeatedly, because a scheduled disk fault may fire late.
     fn run_repaired(&mut self) -> Result<(), Violation> {
         for group in &mut self.nodes.groups {
             group.ids().into_iter().try_for_each(|node| repair_node(group, node))?;
@@ -297,6 +300,7 @@ impl GroupsRun<'_> {
             return Ok(());
         }
         self.watch_table()?;
+        // Keep one controller running for each node that believes it leads group 1.
         let (first, now_ms) = (self.nodes.first(), self.nodes.now_ms());
         let with_term = |node| Some((node, first.replica(node)?.raft().term()));
         let leaders: Vec<_> = first.leaders().into_iter().filter_map(with_term).collect();
@@ -311,7 +315,7 @@ impl GroupsRun<'_> {
         Ok(())
     }
 
-    /// Checks the newest table, and counts its changes.
+    /// Checks the newest placement table, and counts its changes.
     fn watch_table(&mut self) -> Result<(), Violation> {
         let first = self.nodes.first();
         let tables = first.ids().into_iter().filter_map(|node| first.stored_table(node));
@@ -339,7 +343,7 @@ impl GroupsRun<'_> {
         self.table.groups().values().any(|row| row.moving.is_some())
     }
 
-    /// Returns where the log of a group begins. If that is new, its clients forget what they were promised.
+    /// Returns a group's log base. If a recovery or restore has changed it, resets the expectations of the workload.
     fn follow_base(&mut self, at: usize) -> Index {
         let base = self.nodes.groups[at].base();
         if std::mem::replace(&mut self.bases[at], base) != base {
@@ -358,7 +362,7 @@ impl GroupsRun<'_> {
                     self.say(|| format!("g{} {line}", at + 1));
                 }
                 let event = match event {
-                    // Replicas that were taken for lost may still answer.
+                    // Replicas that were given up as lost may still answer. Treat those outcomes as unknown.
                     ClusterEvent::Answered(ticket, Some(Ok(applied))) if applied.index < base => {
                         ClusterEvent::Answered(ticket, None)
                     }

@@ -1,7 +1,7 @@
-//! Nodes with several groups: one [`Cluster`] for each group, all at the same time.
+//! Nodes that host several groups. Each group is a separate [`Cluster`], and all of them advance in lockstep.
 //!
-//! A node is up while its replica of group 1 is. If any of its replicas ends, all end within a step. An empty replica starts
-//! when it is first sent a message, because it does nothing before.
+//! A node counts as up while its replica of group 1 is up. If any of its replicas crashes, the others follow within one
+//! step. An empty replica only starts when it is first sent a message, because it has nothing to do before that.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ use crate::{
     violation::Violation,
 };
 
-/// The length of a step and of a tick. Most events are ticks, so they are longer than by default.
+/// The length of a step and of a tick. Most events are ticks, so we make them longer than usual to save time.
 pub(super) const STEP_MS: u64 = 25;
 
-/// Steps between two looks of a replica at the table.
+/// Each replica checks the placement table once in this many steps.
 const FOLLOW_EVERY: u64 = 4;
 
 pub(super) struct Nodes {
@@ -32,7 +32,7 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    /// Draws zones and the number of replicas. No node is started yet.
+    /// Creates nodes with a random number of zones and replicas, without starting them.
     pub(super) fn draw(count: u64, groups: usize, plan: &Plan, rng: &mut StdRng) -> Nodes {
         let zones = rng.random_range(1..=4);
         let replicas = [1, 2, 3, 3, 3, 3, 3, 3, 3, 5][rng.random_range(0..10)].min(count as usize);
@@ -54,7 +54,7 @@ impl Nodes {
         Nodes { groups: GroupId::all(groups).map(place).collect(), first_table, zones, deleted: 0 }
     }
 
-    /// Makes a backup, and restores it on these new nodes. Returns whether all groups could be copied.
+    /// Backs up `old` and restores it onto these new nodes. Returns false if some group could not be backed up.
     pub(super) fn restore(&mut self, old: &Nodes) -> Result<bool, Violation> {
         let Some(copies) = old.groups.iter().map(Cluster::back_up).collect::<Option<Vec<_>>>() else {
             return Ok(false);
@@ -74,8 +74,8 @@ impl Nodes {
         self.groups.iter_mut().filter_map(|group| group.damage(node, false)).for_each(Drive::lose);
     }
 
-    /// Whether a first member of the cluster has the log of group 1 without these nodes. Otherwise nothing but the answer of a
-    /// later node, in time, prevents a second cluster.
+    /// Whether some founding member outside `without` has the log of group 1. If none does, the founders could
+    /// bootstrap a second cluster, unless a node that joined later answers them in time.
     pub(super) fn keeps_a_founder(&self, without: &[NodeId]) -> bool {
         let first = self.first();
         let has_log = |id: NodeId| first.replica(id).is_some_and(|replica| replica.raft().commit() > first.base());
@@ -89,7 +89,7 @@ impl Nodes {
         self.groups.iter().filter_map(move |group| group.drive(node))
     }
 
-    /// For the next step, each group of a node finds the free space of one disk of this size.
+    /// Makes a node's groups share one disk of this size. For the next step, each of them sees that disk's free space.
     pub(super) fn share_disk(&self, node: NodeId, bytes: usize) {
         let free_bytes = bytes.saturating_sub(self.drives(node).map(Drive::used_bytes).sum());
         self.drives(node).for_each(|drive| drive.limit(Some(drive.used_bytes() + free_bytes)));
@@ -117,7 +117,7 @@ impl Nodes {
         self.groups.iter_mut().for_each(|group| group.switch_off(node));
     }
 
-    /// Whether all groups can recover if a node or its disk is lost.
+    /// Whether all groups could recover from losing this node or its disk.
     pub(super) fn may_lose(&self, node: NodeId) -> bool {
         self.groups.iter().all(|group| !group.is_needed(node) || group.may_lose(node)) && self.first().is_needed(node)
     }
@@ -126,6 +126,7 @@ impl Nodes {
         let step = self.now_ms() / STEP_MS;
         let (first, others) = self.groups.split_first_mut().expect("there are groups");
         for node in first.ids() {
+            // A node's replicas share one process, so they crash together.
             if !first.is_up(node) || others.iter().any(|group| !group.is_off(node) && !group.is_up(node)) {
                 first.crash(node);
                 others.iter_mut().for_each(|group| group.switch_off(node));

@@ -1,4 +1,4 @@
-//! An operator who adds, drains and removes nodes, kills them for good, moves replicas and leaders, and changes the configuration.
+//! A random operator who adds, drains, removes and kills nodes, moves replicas and leaders, and changes settings.
 
 use raftdeck_placement::{ConfigChange, Op, State};
 use raftdeck_raft::NodeId;
@@ -10,7 +10,7 @@ use crate::{cluster::Steer, violation::Violation};
 
 const NODES_MAX: u64 = 20;
 
-/// Does one thing. Returns its name and its node, unless it is impossible now.
+/// Performs one random action. Returns its name and target node, or `None` if no action is possible right now.
 pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'static str, NodeId)>, Violation> {
     let first = nodes.first();
     let Some(leader) = first.leaders().into_iter().choose(rng) else { return Ok(None) };
@@ -43,7 +43,7 @@ pub(super) fn act(nodes: &mut Nodes, rng: &mut StdRng) -> Result<Option<(&'stati
         5..7 => ("drain", victim, Op::Drain(victim)),
         7 => ("undrain", inactive, Op::Undrain(inactive)),
         8 => ("move-leader", holder, Op::MoveLeader { group, to: holder }),
-        // A replica cannot move to where it is.
+        // A replica cannot move to the node it is already on, so change the configuration instead.
         _ if any == holder => {
             let value: u32 = rng.random();
             if rng.random_bool(0.5) {

@@ -1,4 +1,4 @@
-//! Acts of an operator that take a while: to give machines new disks, and to restart all nodes in turn.
+//! Operator routines that take several steps: replacing the disks of some machines, and a rolling restart.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 use super::nodes::Nodes;
 use crate::{cluster::Cluster, faults::inject::repair_node, violation::Violation};
 
-/// The operator gives up after this time.
+/// How long the operator tries before giving up on a routine.
 const OPERATOR_TIMEOUT_MS: u64 = 15_000;
 
-/// A replica that lacks fewer entries keeps up.
+/// Maximum number of entries that a replica may lag and still count as caught up.
 const BEHIND_MAX: u64 = 20;
 
 pub(super) struct Routine {
@@ -22,7 +22,7 @@ pub(super) struct Routine {
 }
 
 enum Task {
-    /// Drains the machines, gives each a new disk, and uses them again.
+    /// Drains the machines, gives each a new disk, and puts them back into service.
     NewDisks {
         machines: Vec<NodeId>,
         drained: usize,
@@ -35,7 +35,7 @@ enum Task {
     },
 }
 
-/// What a step did, and to which node.
+/// The name of the action that a step performed, and its target node.
 pub(super) type Act = Option<(&'static str, NodeId)>;
 
 impl Routine {
@@ -89,7 +89,7 @@ impl Routine {
                 }
                 match next_restart(left, restarted, &down, &Vec::from_iter(nodes.groups.iter().map(readiness))) {
                     RestartStep::Restart(node) => {
-                        // A process that has ended in group 1 ends in the other groups with the next step.
+                        // Skip a node that is down in group 1: its other replicas follow in the next step anyway.
                         if !down.contains(&node) {
                             nodes.groups.iter().try_for_each(|group| keeps_quorum(group, node))?;
                         }
@@ -113,7 +113,7 @@ fn is_drained(nodes: &Nodes, leader: NodeId, node: NodeId) -> bool {
         && !nodes.groups.iter().any(votes)
 }
 
-/// What the command line finds out from the statuses of the nodes.
+/// Computes a group's readiness for a restart, as the command line does from the nodes' statuses.
 fn readiness(group: &Cluster) -> Readiness {
     let replicas = || group.ids().into_iter().filter(|id| group.is_running(*id)).filter_map(|id| group.replica(id));
     let newest = replicas().max_by_key(|replica| (replica.raft().commit(), replica.raft().log().last().0));
@@ -135,7 +135,7 @@ fn readiness(group: &Cluster) -> Readiness {
     }
 }
 
-/// The invariant of a rolling restart: a group whose leader has a majority of running voters keeps one.
+/// Checks that restarting `node` does not take away the majority of running voters from a group's leader.
 fn keeps_quorum(group: &Cluster, node: NodeId) -> Result<(), Violation> {
     let leader = group.leader().filter(|leader| group.is_running(*leader)).and_then(|leader| group.replica(leader));
     let Some(members) = leader.map(|leader| leader.raft().membership()) else { return Ok(()) };

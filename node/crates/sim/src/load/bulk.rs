@@ -1,6 +1,6 @@
-//! The bulk actions of an operator: it selects jobs with a query on any node, and acts on them at its next turn.
+//! An operator's bulk actions. The operator selects jobs with a query on any node, and acts on them in its next turn.
 //!
-//! The invariant: a step that was selected for available jobs stops no job that has started since.
+//! Invariant: a bulk cancel of available jobs never stops a job that has started running since it was selected.
 
 use raftdeck_jobs::{BulkChange, BulkStep, HistoryKind, Job, JobChange, JobId, JobState, Op};
 use raftdeck_raft::{Index, NodeId};
@@ -13,10 +13,10 @@ use crate::{cluster::Cluster, violation::Violation};
 #[derive(Debug, Default)]
 pub(super) struct BulkActions {
     selected: Option<BulkStep>,
-    /// The last step that cancels, with its jobs, and its entry once it is answered.
+    /// The last bulk cancel and its jobs. `applied` is the index of its entry, once it is answered.
     asked: Option<(Ticket, Vec<JobId>)>,
     applied: Option<Index>,
-    /// The jobs that the operator has cancelled by id, perhaps in the same entry.
+    /// The jobs that the operator has cancelled individually, possibly in the same entry as a bulk cancel.
     pub(super) cancelled_by_id: Vec<JobId>,
 }
 

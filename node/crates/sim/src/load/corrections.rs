@@ -1,4 +1,4 @@
-//! A developer who runs a failing schedule by hand and replaces it, and the invariants that this must keep.
+//! Simulates a developer who runs a failing schedule by hand and replaces its definition, and checks the results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,21 +13,21 @@ use rand::{RngExt as _, rngs::StdRng};
 use super::operator::each_second;
 use crate::{cluster::Cluster, violation::Violation};
 
-/// The schedule, its queue, its handler and its worker.
+/// The name of the schedule, and of its queue, handler and worker.
 const OWN: &str = "corrected";
 
-/// One workload in this many has such a developer.
+/// One in this many workloads includes this developer.
 const EVERY: u64 = 28;
 const FIRST_SEED: u64 = 19;
 
 #[derive(Debug, Default)]
 pub(super) struct Corrections {
     asked: BTreeSet<Ticket>,
-    /// The entries that are known to have changed the definition.
+    /// The indexes of the entries that are known to have changed the schedule's definition.
     replacements: BTreeSet<u64>,
-    /// The entry that submitted each job that was seen.
+    /// For each job seen so far, the index of the entry that submitted it.
     submitted: BTreeMap<JobId, u64>,
-    /// The entry and the job of the last manual run.
+    /// The log index and the job of the last manual run.
     last_run: Option<(u64, JobId)>,
 }
 
@@ -36,7 +36,7 @@ impl Corrections {
         (seed % EVERY == FIRST_SEED).then(Corrections::default)
     }
 
-    /// Checks a node, and sends it a request.
+    /// Checks a node's state, and sends it a random request.
     pub(super) fn ask(&mut self, cluster: &mut Cluster, node: NodeId, rng: &mut StdRng) -> Result<(), Violation> {
         let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(()) };
         self.check(machine)
@@ -67,13 +67,13 @@ impl Corrections {
         Ok(())
     }
 
-    /// Returns an invariant that is broken, and the job that shows it.
+    /// Checks the invariants. On failure, returns the broken invariant and the job that shows it.
     fn check(&mut self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
         let jobs = &machine.service().jobs;
         let last_job = jobs.schedule(OWN).and_then(|(_, state)| state.last_job);
         for job in jobs.live().filter(|job| job.queue == OWN) {
             self.submitted.insert(job.id, job.submit_index);
-            // An operator's retry brings a cancelled job back.
+            // A retry by the operator can revive an older, cancelled job.
             let is_retried =
                 job.history_dropped > 0 || job.history.iter().any(|event| event.what == HistoryKind::Retried);
             if Some(job.id) != last_job && !is_retried {

@@ -1,7 +1,7 @@
-//! A client for options of jobs, limits of queues, registered workers, users and schedules.
+//! A client that exercises job options, queue limits, worker registration, users and schedules.
 //!
-//! It has a queue of its own, and chooses its requests by the state of the node that it asks. It checks that state against the
-//! invariants in [`Features::check`]. The other clients settle the jobs that it claims.
+//! The client has its own queue. Before each request, it checks the state of the target node with [`Features::check`],
+//! and uses that state to choose the request. The other clients complete or fail the jobs that it claims.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,31 +24,31 @@ use crate::{
     violation::Violation,
 };
 
-/// The queue and the handler of its jobs.
+/// The queue and the handler of this client's jobs.
 const OWN: &str = "featured";
 const EVENT: &str = "go";
 const LABEL: &str = "gpu";
 const USERS: [&str; 2] = ["ann", "bob"];
 
-/// The highest limit that it sets for the running jobs of its queue.
+/// The highest limit that this client sets on its queue's running jobs.
 const RUNNING_MAX: u32 = 4;
 
-/// The highest share of jobs that it sets. Only the first user submits, and only once it has a share.
+/// The highest job share that this client sets. Only the first user submits jobs, and only once it has a share.
 const SHARE_MAX: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Features {
     asked: BTreeMap<Ticket, (Op, Option<&'static str>)>,
-    /// The numbers of its present worker and its present schedule.
+    /// The numbers of the current worker and the current schedule.
     worker: u32,
     schedule: u32,
-    /// The workers that were told to be quiet, with the entry that did it. None is woken.
+    /// The workers that were told to be quiet, each with the index of that entry. They stay quiet for good.
     quiet: BTreeMap<Name, u64>,
-    /// The entry that paused the present schedule.
+    /// The index of the entry that paused the current schedule.
     paused: Option<u64>,
-    /// The last entry in which the event happened.
+    /// The index of the last entry that sent the event.
     happened: u64,
-    /// The job that each job waits for.
+    /// The parent of each job that has one.
     parents: BTreeMap<JobId, JobId>,
 }
 
@@ -57,7 +57,7 @@ impl Features {
         Features { worker: self.worker + 2, schedule: self.schedule + 1, ..Features::default() }
     }
 
-    /// Checks a node, and sends it a request.
+    /// Checks a node's state, and sends it a random request.
     pub(super) fn ask(
         &mut self,
         cluster: &mut Cluster,
@@ -102,7 +102,7 @@ impl Features {
                 })
             }
             (1..9, parent) => Op::Submit(submit(parent.as_deref(), rng)),
-            // The worker before may be quiet by now.
+            // Sometimes claim as the previous worker, which may be quiet by now.
             (9..12, _) => claim(format!("w{}", self.worker.saturating_sub(rng.random_range(0..2))).into()),
             (12, _) => return (claim(worker), Some(USERS[0])),
             (13, _) => {
@@ -145,7 +145,7 @@ impl Features {
         format!("s{}", self.schedule).into()
     }
 
-    /// A schedule is set and paused. Then the client moves on to the next one, with a last change.
+    /// Chooses the next schedule operation. Each schedule is created, paused, and changed once more before we move on.
     fn draw_for_schedule(&mut self, jobs: &Jobs, rng: &mut StdRng) -> Op {
         let name = self.schedule_name();
         let change = match jobs.schedule(&name) {
@@ -203,7 +203,7 @@ impl Features {
         Ok(())
     }
 
-    /// Returns an invariant that is broken, and the job that shows it.
+    /// Checks the invariants. On failure, returns the broken invariant and the job that shows it.
     fn check(&self, machine: &Machine) -> Result<(), (&'static str, JobId)> {
         let (jobs, schedule) = (&machine.service().jobs, self.schedule_name());
         let (mut running, mut keys, mut labelled, mut unique) = (0, BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
@@ -212,7 +212,7 @@ impl Features {
         for job in &live {
             let invariant = |invariant, holds: bool| if holds { Ok(()) } else { Err((invariant, job.id)) };
             let last = |what| job.history.iter().rfind(|event| event.what == what).map(|event| event.index);
-            // An operator's retry overrides what a job waits for.
+            // A retry by the operator overrides whatever the job was waiting for.
             let is_retried = last(HistoryKind::Retried).is_some() || job.history_dropped > 0;
             let rests = |what| matches!(what, HistoryKind::Suspended | HistoryKind::Snoozed);
             let mut pairs = job.numbered_events().zip(job.numbered_events().skip(1));
@@ -253,7 +253,7 @@ impl Features {
             if let Some(lease) = &job.lease {
                 running += 1;
                 invariant("a queue runs no more jobs than its limit", running <= RUNNING_MAX)?;
-                // A worker that has not registered again is forgotten, and takes jobs like any other.
+                // Once a worker's registration expires, it is no longer quiet and can claim jobs again.
                 let is_known = jobs.workers().any(|(name, ..)| name == lease.worker);
                 let is_quiet =
                     is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token > jobs.token_at(*index));
@@ -270,7 +270,7 @@ fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'stati
     if jobs.usage(USERS[0]).of(Holding::Jobs).count != own.len() as u64 {
         return Err(("a user is charged for exactly its live jobs", newest));
     }
-    // Only the leader checks a retry against the share, without those in flight.
+    // Retries can exceed the share, because only the leader checks them and it ignores those in flight.
     let is_new =
         |job: &Job| job.history_dropped == 0 && job.history.iter().all(|event| event.what != HistoryKind::Retried);
     if own.iter().filter(|job| is_new(job)).count() as u64 > SHARE_MAX {
@@ -279,7 +279,7 @@ fn check_share(jobs: &Jobs, live: &[std::sync::Arc<Job>]) -> Result<(), (&'stati
     Ok(())
 }
 
-/// A few jobs with the same option.
+/// Builds a submit of one or two jobs with the same random option.
 fn submit(parent: Option<&Job>, rng: &mut StdRng) -> Submit {
     let key = Name::from(format!("k{}", rng.random_range(0..3)));
     let option = match (rng.random_range(0..7), parent) {

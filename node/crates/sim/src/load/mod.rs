@@ -1,5 +1,5 @@
-//! The clients of a simulated cluster. They submit, claim, complete and read, sometimes ask the wrong node, and check
-//! the answers against each other.
+//! The clients of a simulated cluster. They submit, claim and complete jobs and perform reads, sometimes on the wrong
+//! node. They check that all the answers are consistent with each other.
 
 mod bulk;
 mod corrections;
@@ -26,53 +26,53 @@ use crate::{
     violation::Violation,
 };
 
-/// No worker claims jobs for this handler, so that the jobs of callers can be counted at the end.
+/// The handler for jobs submitted through sessions. No worker claims these, so we can count them at the end.
 const ONLY_CALLED: &str = "only-called";
 
-/// The number of clients that have a session and repeat a call until it is answered.
+/// The number of clients that use a session and retry each call until it is answered.
 const CALLERS: usize = 3;
 
-/// The fraction of their answers that is lost, so that they send calls again.
+/// The fraction of answers that those clients discard, which makes them retry.
 const ANSWERS_LOST: f64 = 0.2;
 
-/// No claim asks for a longer lease, and every heartbeat for this one. So a heartbeat never shortens a lease.
+/// The longest lease that a claim asks for. Heartbeats always ask for this, so they never shorten a lease.
 const LEASE_MS_MAX: u64 = 5_000;
 
-/// In one seed of so many, some callers leave before their answers.
+/// In one of this many seeds, some callers leave before they get an answer.
 const LEAVING_EVERY: u64 = 3;
 
-/// A client with a session, one call at a time.
+/// A client with a session, which makes one call at a time.
 #[derive(Clone, Copy, Debug, Default)]
 struct Caller {
-    /// The present call; `None` until a session is open.
+    /// The current call, or `None` until a session is open.
     call: Option<SessionCall>,
 }
 
-/// The clients and what they know.
+/// The clients, and everything they have been told so far.
 #[derive(Debug, Default)]
 pub(crate) struct Workload {
     /// Leases that workers hold or held.
     leases: Vec<(JobId, LeaseToken)>,
-    /// The leases in each request.
+    /// The leases that each pending request refers to.
     shown: BTreeMap<Ticket, Vec<(JobId, LeaseToken)>>,
-    /// All leases that any worker got, by job.
+    /// Every lease that a worker has received, by job, with the index of the claim.
     claimed: BTreeMap<JobId, BTreeMap<LeaseToken, Index>>,
-    /// Accepted reports of workers, by job: the lease, and the index of the report.
+    /// The accepted worker reports for each job: the lease, and the index of the report.
     settled: BTreeMap<JobId, Vec<(LeaseToken, Index)>>,
-    /// The leases under which a step was recorded. It has the token as its name.
+    /// The leases under which a job step was recorded. Each step is named after its lease token.
     reported: BTreeSet<(JobId, LeaseToken)>,
-    /// When each job was completed.
+    /// The index at which each job was completed.
     completed: BTreeMap<JobId, Index>,
     last_key: u64,
     /// The idempotency keys in each submit, in the order of its jobs.
     submitted_keys: BTreeMap<Ticket, Vec<Option<String>>>,
-    /// The job of each idempotency key, and the index of its submit.
+    /// For each idempotency key, its job and the index of the submit.
     jobs_by_key: BTreeMap<String, (JobId, Index)>,
     callers: [Caller; CALLERS],
     asked: BTreeMap<Ticket, (usize, Option<SessionCall>)>,
     /// The first answer to each call.
     answers: BTreeMap<(u64, u64), Applied>,
-    /// Whether it may use leases of keys.
+    /// Whether the workload may create leases in the key-value store.
     has_keys: bool,
     has_leaving_callers: bool,
     operator: Option<Operator>,
@@ -98,7 +98,7 @@ impl Workload {
         self.operator.as_mut().map_or(Ok(()), |operator| operator.resume(cluster))
     }
 
-    /// Shows the operator an event. Returns what it has achieved, if that is counted.
+    /// Passes an event to the operator. Returns the name of a situation to count, if any.
     pub(crate) fn happened(&mut self, event: &ClusterEvent) -> Result<Option<&'static str>, Violation> {
         let (ClusterEvent::Answered(ticket, answer), Some(operator)) = (event, &mut self.operator) else {
             return Ok(None);
@@ -106,13 +106,13 @@ impl Workload {
         operator.answered(*ticket, answer.as_ref())
     }
 
-    /// Forgets all that was promised, because the group was recovered or restored. Names are not used again.
+    /// Resets all expectations after the group was recovered or restored. Old names and keys are not reused.
     pub(crate) fn forget(&mut self, seed: u64) {
         let (last_key, features) = (self.last_key + 1, self.features.successor());
         *self = Workload { last_key, features, ..Workload::new(seed, self.has_keys) };
     }
 
-    /// Sends a random request of a client.
+    /// Sends a random client request.
     pub(crate) fn ask(&mut self, cluster: &mut Cluster, rng: &mut StdRng) -> Result<(), Violation> {
         let any = cluster.ids().into_iter().choose(rng).expect("a cluster has nodes");
         let node = if rng.random_bool(0.7) { cluster.leader().unwrap_or(any) } else { any };
@@ -130,7 +130,7 @@ impl Workload {
             corrections.ask(cluster, node, rng)?;
         }
         let leaders = cluster.leaders();
-        // A client that does not know the new leader reads from the old one: this is where stale reads would happen.
+        // Read more often while there is a stale leader, since that is where stale reads would happen.
         if rng.random_bool(if leaders.len() > 1 { 0.6 } else { 0.2 }) {
             let old = leaders.into_iter().choose(rng).filter(|_| rng.random_bool(0.8));
             return cluster.steer(old.unwrap_or(node), Steer::Read).map(drop);
@@ -166,7 +166,7 @@ impl Workload {
     }
 
     fn op(&mut self, rng: &mut StdRng) -> Op {
-        // Older leases have mostly ended.
+        // Favour recent leases, because most older ones have ended.
         let newest = if rng.random_bool(0.5) { 5 } else { usize::MAX };
         let lease = self.leases.iter().rev().take(newest).copied().choose(rng);
         match (rng.random_range(0..13_u8), lease) {
@@ -198,7 +198,7 @@ impl Workload {
                 failures: vec![Failure {
                     job,
                     token,
-                    // A long error leaves memory.
+                    // Make some errors long enough to be evicted from memory.
                     error: "random failure. ".repeat(1 + job.0 as usize % 2 * 10),
                     retry_after_ms: Some(100),
                     non_retryable: false,
@@ -211,7 +211,7 @@ impl Workload {
         let count = rng.random_range(1..4);
         (0..count)
             .map(|_| {
-                // Some idempotency keys are used twice, as when a client tries again.
+                // Reuse some idempotency keys, as a retrying client would.
                 self.last_key += u64::from(rng.random_bool(0.8));
                 let key = rng.random_bool(0.5).then(|| format!("key-{}", self.last_key));
                 let delay_ms = if rng.random_bool(0.3) { 500 } else { 0 };
@@ -229,7 +229,7 @@ impl Workload {
             .collect()
     }
 
-    /// Sends the present call of a client with a session, for the first time or again.
+    /// Sends or resends the current call of a session client.
     fn call(&mut self, cluster: &mut Cluster, node: NodeId, caller: usize) -> Result<(), Violation> {
         let call = self.callers[caller].call;
         let op = match call {
@@ -241,7 +241,7 @@ impl Workload {
         };
         let asked = op.clone();
         let ticket = match op {
-            // Some calls are sent again while the first one still waits.
+            // Some calls are resent while the first attempt is still waiting.
             Op::Claim(_) => cluster.wait(node, op, call, call.map_or(0, |call| call.seq * 37 % 150))?,
             op => cluster.call(node, op, call)?,
         };
@@ -251,14 +251,14 @@ impl Workload {
         Ok(())
     }
 
-    /// Lets the callers of half of the waiting claims leave, and those of a fifth of the other requests.
+    /// Makes the caller leave for half of the waiting claims, and for a fifth of the other requests.
     fn maybe_leave(&self, cluster: &mut Cluster, ticket: Ticket, is_waiting_claim: bool) {
         if self.has_leaving_callers && ticket.0.is_multiple_of(if is_waiting_claim { 2 } else { 5 }) {
             cluster.leave(ticket, is_waiting_claim);
         }
     }
 
-    /// A client got an answer.
+    /// Handles an answer, and checks it against the earlier answers.
     pub(crate) fn answered(&mut self, ticket: Ticket, applied: &Applied, rng: &mut StdRng) -> Result<(), Violation> {
         if let Reply::Claimed(jobs) = &applied.reply {
             jobs.iter().try_for_each(payloads::check)?;
@@ -273,6 +273,7 @@ impl Workload {
         self.promises.answered(ticket, applied);
         self.check_leases(ticket, applied)?;
         self.check_keys(ticket, applied)?;
+        // The rest only concerns session calls. Discard some of their answers, so that they are retried.
         let Some((caller, call)) = self.asked.remove(&ticket).filter(|_| !rng.random_bool(ANSWERS_LOST)) else {
             return Ok(());
         };
@@ -281,7 +282,7 @@ impl Workload {
             (None, Reply::SessionOpened { session }) if known.is_none() => {
                 *known = Some(SessionCall { session: *session, seq: 1 });
             }
-            (None, _) => {} // A second session, which is not used.
+            (None, _) => {} // A duplicate session, which we don't use.
             (Some(call), Reply::SessionRefused(SessionRefusal::Expired { .. })) if *known == Some(call) => {
                 *known = None;
             }
@@ -300,9 +301,10 @@ impl Workload {
         Ok(())
     }
 
-    /// Checks leases: a worker's report is accepted only if no newer lease of the job existed at that index.
+    /// Checks that a worker's report is only accepted if the job had no newer lease at that index.
     fn check_leases(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
         let mut touched = BTreeSet::new();
+        // Record new leases. Each claim must include the steps recorded under the job's earlier leases.
         if let Reply::Claimed(jobs) = &applied.reply {
             for job in jobs {
                 self.claimed.entry(job.id).or_default().insert(job.token, applied.index);
@@ -319,6 +321,7 @@ impl Workload {
                 }
             }
         }
+        // Record the accepted reports. A job may only be completed once.
         let shown = self.shown.remove(&ticket).unwrap_or_default();
         let is_accepted = match &applied.reply {
             Reply::Heartbeats(renewed) | Reply::QuietHeartbeats(renewed) => renewed.iter().all(Result::is_ok),
@@ -345,6 +348,7 @@ impl Workload {
                 }
             }
         }
+        // Answers can arrive out of order, so recheck all reports for the affected jobs.
         for job in touched {
             let (Some(claimed), Some(settled)) = (self.claimed.get(&job), self.settled.get(&job)) else { continue };
             for (token, index) in settled.iter().copied() {
@@ -357,7 +361,7 @@ impl Workload {
         Ok(())
     }
 
-    /// Checks idempotency keys: every submit with the same key gets the same job.
+    /// Checks that all submits with the same idempotency key get the same job.
     fn check_keys(&mut self, ticket: Ticket, applied: &Applied) -> Result<(), Violation> {
         let keys = self.submitted_keys.remove(&ticket).unwrap_or_default();
         let Reply::Submitted(Ok(jobs)) = &applied.reply else { return Ok(()) };

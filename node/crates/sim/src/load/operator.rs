@@ -1,20 +1,18 @@
-//! An operator that pauses and resumes the queue, retries, cancels and deletes jobs and has a schedule, and the invariants that paused
-//! queues and schedules must keep.
+//! A random operator who pauses and resumes the queue, retries, cancels and deletes jobs, and sets up a schedule.
 //!
-//! Every seventh workload has an operator. It draws from random numbers of its own.
+//! Every seventh workload has an operator. It uses its own random generator.
 //!
-//! # The invariants
+//! # Invariants
 //!
-//! A schedule submits one job for each of its times, whichever node leads at that moment. Times that were missed are in
-//! its history.
+//! A schedule submits one job for each scheduled time, whichever node is the leader. Missed times appear in its
+//! history.
 //!
-//! After a pause was acknowledged and before a resume began, no worker gets a job of the queue. The order of events
-//! follows from the log, because each answer carries its index. For a claim, the last pause before its index counts,
-//! unless
+//! No worker gets a job from the queue between an acknowledged pause and the start of a resume. Each answer carries its
+//! log index, which tells us the order of events. A claim is checked against the last pause before it, unless:
 //!
-//! - a resume came between the two, or is in the claim's own entry;
-//! - a resume is still unanswered, or its outcome is unknown. If it ended before the pause began, it does not count:
-//!   the leader that appended the pause had appended the resume before, or never.
+//! - a resume came between the two, or is in the same entry as the claim;
+//! - a resume is still unanswered, or its outcome is unknown. A resume that ended before the pause began is no excuse,
+//!   because the leader that appended the pause had either appended that resume earlier or never would.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,31 +27,31 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _
 use super::bulk::BulkActions;
 use crate::{cluster::Cluster, violation::Violation};
 
-/// One seed in so many has an operator.
+/// One in this many seeds has an operator.
 const EVERY: u64 = 7;
 
-/// Most finished jobs that it has read and may still retry.
+/// Maximum number of finished jobs that the operator remembers for a later retry.
 const READ_MAX: usize = 8;
 
-/// Separates its random numbers from those of the seed.
+/// Mixed into the seed to give the operator its own random numbers.
 const SALT: u64 = 0x6f70_6572_6174_6f72;
 
-/// The schedule, and the handler of its jobs, which no worker has.
+/// The name of the schedule and of its jobs' handler. No worker has this handler.
 const EACH_SECOND: &str = "each-second";
 
-/// The operator of a seed, and the answers that it got.
+/// A seed's operator, and the answers that it has received.
 #[derive(Debug)]
 pub(crate) struct Operator {
     rng: StdRng,
     next_us: u64,
-    /// Counts beginnings and ends of requests, to know which came first.
+    /// A logical clock that ticks at the start and end of requests, so that we can order them.
     moment: u64,
-    /// Pauses and resumes without an answer.
+    /// Unanswered pauses and resumes.
     open: BTreeMap<Ticket, Asked>,
-    /// Acknowledged pauses, each with the moment in which it began.
+    /// Acknowledged pauses by log index, each with the moment it began.
     pauses: BTreeMap<Index, u64>,
     resumes: BTreeSet<Index>,
-    /// When the last resume with an unknown outcome ended.
+    /// The moment at which the last resume with an unknown outcome ended.
     lost: Option<u64>,
     /// Finished jobs that were read, to be retried now or later.
     read: Vec<Requeue>,
@@ -67,7 +65,7 @@ struct Asked {
 }
 
 impl Operator {
-    /// The operator of a seed, if it has one.
+    /// Returns the operator for a seed, if it has one.
     pub(crate) fn of(seed: u64) -> Option<Operator> {
         (seed % EVERY == EVERY - 1).then(|| Operator {
             rng: StdRng::seed_from_u64(seed ^ SALT),
@@ -82,7 +80,7 @@ impl Operator {
         })
     }
 
-    /// Sends a request to a node, if it is time.
+    /// Sends a random request, if the next one is due.
     pub(crate) fn ask(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         if cluster.now_us() < self.next_us {
             return Ok(());
@@ -111,16 +109,16 @@ impl Operator {
         }
     }
 
-    /// Deletes finished jobs. Every check of a state database counts what was deleted: no other job may be missing.
+    /// Purges finished jobs. Later checks count the deleted jobs, and so notice if any other job is missing.
     fn purge(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         let state = [None, Some(JobState::Completed), Some(JobState::Discarded)].into_iter().choose(&mut self.rng);
         let purge = Purge { queue: None, state: state.flatten(), older_than_ms: self.rng.random_range(0..5_000) };
         cluster.request(node, Op::Purge(purge)).map(drop)
     }
 
-    /// Retries a failed job. Some records were read long ago: the job may have been retried, completed or deleted since.
+    /// Retries a failed job. The record may be stale: the job may have been retried, completed or deleted since.
     fn requeue(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
-        // A node with a damaged disk cannot read them.
+        // The read can fail if the node's disk is damaged.
         self.read.extend(cluster.read_failed(node).unwrap_or_default().into_iter().choose(&mut self.rng));
         let surplus = self.read.len().saturating_sub(READ_MAX);
         self.read.drain(..surplus);
@@ -138,7 +136,7 @@ impl Operator {
         }
     }
 
-    /// Asks for something to be done to a live job.
+    /// Sends `op` for a random unfinished job that matches `wanted`.
     fn on_live(
         &mut self,
         cluster: &mut Cluster,
@@ -158,7 +156,7 @@ impl Operator {
         }
     }
 
-    /// Checks that each time of the schedule has at most one job, and is in the history or was missed.
+    /// Checks that each scheduled time has at most one job, and is either in the history or counted as missed.
     pub(crate) fn fired_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
         let jobs = &machine.service().jobs;
         let history: Vec<(u64, Fire)> = jobs.schedule_history(EACH_SECOND).collect();
@@ -173,7 +171,7 @@ impl Operator {
             _ => None,
         });
         let submitted: BTreeSet<JobId> = submitted.collect();
-        // The operator cancels some of these jobs, so not all of them are live.
+        // Only look for surplus jobs. Some submitted ones are no longer live, because the operator cancelled them.
         let surplus = jobs.live().filter(|job| job.handler == EACH_SECOND && !submitted.contains(&job.id)).count();
         match surplus {
             0 => Ok(()),
@@ -195,8 +193,7 @@ impl Operator {
         Ok(())
     }
 
-    /// A client got an answer, or the outcome of its request is unknown. Returns what the operator has achieved, if
-    /// that is counted.
+    /// Handles an answer, or an unknown outcome. Returns the name of a situation to count, if any.
     pub(crate) fn answered(
         &mut self,
         ticket: Ticket,
@@ -231,7 +228,7 @@ impl Operator {
 
     fn claimed(&self, index: Index, jobs: &[ClaimedJob]) -> Result<(), Violation> {
         let Some((pause, began)) = self.pauses.range(..index).next_back() else { return Ok(()) };
-        // If one entry holds both, the resume may have come first.
+        // If one entry contains both the resume and the claim, the resume may have come first.
         let resumed = self.resumes.range(*pause..=index).next().is_some();
         let may_be = self.open.values().any(|asked| !asked.paused) || self.lost.is_some_and(|lost| lost > *began);
         let queue = NewJob::default().queue;
@@ -242,7 +239,7 @@ impl Operator {
     }
 }
 
-/// A schedule whose jobs have its name as their handler.
+/// Builds a schedule that fires every second. Its jobs use the schedule's name as their handler.
 pub(crate) fn each_second(name: &str) -> SetSchedule {
     let expression = "* * * * * *";
     let schedule = Schedule {

@@ -1,14 +1,15 @@
-//! The payloads of simulated clients. The size of a long one determines its content, so any worker can check it.
+//! Job payloads for simulated clients. A long payload's size determines its content, so any worker can verify it.
 
 use raftdeck_jobs::{ClaimedJob, Payload};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::violation::Violation;
 
-/// From this size on, a payload may be compressed.
+/// Payloads of at least this size may be compressed.
 const LONG_BYTES: usize = 1024;
 
-/// Returns a payload as a node proposes it. Of sixteen numbers, one gives long text, and one gives long noise.
+/// Returns a payload in the form that a node would propose. One number in 16 gives long text, and one long random
+/// bytes.
 pub(super) fn numbered(number: usize) -> Payload {
     if number % 16 < 2 { long(LONG_BYTES + number).compressed() } else { vec![0; number].into() }
 }

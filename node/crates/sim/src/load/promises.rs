@@ -1,6 +1,6 @@
-//! The invariant that nothing ends before its time: leases of jobs and of keys, attempts, sessions and registrations of workers.
+//! Checks that nothing expires early: job leases, key leases, attempts, sessions and worker registrations.
 //!
-//! A client counts the time from the moment in which it asked, in virtual time. No clock of a node matters.
+//! A client measures each duration in virtual time from when it sent the request, independently of any node's clock.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use raftdeck_state_machine::SESSION_TTL_MS;
 
 use crate::{cluster::Cluster, violation::Violation};
 
-/// Each leader rounds its time to milliseconds.
+/// The tolerance for rounding: each leader rounds its time to milliseconds.
 const SLACK_US: u64 = 10_000;
 
-/// Something that lasts for a time.
+/// Something that expires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Lasting {
     Lease(JobId, LeaseToken),
@@ -28,14 +28,14 @@ enum Lasting {
 #[derive(Clone, Copy, Debug)]
 struct Promise {
     until_us: u64,
-    /// It exists as of this entry; `None` until it has been seen.
+    /// The log index from which the item exists. `None` until we have seen it.
     since: Option<u64>,
 }
 
-/// What the cluster has promised its clients.
+/// The expiry times that the cluster has promised to its clients.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
-    /// Requests, each with the time at which it was sent.
+    /// Pending requests, each with the time it was sent.
     asked: BTreeMap<Ticket, (Op, u64)>,
     open: BTreeMap<Lasting, Promise>,
 }
@@ -45,7 +45,7 @@ impl Promises {
         self.asked.insert(ticket, (op, now_us));
     }
 
-    /// Asks for a lease of keys, and never renews it.
+    /// Requests a key lease, which is never renewed.
     pub(super) fn grant(&mut self, cluster: &mut Cluster, node: NodeId, ttl_s: u32) -> Result<(), Violation> {
         let lease = LeaseId(cluster.now_us().cast_signed() + (1 << 40));
         let promise = Promise { until_us: cluster.now_us() + u64::from(ttl_s) * 1_000_000, since: None };
@@ -78,7 +78,7 @@ impl Promises {
         }
     }
 
-    /// Checks the state of a node.
+    /// Checks that nothing has expired early in a node's state.
     pub(super) fn check(&mut self, cluster: &Cluster, node: NodeId) -> Result<(), Violation> {
         let Some(machine) = cluster.replica(node).map(|replica| replica.machine()) else { return Ok(()) };
         self.open.retain(|_, promise| cluster.now_us() + SLACK_US < promise.until_us);
@@ -95,7 +95,7 @@ impl Promises {
 }
 
 impl Lasting {
-    /// Whether time has ended it, if the machine ever had it.
+    /// Whether this item has expired. Only meaningful if the state machine once had it.
     fn has_ended(&self, machine: &Machine) -> bool {
         let state = machine.service();
         let attempt_has = |job: &JobId, token: &LeaseToken, what| {

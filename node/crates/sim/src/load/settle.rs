@@ -1,4 +1,4 @@
-//! What must hold when all faults have ended.
+//! The checks that must pass after all faults have ended.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Cluster {
-    /// Every acknowledged job must exist: unfinished, or counted among the finished ones.
+    /// Checks that every member has each acknowledged job, either unfinished or counted as finished.
     pub(crate) fn nothing_lost(&self) -> Result<(), Violation> {
         for id in self.members() {
             let machine = self.replica(id).expect("all nodes are up").machine();
@@ -22,13 +22,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// The members according to the leader, except those that are gone for good.
+    /// Returns the members according to the leader, except those that are switched off.
     pub(crate) fn members(&self) -> BTreeSet<NodeId> {
         let leader = self.leader().and_then(|id| self.replica(id));
         let members = leader.into_iter().flat_map(|replica| replica.raft().membership().members());
         members.filter(|id| !self.is_off(*id)).collect()
     }
 
+    /// Checks that all members have converged on the leader's state. Otherwise returns what is still outstanding.
     pub(crate) fn at_rest(&self) -> Result<(), String> {
         let leader = self.leader().ok_or("there is no leader")?;
         let leads = self.replica(leader).expect("a leader is up");

@@ -16,7 +16,7 @@ use super::world::Simulated;
 /// Why a scenario stopped before its end.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PlayError {
-    /// It is not valid.
+    /// The scenario is not valid.
     #[error(transparent)]
     Parse(#[from] ParseError),
     /// An invariant was broken.
@@ -27,7 +27,7 @@ pub enum PlayError {
     Unexpected { command: String, found: String },
 }
 
-/// Runs a scenario in the simulator, and returns its text with the events of each command.
+/// Runs a scenario in the simulator, and returns its text with each command's events inserted below the command.
 ///
 /// # Errors
 /// See [`PlayError`].
@@ -43,8 +43,8 @@ pub fn rewrite(text: &str, seed: u64) -> Result<String, PlayError> {
     Ok(out)
 }
 
-/// Runs a scenario in the simulator. `report` gets each line, the same with values in place of the braces, and the events that it
-/// caused.
+/// Runs a scenario in the simulator. For each line, `report` receives the original line, the line with its `{...}`
+/// placeholders filled in, and the events that it caused.
 ///
 /// # Errors
 /// See [`PlayError`].

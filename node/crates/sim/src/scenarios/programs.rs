@@ -1,4 +1,5 @@
-//! Runs programs on a simulated cluster. They are polled at fixed times and in a fixed order, so a run can be repeated.
+//! Runs a scenario's programs on a simulated cluster. Polling at fixed times and in a fixed order keeps runs
+//! repeatable.
 
 use std::{
     fmt,
@@ -17,10 +18,10 @@ use crate::{cluster::Cluster, violation::Violation};
 
 const POLL_EVERY_US: u64 = 5_000;
 
-/// A request without a reply fails after this time.
+/// The timeout for a request.
 const REQUEST_US: u64 = 500_000;
 
-/// Something that a task waits for. Returns whether it still waits.
+/// A condition that a task is waiting for. Returns true while the task must keep waiting.
 type Wait = Box<dyn FnMut(&mut Cluster) -> Result<bool, Violation> + Send>;
 
 #[derive(Default)]
@@ -50,7 +51,7 @@ impl Executor {
         SimulatedHost { node, shared: Arc::clone(&self.shared) }
     }
 
-    /// Lets each task run until it waits, and then checks what the tasks wait for.
+    /// Polls each task, and then checks the conditions that the tasks are waiting for.
     pub(crate) fn poll(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         self.due_us = Some(cluster.now_us() + POLL_EVERY_US);
         locked(&self.shared).now_us = cluster.now_us();
@@ -74,7 +75,7 @@ pub(crate) struct SimulatedHost {
 }
 
 impl SimulatedHost {
-    /// Calls `check` with the cluster and this node at each poll, until it is ready or the caller is dropped.
+    /// Calls `check` on each poll, until it is ready or the returned future is dropped.
     async fn when<T: Send + 'static>(
         &self,
         mut check: impl FnMut(&mut Cluster, NodeId) -> Result<Poll<T>, Violation> + Send + 'static,
@@ -89,7 +90,7 @@ impl SimulatedHost {
         poll_fn(|_| std::mem::replace(&mut *locked(&result), Poll::Pending)).await
     }
 
-    /// Returns the revision and the outcome of an operation.
+    /// Runs an operation, and returns the revision and the outcome. Returns `None` if it fails or times out.
     async fn run(&self, op: Op) -> Option<(i64, Outcome)> {
         let until_us = self.now_us() + REQUEST_US;
         let ticket = self.when(move |cluster, node| cluster.pass_on(node, op.clone()).map(Poll::Ready)).await?;

@@ -1,4 +1,4 @@
-//! A simulated cluster as the world of a scenario.
+//! Implements a scenario's [`World`] on a simulated cluster.
 
 mod shell;
 
@@ -51,13 +51,13 @@ pub(crate) struct Simulated {
     sessions: BTreeMap<String, Session>,
     workers: BTreeMap<String, Worker>,
     answers: BTreeMap<u64, Answer>,
-    /// The time between two jobs of the load, and when the next one is due.
+    /// The background load: the interval between two jobs, and when the next one is due.
     load: Option<(u64, u64)>,
     /// The clocks that were set: speed in percent, and milliseconds ahead.
     clocks: BTreeMap<NodeId, (u64, i64)>,
-    /// The faults of shell commands, each with the time of its end.
+    /// The faults started by shell commands, each with its end time.
     timed: BTreeMap<shell::Timed, u64>,
-    /// The delay of slow motion, to which that of a scenario is added.
+    /// The message delay in slow motion. Delays set by the scenario are added to it.
     base_delay_us: u64,
 }
 
@@ -82,8 +82,8 @@ impl Simulated {
         Ok(world)
     }
 
-    /// Lets time pass, at most until something happens. Runs the programs and submits the jobs of the load when they are due.
-    /// Returns whether it is as late as it was to become.
+    /// Advances time until `until_us`, or until something happens. Runs the programs, submits the background load and
+    /// ends timed faults when they are due. Returns whether `until_us` was reached.
     fn advance(&mut self, until_us: u64) -> Result<bool, Violation> {
         let Some(end_us) = self.timed.values().copied().min().filter(|end_us| *end_us <= until_us) else {
             return self.advance_clients(until_us);
@@ -94,7 +94,7 @@ impl Simulated {
         Ok(false)
     }
 
-    /// As [`Simulated::advance`], for a time in which no fault ends.
+    /// Like [`Simulated::advance`], for a period in which no fault ends.
     fn advance_clients(&mut self, until_us: u64) -> Result<bool, Violation> {
         let next_us = self.load.map_or(u64::MAX, |(_, next_us)| next_us);
         if let Some(due_us) = self.programs.due_us.filter(|due_us| *due_us <= until_us.min(next_us)) {
@@ -169,7 +169,7 @@ impl Simulated {
         Ok(())
     }
 
-    /// Sends the next call of a session, or an earlier one again. It submits a job that is named after the call.
+    /// Sends a session's next call, or resends an earlier one. The call submits a job whose payload names the call.
     fn call(&mut self, node: NodeId, who: &str, again: Option<u64>) -> Result<(), Stop> {
         let Some((session, id)) = self.sessions.get_mut(who).and_then(|s| s.id.map(|id| (s, id))) else {
             return unexpected(format!("{who} has no session"));
@@ -197,7 +197,7 @@ impl Simulated {
             NodeAction::Free => self.cluster.set_low_disk(node, false),
             NodeAction::Join => self.cluster.join(node)?,
             NodeAction::Fail => {
-                self.cluster.sync_mark(node); // The next sync is that of the log.
+                self.cluster.sync_mark(node); // Sync the mark now, so that the failing sync is the log's.
                 self.drive(node).fail_nth(Operation::Sync, 1);
             }
             NodeAction::Tear => self.damaged(node).shorten("log.db-wal", 0),
@@ -227,7 +227,7 @@ impl Simulated {
         self.cluster.drive(node).expect("the node exists")
     }
 
-    /// Crashes a node and returns its drive, to be damaged.
+    /// Crashes a node, and returns its drive for the caller to damage.
     fn damaged(&mut self, node: NodeId) -> &Drive {
         self.cluster.damage(node, false).expect("the node exists")
     }
@@ -258,7 +258,7 @@ impl Simulated {
         }
     }
 
-    /// The events since the last call as lines. Answers are kept for expectations.
+    /// Returns the events since the last call as transcript lines, and saves the answers for later expectations.
     fn hear(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         for (at_us, event) in self.cluster.take_events() {
@@ -279,7 +279,7 @@ impl Simulated {
         lines
     }
 
-    /// Keeps what a session or a worker needs for its next request.
+    /// Saves the session id or lease from a reply, for the client's next request.
     fn keep(&mut self, ticket: Ticket, reply: &Reply) {
         match reply {
             Reply::SessionOpened { session } => {
@@ -344,7 +344,7 @@ impl World for Simulated {
             }
             Statement::Show(view) => lines.extend(self.show(*view)),
             Statement::MoveLeader(..) => return unexpected("this cluster has one group"),
-            // A player runs these.
+            // The `Player` handles these itself.
             Statement::Cluster { .. }
             | Statement::Until(..)
             | Statement::Lead(_)
@@ -394,7 +394,7 @@ fn of_operation(answer: Option<&Result<Applied, Refused>>) -> Answer {
     answer_of(answer, |applied| applied.reply.refusal().is_some())
 }
 
-/// The answer to a client; `None` if its node crashed.
+/// Classifies the answer to a client. `answer` is `None` if the node crashed.
 fn answer_of<T: fmt::Debug>(answer: Option<&Result<T, Refused>>, is_refusal: impl Fn(&T) -> bool) -> Answer {
     let state = match answer {
         None | Some(Err(Refused::Unknown)) => RequestState::Unknown,

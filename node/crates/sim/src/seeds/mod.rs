@@ -1,4 +1,4 @@
-//! Runs seeds: one, many on all cores, or one with ever fewer faults.
+//! Runs seeds. `swarm` runs a single seed, `parallel` runs many on all cores, and `shrink` minimises a failing one.
 
 pub(crate) mod parallel;
 pub mod shrink;

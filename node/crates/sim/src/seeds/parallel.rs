@@ -10,8 +10,8 @@ use std::{
 use super::swarm::run_seed;
 use crate::outcome::{Outcome, SwarmOptions};
 
-/// Runs seeds, and returns their outcomes in order. `done` takes each outcome as it comes; if it breaks, later seeds are
-/// not started, but all earlier ones are finished.
+/// Runs seeds, and returns their outcomes in seed order. `done` is called with each outcome as it arrives. If `done`
+/// returns `Break`, no later seeds are started, but all earlier ones still finish.
 pub fn run_seeds(
     seeds: RangeInclusive<u64>,
     options: &SwarmOptions,

@@ -1,12 +1,12 @@
-//! Reduces a failing seed: leaves out faults as long as the same invariant is still broken (delta debugging, Zeller and
-//! Hildebrandt 2002).
+//! Minimises a failing seed, by skipping faults for as long as the same invariant still breaks (delta debugging, Zeller
+//! and Hildebrandt 2002).
 
 use std::{collections::BTreeSet, mem::discriminant};
 
 use super::swarm::run_seed;
 use crate::outcome::{Outcome, SwarmOptions};
 
-/// The faults of a failing seed that are needed to break the same invariant, as far as a number of tries shows.
+/// Returns the smallest set of faults found within `tries_max` runs that still breaks the same invariant.
 #[must_use]
 pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTreeSet<u32> {
     let Some(invariant) = failed.violation.as_ref().map(discriminant) else { return BTreeSet::new() };
@@ -18,6 +18,7 @@ pub fn shrink(failed: &Outcome, options: &SwarmOptions, tries_max: usize) -> BTr
         let outcome = run_seed(failed.seed, &SwarmOptions { only, ..options.clone() });
         (tries <= tries_max).then(|| outcome.violation.as_ref().map(discriminant) == Some(invariant))
     };
+    // Try dropping each chunk of `part` faults in turn. If no chunk can be dropped, halve the chunk size.
     let mut part = needed.len().div_ceil(2).max(1);
     while !needed.is_empty() {
         let mut smaller = None;

@@ -1,13 +1,14 @@
-//! Runs seeds: a cluster under random faults, drawn from one number.
+//! Runs a single seed: a cluster under random faults, all derived from one number.
 //!
 //! A run has three phases:
 //!
-//! 1. *Safety.* Faults happen while clients work. An invariant that is broken after any event ends the run.
-//! 2. *Liveness.* All clocks are set right. A random majority is healed, the other nodes stay broken or get worse. Within a bounded time the
-//!    majority must elect a leader and acknowledge a job. Without this phase, a cluster that does nothing would pass.
-//! 3. *Recovery.* Everything is healed. There must be one leader, and one log and state on all members, with every
-//!    acknowledged job; every learner must be promoted, every queue resumed and every caller answered. After that the
-//!    term must not change any more, and a delayed job must become available in time.
+//! 1. *Safety.* Faults are injected while clients send requests. The invariants are checked after every event.
+//! 2. *Liveness.* All clocks are corrected and a random majority is healed, while the other nodes stay broken or get
+//!    worse. The majority must elect a leader and acknowledge a job within a time limit. Without this phase, a cluster
+//!    that does nothing would pass.
+//! 3. *Recovery.* Everything is healed. There must be one leader, and all members must have the same log and state,
+//!    with every acknowledged job. Every learner must be promoted, every queue resumed and every caller answered. After
+//!    that the term must stay the same, and a delayed job must become available on time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,25 +33,26 @@ use crate::{
     violation::Violation,
 };
 
-/// The time within which a healed cluster must recover.
+/// How long a healed cluster has to recover.
 const SETTLE_US: u64 = 30_000_000;
 
-/// The time in which a recovered cluster must keep its leader.
+/// How long a recovered cluster must keep its leader.
 const CALM_US: u64 = 3_000_000;
 
 /// The delay of a job that a recovered cluster must make available within [`CALM_US`].
 const DELAY_MS: u64 = 1_000;
 
-/// One seed in so many continues with faults that never heal.
+/// One in this many seeds is followed by an endurance run with lasting faults.
 const ENDURANCE_EVERY: u64 = 4;
 
-/// With several groups, one seed in so many continues with requests that span them.
+/// With several groups, one in this many seeds is followed by a run of cross-group requests.
 const REQUESTS_EVERY: u64 = 4;
 
-/// With one group, one seed in this many continues with unforced removals, and another with a recovery after which the lost nodes return.
+/// With one group, one in this many seeds is followed by a run of unforced removals. Another is followed by a recovery
+/// after which the lost nodes come back.
 const REMOVALS_EVERY: u64 = 8;
 
-/// Runs one seed. A failed assertion of the simulated code is a violation like any other.
+/// Runs one seed. A panic in the simulated code is reported as a violation.
 #[must_use]
 pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
     let mut outcome = if options.groups == 1 { run_watched(seed, options, None) } else { groups::run(seed, options) };
@@ -69,7 +71,7 @@ pub fn run_seed(seed: u64, options: &SwarmOptions) -> Outcome {
     outcome
 }
 
-/// Like [`run_seed`], with an observer. When the observer leaves, this panics with [`ObserverLeft`].
+/// Runs the three phases for a single group, optionally with an observer. Unwinds with [`ObserverLeft`] if it leaves.
 pub(crate) fn run_watched(seed: u64, options: &SwarmOptions, observer: Option<Observer>) -> Outcome {
     let mut run = match SeedRun::new(seed, options) {
         Ok(run) => run,
@@ -104,7 +106,7 @@ struct SeedRun<'a> {
     seed: u64,
     options: &'a SwarmOptions,
     rng: StdRng,
-    /// The times of faults. They are drawn separately, so that leaving out one fault does not move the others.
+    /// A separate generator for the times of faults, so that skipping one fault does not move the others.
     schedule: StdRng,
     plan: Plan,
     cluster: Cluster,
@@ -146,7 +148,7 @@ impl SeedRun<'_> {
         self.counts.reached.insert("caller-left", self.cluster.requests_dropped());
     }
 
-    /// Phase 1: faults happen while clients work.
+    /// Phase 1: injects faults while clients send requests.
     fn live(&mut self) -> Result<(), Violation> {
         let end = self.options.seconds * 1_000_000;
         let (mut next_fault, mut number, mut next_request) = (self.plan.every_us, 0, 0);
@@ -200,7 +202,7 @@ impl SeedRun<'_> {
         }
     }
 
-    /// Adds to the transcript what happened up to a violation.
+    /// Adds the remaining events to the transcript, such as those that led up to a violation.
     fn finish_transcript(&mut self) {
         for (at_us, event) in self.cluster.take_events() {
             if let Some(line) = transcript::line(&event) {
@@ -235,13 +237,14 @@ impl SeedRun<'_> {
         Ok(())
     }
 
-    /// Phase 2: a random majority is healed, and must elect a leader and acknowledge a job. The other nodes are down,
-    /// or can send but not receive. Returns the term that must last from then on, if there is one.
+    /// Phase 2: heals a random majority, which must elect a leader and acknowledge a job. The other nodes are either
+    /// down, or can send but not receive. Returns the term that must stay unchanged from then on, if any.
     fn majority(&mut self) -> Result<Option<Term>, Violation> {
         self.cluster.spare_truncations();
         self.cluster.set_clocks_right();
         for id in self.cluster.ids() {
-            repair_node(&mut self.cluster, id)?; // Only the memberships of running nodes are known.
+            // Start all nodes, since we can only see the memberships of running ones.
+            repair_node(&mut self.cluster, id)?;
         }
         self.cluster.find_corruption()?;
         let Some(core) = self.draw_majority() else { return Ok(None) };
@@ -272,7 +275,8 @@ impl SeedRun<'_> {
             self.take_answers()?;
             let waited_us = self.cluster.now_us() - healed_at;
             if waited_us >= SETTLE_US && !self.is_enough(&core) {
-                return Ok(None); // A learner was promoted just before, so that too many voters are down now.
+                // A learner was promoted at the last moment, so the healed nodes are no longer a majority.
+                return Ok(None);
             }
             if waited_us >= SETTLE_US {
                 let healed = format!("{core:?}");
@@ -281,7 +285,7 @@ impl SeedRun<'_> {
             }
             self.workload.resume(&mut self.cluster)?;
             for id in &core {
-                repair_node(&mut self.cluster, *id)?; // A planned disk fault may happen only now.
+                repair_node(&mut self.cluster, *id)?; // A scheduled disk fault may only just have fired.
                 let leads = self.cluster.replica(*id).is_some_and(|r| r.raft().role() == RoleKind::Leader);
                 if leads {
                     Workload::submit(&mut self.cluster, *id)?;
@@ -291,9 +295,9 @@ impl SeedRun<'_> {
         self.undisturbed(&core, highest)
     }
 
-    /// The majority has a leader. It must keep it when one of the other nodes comes back and then loses its link to
-    /// that leader, and when all others come back. Returns the term that must last; `None` if a node knew a higher
-    /// term, or if the membership has grown so that the healed nodes are no longer a majority.
+    /// Checks that the healed majority keeps its leader when another node comes back and then loses its link to that
+    /// leader. Returns the term, which must also survive the return of all nodes. Returns `None` if some node knew a
+    /// higher term, or if the membership has grown so that the healed nodes are no longer a majority.
     fn undisturbed(&mut self, core: &BTreeSet<NodeId>, highest: Term) -> Result<Option<Term>, Violation> {
         self.run_calmly()?;
         let Some(leader) = self.cluster.leader().filter(|leader| core.contains(leader)) else { return Ok(None) };
@@ -314,7 +318,7 @@ impl SeedRun<'_> {
         self.is_content(content).map(|()| Some(content))
     }
 
-    /// Whether these nodes are a majority in the membership of each of them.
+    /// Whether these nodes form a majority in each of their own memberships.
     fn is_enough(&self, core: &BTreeSet<NodeId>) -> bool {
         core.iter().all(|id| {
             let membership = self.cluster.replica(*id).map(|r| r.raft().membership());
@@ -332,6 +336,7 @@ impl SeedRun<'_> {
         replicas.map(|r| r.raft().term()).max().unwrap_or_default()
     }
 
+    /// Checks that there is still a leader in term `from`.
     fn is_content(&self, from: Term) -> Result<(), Violation> {
         match self.cluster.leader().and_then(|leader| self.cluster.replica(leader)).map(|r| r.raft().term()) {
             Some(term) if term == from => Ok(()),
@@ -339,7 +344,7 @@ impl SeedRun<'_> {
         }
     }
 
-    /// Nodes that are a majority in every membership that any node goes by, and whole; as few as the draw gives.
+    /// Picks random undamaged nodes until they form a majority in the membership of every node.
     fn draw_majority(&mut self) -> Option<BTreeSet<NodeId>> {
         let replicas: Vec<_> = self.cluster.ids().into_iter().filter_map(|id| self.cluster.replica(id)).collect();
         let memberships: Vec<Membership> = replicas.iter().map(|r| r.raft().membership().clone()).collect();
@@ -362,7 +367,7 @@ impl SeedRun<'_> {
         Some(core)
     }
 
-    /// Phase 3: everything is healed. The cluster must recover with every acknowledged job, and keep its leader.
+    /// Phase 3: heals everything. The cluster must recover with every acknowledged job, and keep its leader.
     fn rest(&mut self, content: Option<Term>) -> Result<(), Violation> {
         self.cluster.heal();
         self.cluster
@@ -373,8 +378,8 @@ impl SeedRun<'_> {
         }
         let healed_at = self.cluster.now_us();
         if content.is_none() && self.plan.moves_clocks() {
-            // The clocks may have been set right just now. Nodes go by the old readings for two more seconds, so a leader may
-            // still hand over because of its clock.
+            // The clocks may only just have been corrected. Nodes trust their old readings for two more seconds, so a
+            // leader may still hand over because of its clock.
             self.run_calmly()?;
         }
         loop {
@@ -407,7 +412,7 @@ impl SeedRun<'_> {
         self.cluster.nothing_lost()
     }
 
-    /// A delayed job must become available in time, however wrong the clocks were before.
+    /// Checks that a delayed job becomes available on time, however wrong the clocks were before.
     fn delays_end(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.cluster.leader() else { return Ok(()) };
         Workload::submit_delayed(&mut self.cluster, leader, DELAY_MS)?;

@@ -1,19 +1,19 @@
-//! One file: what a reader sees, and what a power failure leaves of it.
+//! A simulated file, which tracks both what readers see and what would survive a power failure.
 //!
-//! Readers see every write at once, as through a page cache. The old content is kept until the next sync. After a
-//! crash, each sector that was written since the last sync has any of the contents that it had since, independently of
-//! the others, and the file has any of its lengths since. This is a disk that reorders writes and tears them at
-//! sectors. Sometimes a write is torn inside a sector. Bytes that were not written never change, which SQLite relies on
-//! ("powersafe overwrite").
+//! Readers see every write immediately, as they would through a page cache, but we keep the old content until the next
+//! sync. A crash reverts each unsynced sector, independently, to any content it has had since that sync. The file's
+//! length also reverts to any value it has had since then. This models a disk that reorders writes and tears them at
+//! sector boundaries. Occasionally a write is torn within a sector too. Bytes that were not written never change, which
+//! SQLite relies on ("powersafe overwrite").
 
 use std::collections::BTreeMap;
 
 use rand::{RngExt as _, rngs::StdRng};
 
-/// The unit that a disk usually writes as a whole.
+/// The unit that a disk usually writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
-/// The writes since the last sync that are on the disk after a crash.
+/// Which unsynced writes survive a crash.
 #[derive(Debug)]
 pub enum Survivors<'a> {
     /// None of them.
@@ -29,7 +29,7 @@ pub enum Survivors<'a> {
 struct Change {
     offset: usize,
     len: usize,
-    /// The place of the overwritten bytes in `File::old_bytes`, and their number.
+    /// The offset of the overwritten bytes in `File::old_bytes`. `old_len` is their length.
     old_at: usize,
     old_len: usize,
 }
@@ -43,11 +43,11 @@ impl Change {
 /// The state of a sector after a crash.
 #[derive(Clone, Debug, Default)]
 struct Sector {
-    /// The changes to this sector that are not undone yet.
+    /// The number of changes to this sector that the undo pass has not reached yet.
     changes: usize,
-    /// The first so many changes are on the disk.
+    /// How many of the changes reached the disk, counting from the oldest.
     kept: usize,
-    /// The fraction of the next change that is on the disk too.
+    /// The fraction of the next change that also reached the disk.
     torn: f64,
 }
 
@@ -58,16 +58,16 @@ pub(super) struct File {
     bytes: Vec<u8>,
     /// The writes and truncations since the last sync, in order.
     changes: Vec<Change>,
-    /// The bytes that the changes have overwritten, one change after the other.
+    /// The bytes that the changes overwrote, concatenated in order.
     old_bytes: Vec<u8>,
-    /// The lengths since the last sync, the synced one first.
+    /// Every length that the file has had since the last sync, starting with the synced length.
     lengths: Vec<usize>,
-    /// Sectors that a failed sync marked as clean, with their content on the disk.
+    /// Sectors that a failed sync wrongly marked as clean, each with the content that is really on disk.
     lost: BTreeMap<usize, Vec<u8>>,
 }
 
 impl File {
-    /// A file without unsynced changes.
+    /// Creates a file without unsynced changes.
     pub(super) fn new(bytes: Vec<u8>) -> File {
         let lengths = vec![bytes.len()];
         File { bytes, changes: Vec::new(), old_bytes: Vec::new(), lengths, lost: BTreeMap::new() }
@@ -93,7 +93,7 @@ impl File {
         }
     }
 
-    /// Truncates the file. A larger size is ignored: SQLite announces it before it writes, and a disk may ignore that.
+    /// Truncates the file. Growing is ignored: SQLite only does that as a size hint before it writes.
     pub(super) fn shorten(&mut self, len: usize) {
         if len < self.bytes.len() {
             let cut = self.bytes.len() - len;
@@ -125,8 +125,8 @@ impl File {
         self.lengths.push(self.bytes.len());
     }
 
-    /// Fails a sync: some sectors are not written, but all are marked as clean, so that no later sync writes them
-    /// unless they are changed again. Readers see the new bytes until the cache drops them.
+    /// Simulates a failed sync. Some sectors are not written, but all are marked as clean, so later syncs skip them
+    /// unless they change again. Readers keep seeing the new bytes until these are evicted from the cache.
     pub(super) fn fail_sync(&mut self, mut is_lost: impl FnMut() -> bool) {
         let mut on_disk = self.clone();
         on_disk.crash(&mut Survivors::None);
@@ -141,15 +141,14 @@ impl File {
         self.forget_changes();
     }
 
-    /// Drops the clean pages from the cache.
+    /// Evicts clean pages from the cache, which reveals the sectors lost by a failed sync.
     pub(super) fn evict(&mut self) {
         for (sector, content) in std::mem::take(&mut self.lost) {
             overwrite(&mut self.bytes, sector * SECTOR_BYTES, &content);
         }
     }
 
-    /// Simulates a power failure: chooses for each sector which changes are on the disk, and undoes the others, the newest
-    /// first.
+    /// Simulates a power failure, which loses some of the unsynced changes.
     pub(super) fn crash(&mut self, survivors: &mut Survivors<'_>) {
         if self.changes.is_empty() {
             self.evict();
@@ -158,6 +157,7 @@ impl File {
         let cached = self.bytes.len();
         let longest = self.lengths.iter().copied().max().unwrap_or(0).max(cached);
         self.bytes.resize(longest, 0);
+        // Choose how many changes survive in each sector, and which length survives.
         let mut sectors = vec![Sector::default(); longest.div_ceil(SECTOR_BYTES)];
         for sector in self.changes.iter().flat_map(Change::sectors) {
             sectors[sector].changes += 1;
@@ -178,6 +178,7 @@ impl File {
             Survivors::Drawn(rng) => self.lengths[rng.random_range(0..self.lengths.len())],
         };
         self.lost.retain(|number, _| sectors.get(*number).is_none_or(|s| s.kept == 0));
+        // Undo the other changes, newest first.
         for change in self.changes.iter().rev() {
             for number in change.sectors() {
                 let sector = &mut sectors[number];
@@ -199,13 +200,13 @@ impl File {
     }
 }
 
-/// Undoes a change in one sector, except for its first part: the fraction `stays` of it is on the disk.
+/// Undoes a change within one sector, except for the leading fraction `stays`, which reached the disk.
 #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "below 512")]
 fn undo(bytes: &mut [u8], change: &Change, old_bytes: &[u8], sector: usize, stays: f64) {
     let from = change.offset.max(sector * SECTOR_BYTES);
     let until = (change.offset + change.len).min((sector + 1) * SECTOR_BYTES);
     let from = from + ((until - from) as f64 * stays) as usize;
-    // Beyond the old end of the file there were no bytes.
+    // Anything beyond the old end of the file reverts to zeros.
     let old_end = (change.offset + change.old_len).clamp(from, until);
     if from < old_end {
         let old_at = change.old_at + (from - change.offset);
@@ -214,7 +215,7 @@ fn undo(bytes: &mut [u8], change: &Change, old_bytes: &[u8], sector: usize, stay
     bytes[old_end..until].fill(0);
 }
 
-/// Overwrites bytes that exist; the rest is ignored.
+/// Overwrites existing bytes. Content beyond the end is ignored.
 fn overwrite(bytes: &mut [u8], offset: usize, content: &[u8]) {
     let end = (offset + content.len()).min(bytes.len());
     if let Some(place) = bytes.get_mut(offset..end) {
@@ -228,7 +229,7 @@ mod tests {
 
     use super::*;
 
-    /// Random writes and truncations: without survivors, the file is as it was at the last sync.
+    /// Applies random writes and truncations. If none survive the crash, the file must be as it was at the last sync.
     #[test]
     fn a_crash_leaves_the_synced_content_or_any_mixture_of_sectors() {
         let mut rng = StdRng::seed_from_u64(1);

@@ -1,8 +1,8 @@
-//! File operations of the node's storage on a drive.
+//! Implements the storage layer's [`Files`] trait for a simulated drive.
 //!
-//! As in the node's real directory, file names are durable when a call returns, and the content of a file when it was
-//! synced. The id file with the storage id is beside the data directory: it survives [`Drive::wipe`] and
-//! not [`Drive::lose`].
+//! As in a real data directory, file names are durable when a call returns, and file contents once they are synced. The
+//! id file, which holds the storage id, lives beside the data directory. It survives [`Drive::wipe`], but not
+//! [`Drive::lose`].
 
 use std::io;
 
@@ -15,7 +15,7 @@ use super::{
 };
 
 impl Drive {
-    /// Runs an operation as the present process.
+    /// Runs an operation on behalf of the current process. Fails if that process has been killed.
     fn with<T>(&self, work: impl FnOnce(&mut Shared, u64) -> io::Result<T>) -> io::Result<T> {
         let mut shared = self.shared();
         let run = shared.run;
@@ -34,7 +34,7 @@ impl Files for Drive {
         Drive::connect(self, name).map_err(|source| StorageError::Sqlite { file: "data directory", source })
     }
 
-    /// These files allow one connection, so its next checkpoint copies everything.
+    /// Does nothing. A simulated file has only one connection, whose next checkpoint copies everything.
     fn checkpoint_in_background(&self, _name: &str) -> Result<(), StorageError> {
         Ok(())
     }

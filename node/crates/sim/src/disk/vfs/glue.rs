@@ -1,7 +1,7 @@
-//! SQLite's file operations as operations on a drive.
+//! A SQLite virtual file system (VFS) that maps file operations to simulated drives.
 //!
-//! One virtual file system is registered for the whole process. On it, the database `/7/log.db` is the file `log.db` of
-//! drive 7. A table maps numbers to drives for as long as they exist.
+//! One VFS is registered for the whole process. The path `/7/log.db` refers to the file `log.db` on drive 7, and a
+//! global table maps the numbers to the drives that currently exist.
 
 use std::{
     collections::HashMap,
@@ -20,12 +20,12 @@ use super::{
 
 const NAME: &str = "raftdeck-sim";
 
-/// A temporary file of SQLite, which is on no drive.
+/// The name for SQLite's temporary files, which are not stored on any drive.
 const SCRATCH: &str = "scratch";
 
 struct Drives {
     next: u64,
-    /// Never iterated, because its order is random.
+    /// Never iterate over this map: its random order would break determinism.
     registered: HashMap<u64, Weak<Mutex<Shared>>>,
 }
 
@@ -55,18 +55,18 @@ pub(super) fn connect(number: u64, file: &str) -> rusqlite::Result<Connection> {
     REGISTERED.call_once(|| sqlite_vfs::register(NAME, FileSystem, false).expect("SQLite accepts the file system"));
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let conn = Connection::open_with_flags_and_vfs(format!("/{number}/{file}"), flags, NAME)?;
-    // Otherwise a write-ahead log needs shared memory, which this file system lacks.
+    // Without exclusive locking, a write-ahead log needs shared memory, which this VFS does not provide.
     conn.execute_batch("pragma locking_mode = exclusive")?;
     Ok(conn)
 }
 
-/// The node has a connection already, so the file system is registered.
+/// Opens a database as immutable. The VFS is already registered, because the node has opened a connection before.
 pub(super) fn connect_frozen(number: u64, file: &str) -> rusqlite::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     Connection::open_with_flags_and_vfs(format!("file:/{number}/{file}?immutable=1"), flags, NAME)
 }
 
-/// The drive and the file name in a path.
+/// Resolves a path to its drive and file name.
 fn find(path: &str) -> io::Result<(Arc<Mutex<Shared>>, &str)> {
     let parts = path.strip_prefix('/').and_then(|path| path.split_once('/'));
     let found = parts.and_then(|(number, file)| {
@@ -122,13 +122,13 @@ impl Vfs for FileSystem {
         SCRATCH.into()
     }
 
-    /// SQLite calls this only for the default file system of the process, which this is not.
+    /// Unused in practice: SQLite only calls this on the process's default VFS.
     fn random(&self, buffer: &mut [i8]) {
         let mut seed = 1;
         buffer.fill_with(|| draw(&mut seed).to_le_bytes()[0].cast_signed());
     }
 
-    /// No operation here needs time.
+    /// Returns immediately, since no simulated operation needs to wait.
     fn sleep(&self, duration: Duration) -> Duration {
         duration
     }
@@ -144,7 +144,7 @@ struct Open {
     name: String,
     run: u64,
     wal: Option<wal::Writer>,
-    /// The first sync also syncs the directory.
+    /// Whether the next sync also syncs the directory, as the first sync of a journal or write-ahead log does.
     names_directory: bool,
     lock: LockKind,
 }
@@ -223,7 +223,7 @@ impl DatabaseHandle for Handle {
             }
             Handle::File(open) => {
                 let mut shared = lock(&open.drive);
-                // SQLite also announces the future size of a file, which changes nothing.
+                // SQLite also calls this as a size hint before it grows a file. We ignore that.
                 if shared.file(&open.name)?.bytes().len() > len {
                     shared.shorten(&open.name, open.run, len)?;
                 }
@@ -234,8 +234,8 @@ impl DatabaseHandle for Handle {
 
     fn lock(&mut self, lock: LockKind) -> io::Result<bool> {
         if let Handle::File(open) = self {
-            // When a connection closes, SQLite takes a lock, checkpoints the log and deletes it. A process that has
-            // ended must not.
+            // When a connection closes, SQLite takes a lock, checkpoints the log and deletes it. Refuse the lock if the
+            // process was killed, since a dead process could not do any of that.
             if lock != LockKind::None {
                 operations::lock(&open.drive).check(open.run)?;
             }

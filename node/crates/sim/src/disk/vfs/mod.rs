@@ -1,8 +1,8 @@
 //! A simulated disk under real SQLite.
 //!
-//! A [`Drive`] holds the files of one node's data directory in memory. SQLite opens its databases there through a
-//! virtual file system ([`sqlite_vfs`]), and the mark is kept there too. So the node's own storage code runs unchanged,
-//! while the disk has faults:
+//! A [`Drive`] holds the files of one node's data directory in memory, including the mark file. SQLite accesses them
+//! through a virtual file system ([`sqlite_vfs`]). This lets us run the node's storage code unchanged while we inject
+//! these faults:
 //!
 //! | fault | call |
 //! |---|---|
@@ -17,14 +17,13 @@
 //! Invariants:
 //! - a drive has no clock and no randomness of its own: the same calls on drives with the same seed give the same
 //!   bytes;
-//! - after a kill nothing reaches the files, although SQLite writes a lot when a connection is closed. A connection
-//!   opened before a kill stays unusable after [`Drive::reopen`];
-//! - drives share nothing. The path of a file contains the number of its drive, so one process can have any number of
-//!   them.
+//! - nothing reaches the files after a kill, even though SQLite tries to write when a connection is closed. A
+//!   connection opened before a kill stays unusable after [`Drive::reopen`];
+//! - drives share no state. Each path includes its drive's number, so one process can have any number of drives.
 //!
-//! File names become durable as with SQLite on Unix: a new file is in its directory once the directory was synced.
-//! SQLite does that with the first sync of a new journal or write-ahead log, and the node does it when it creates the
-//! mark. Until then a crash may remove a new file or restore a deleted one.
+//! As on Unix, a new file name only becomes durable when its directory is synced. SQLite syncs the directory on the
+//! first sync of a new journal or write-ahead log, and the node syncs it when it creates the mark. Until then, a crash
+//! may remove a new file or bring back a deleted one.
 //!
 //! # Caveats
 //!
@@ -67,7 +66,7 @@ pub struct Drive {
 }
 
 impl Drive {
-    /// An empty drive.
+    /// Creates an empty drive.
     #[must_use]
     pub fn new(seed: u64) -> Drive {
         Drive::register(Shared {
@@ -94,7 +93,7 @@ impl Drive {
         Drive { number: glue::register(&shared), shared }
     }
 
-    /// A copy of this drive, unsynced writes included. Connections are not copied.
+    /// Copies this drive, including unsynced writes. Connections are not copied.
     #[must_use]
     pub fn fork(&self) -> Drive {
         Drive::register(self.shared().clone())
@@ -108,7 +107,7 @@ impl Drive {
         glue::connect(self.number, file)
     }
 
-    /// Opens the file of the mark, and creates it if necessary.
+    /// Opens the mark file, creating it if necessary.
     ///
     /// # Errors
     /// If it cannot be created.
@@ -123,13 +122,12 @@ impl Drive {
         Ok(DriveMark { shared: Arc::clone(&self.shared), file: file.into(), run })
     }
 
-    /// Ends the process that uses the drive: every operation fails until [`Drive::reopen`].
+    /// Kills the process that uses the drive. Every operation then fails until [`Drive::reopen`].
     pub fn kill(&self) {
         self.shared().is_dead = true;
     }
 
-    /// Simulates a power failure, after which only some of the unsynced writes are on the disk. Ends the process as
-    /// well.
+    /// Simulates a power failure, which kills the process and may lose unsynced writes.
     pub fn crash(&self, mut survivors: Survivors<'_>) {
         self.shared().crash(&mut survivors);
     }
@@ -143,13 +141,13 @@ impl Drive {
         shared.failing.clear();
     }
 
-    /// The number of operations so far, failed ones included.
+    /// Returns the number of operations so far, including failed ones.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.shared().operations
     }
 
-    /// The successful operations since the last call, with their files. The first call begins to record them.
+    /// Returns the successful operations since the last call, each with its file. The first call starts the recording.
     pub fn watched(&self) -> Vec<(Operation, String)> {
         self.shared().watched.replace(Vec::new()).unwrap_or_default()
     }
@@ -160,40 +158,40 @@ impl Drive {
         self.shared().is_dead
     }
 
-    /// Ends the process after this number of further operations.
+    /// Kills the process after this many more operations.
     pub fn kill_after(&self, operations: u64) {
         let mut shared = self.shared();
         shared.kill_at = Some(shared.operations + operations);
         shared.is_dead |= operations == 0;
     }
 
-    /// Lets the nth operation of a kind from now on fail, counted from 1.
+    /// Makes the nth operation of this kind fail, counting from now and starting at 1.
     pub fn fail_nth(&self, operation: Operation, nth: u64) {
         self.shared().failing.insert(operation, nth.saturating_sub(1));
     }
 
-    /// Lets every read of these bytes of a file fail.
+    /// Makes every read of this byte range fail.
     pub fn fail_reads(&self, file: &str, bytes: Range<usize>) {
         self.shared().unreadable = Some(Unreadable { file: file.into(), bytes });
     }
 
-    /// Lets writes fail that would make all files together larger than this.
+    /// Sets the drive's capacity. Writes fail if they would grow the total size of all files beyond it.
     pub fn limit(&self, bytes: Option<usize>) {
         self.shared().bytes_max = bytes;
     }
 
-    /// The bytes of all transactions on the state database so far.
+    /// Returns the total bytes written to the state database's write-ahead log.
     pub(crate) fn state_wal_written(&self) -> usize {
         self.shared().state_wal_written
     }
 
-    /// The size of all files together.
+    /// Returns the total size of all files.
     #[must_use]
     pub fn used_bytes(&self) -> usize {
         self.shared().files.values().map(|file| file.bytes().len()).sum()
     }
 
-    /// What is left up to the limit, if there is one.
+    /// Returns the free space, or `None` if the capacity is unlimited.
     #[must_use]
     pub fn free_bytes(&self) -> Option<usize> {
         let bytes_max = self.shared().bytes_max?;
@@ -211,7 +209,7 @@ impl Drive {
         self.shared().files.values_mut().for_each(File::evict);
     }
 
-    /// Flips a bit of a file on the disk. Returns whether there is such a byte.
+    /// Flips a bit in a file. Returns false if the file or the byte does not exist.
     pub fn flip(&self, file: &str, byte: usize, bit: u8) -> bool {
         self.shared().files.get_mut(file).is_some_and(|file| file.flip(byte, bit))
     }
@@ -229,31 +227,31 @@ impl Drive {
         self.restore(&Image::new());
     }
 
-    /// Removes every file and the storage id beside the data directory, like a new disk.
+    /// Simulates a disk replacement: removes every file, including those beside the data directory.
     pub fn lose(&self) {
         self.wipe();
         self.shared().id_file = None;
         self.shared().generation_file.clear();
     }
 
-    /// Whether the storage id is beside the data directory. This works also while the node is down.
+    /// Whether the id file exists beside the data directory. Works even while the node is down.
     pub(crate) fn has_id_file(&self) -> bool {
         self.shared().id_file.is_some()
     }
 
-    /// All files as a reader sees them.
+    /// Returns a copy of all files, as a reader sees them.
     #[must_use]
     pub fn save(&self) -> Image {
         self.shared().files.iter().map(|(name, file)| (name.clone(), file.bytes().to_vec())).collect()
     }
 
-    /// The size of a file, if it exists.
+    /// Returns the size of a file, if it exists.
     #[must_use]
     pub fn file_bytes(&self, file: &str) -> Option<usize> {
         self.shared().files.get(file).map(|file| file.bytes().len())
     }
 
-    /// Replaces all files by an image, durably.
+    /// Durably replaces all files with an image.
     pub fn restore(&self, image: &Image) {
         let mut shared = self.shared();
         shared.files = image.iter().map(|(name, bytes)| (name.clone(), File::new(bytes.clone()))).collect();
@@ -274,7 +272,7 @@ impl Drop for Drive {
     }
 }
 
-/// The mark on a drive, with the same faults as any other file.
+/// The mark file on a drive. It is subject to the same faults as any other file.
 #[derive(Debug)]
 pub struct DriveMark {
     shared: Arc<Mutex<Shared>>,

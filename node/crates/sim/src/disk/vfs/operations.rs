@@ -1,4 +1,4 @@
-//! Operations on the files of a drive, and the faults that are planned for them.
+//! The file operations of a drive, and the faults scheduled for them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ use super::{
 
 pub(super) use raftdeck_types::random::next as draw;
 
-/// An operation on a file, of SQLite or of the mark. A node can crash after each of them.
+/// A kind of file operation, on a database or on the mark. A node can crash after any operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
     /// Creates a file.
@@ -32,7 +32,7 @@ pub enum Operation {
     Delete,
 }
 
-/// Bytes of a file whose reads fail, as on a bad sector.
+/// A byte range that cannot be read, as on a bad sector.
 #[derive(Clone, Debug)]
 pub(super) struct Unreadable {
     pub(super) file: String,
@@ -47,22 +47,22 @@ pub(super) struct Shared {
     pub(super) unnamed: BTreeSet<String>,
     /// Deleted files whose directory was not synced yet.
     pub(super) deleted: BTreeMap<String, File>,
-    /// Counts how often the drive was opened. A handle from an earlier run is unusable.
+    /// Incremented each time the drive is reopened. Handles from an earlier run are unusable.
     pub(super) run: u64,
     pub(super) is_dead: bool,
     pub(super) operations: u64,
     /// Successful operations since the first call of [`super::Drive::watched`], with their files.
     pub(super) watched: Option<Vec<(Operation, String)>>,
     pub(super) kill_at: Option<u64>,
-    /// Operations that are to fail, and how many of their kind succeed before that.
+    /// The kinds of operation that are scheduled to fail, each with the number that will succeed first.
     pub(super) failing: BTreeMap<Operation, u64>,
     pub(super) unreadable: Option<Unreadable>,
     pub(super) bytes_max: Option<usize>,
     pub(super) state_wal_written: usize,
     pub(super) seed: u64,
-    /// Stored beside the data directory: the storage id of the directory that was once here.
+    /// The file beside the data directory that remembers the directory's storage id.
     pub(super) id_file: Option<String>,
-    /// Also beside it: the last generation of that directory.
+    /// The file beside the data directory that remembers the directory's last generation.
     pub(super) generation_file: Vec<u8>,
 }
 
@@ -71,7 +71,7 @@ pub(super) fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
 }
 
 impl Shared {
-    /// Counts an operation before it happens, and returns an error if it is to fail.
+    /// Called before each operation. Counts it, and returns an error if it is scheduled to fail.
     pub(super) fn begin(&mut self, operation: Operation, name: &str, run: u64) -> io::Result<()> {
         self.check(run)?;
         self.operations += 1;

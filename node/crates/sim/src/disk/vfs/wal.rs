@@ -1,12 +1,11 @@
-//! Replaces the random salts of a write-ahead log by numbers drawn from the drive's seed.
+//! Makes SQLite's write-ahead log deterministic, by deriving its salts from the drive's seed.
 //!
-//! SQLite draws the salts from one generator for the whole process, so two runs of one seed would write different
-//! bytes. A salt only has to differ from the last one. So the drive writes its own salts, in the header and in every
-//! frame, and computes the checksums again. SQLite reads them back only when it recovers the log, and then everything
-//! fits.
+//! SQLite takes the salts from a process-wide random generator, so two runs of the same seed would write different
+//! bytes. A salt only has to differ from the previous one, so we can substitute our own in the header and in every
+//! frame, and recompute the checksums. SQLite only reads them back during recovery, and finds a consistent log.
 //!
-//! A frame is written in two parts, header and page. Its checksum is known with the second part; until then the field
-//! holds zeros, which SQLite does not accept as a valid checksum.
+//! SQLite writes a frame in two parts: first the header, then the page. We can only compute the checksum once we have
+//! the page. Until then the checksum field holds zeros, which SQLite does not accept as valid.
 
 use super::file::File;
 
@@ -23,7 +22,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Writes data of SQLite with other salts.
+    /// Performs a write from SQLite, substituting our own salts.
     pub(super) fn write(&mut self, file: &mut File, offset: usize, data: &[u8], mut draw: impl FnMut() -> u64) {
         if offset == 0 && data.len() == HEADER_BYTES {
             let mut header = [0; HEADER_BYTES];
@@ -43,8 +42,8 @@ impl Writer {
                 header[..8].copy_from_slice(&data[..8]);
                 header[8..16].copy_from_slice(&file.bytes()[16..24]);
                 file.write(offset, &header);
-                // When SQLite changes a frame of a running transaction, it writes the later headers again, and not
-                // their pages.
+                // When SQLite changes a frame in an open transaction, it rewrites the later headers without their
+                // pages.
                 if frame < self.frames {
                     self.sum = None;
                     self.seal(file, frame, at);
@@ -76,7 +75,7 @@ impl Writer {
     }
 }
 
-/// The number of the frame at an offset, and the offset within that frame.
+/// Returns the number of the frame at a file offset, and the offset within that frame.
 fn frame_at(file: &File, offset: usize) -> Option<(usize, usize)> {
     let frame_bytes = FRAME_HEADER_BYTES + page_bytes(file.bytes().get(..HEADER_BYTES)?);
     let behind = offset.checked_sub(HEADER_BYTES)?;
@@ -101,7 +100,7 @@ fn put(bytes: &mut [u8], sum: [u32; 2]) {
     bytes[4..8].copy_from_slice(&sum[1].to_be_bytes());
 }
 
-/// The checksum of the file format: <https://www.sqlite.org/fileformat2.html#checksum_algorithm>.
+/// Computes SQLite's WAL checksum: <https://www.sqlite.org/fileformat2.html#checksum_algorithm>.
 fn checksum(big_endian: bool, [mut one, mut two]: [u32; 2], bytes: &[u8]) -> [u32; 2] {
     let word = |b: &[u8]| {
         let word = [b[0], b[1], b[2], b[3]];

@@ -1,5 +1,5 @@
-//! The producer, the worker and the operator of one group. Each method does the next step of a phase, and returns whether that
-//! phase is done.
+//! A client that acts as producer, worker and operator for one group. The run calls the method for a phase repeatedly.
+//! Each call performs one step, and returns whether the phase is done.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::{
     violation::Violation,
 };
 
-/// The queue whose jobs run, and the one whose jobs are cancelled.
+/// Jobs in the `WORK` queue are run. Jobs in the `BACKLOG` queue are cancelled.
 const WORK: &str = "work";
 const BACKLOG: &str = "backlog";
 const HANDLER: &str = "h";
@@ -22,23 +22,23 @@ const HANDLER: &str = "h";
 const SUBMITS_IN_FLIGHT: usize = 2;
 const LEASE_MS: u64 = 3_000;
 
-/// After so long without an answer, the client asks the node that leads by then.
+/// How long the client waits for an answer before it retries on the current leader.
 const TIMEOUT_MS: u64 = 2_000;
 
 pub(super) struct Client {
     rng: StdRng,
-    /// The time of the last answer that has brought the client further.
+    /// When the client last got an answer that made progress.
     pub(super) progress_ms: u64,
-    /// The requests without an answer, with their times.
+    /// Unanswered requests, each with the time it was sent.
     asked: BTreeMap<Ticket, (u64, Op)>,
     submitted: usize,
     has_work: bool,
     is_purged: bool,
     to_run: BTreeMap<JobId, Bytes>,
     to_cancel: BTreeSet<JobId>,
-    /// Jobs of the backlog that only scrubbing reads, with the node on which each is corrupt.
+    /// Corrupted backlog jobs, each with the node it is corrupt on. Only scrubbing reads these jobs.
     flipped: Vec<(NodeId, JobId)>,
-    /// A claim may have cost attempts, because its outcome is unknown.
+    /// Whether a claim had an unknown outcome, and so may have used up attempts.
     may_have_lost_claim: bool,
 }
 
@@ -70,7 +70,7 @@ impl Client {
         Ok(false)
     }
 
-    /// From now on, [`Client::submit`] counts from zero, and adds only to the backlog.
+    /// Resets the count for [`Client::submit`], and sends all further jobs to the backlog.
     pub(super) fn begin_backlog(&mut self) {
         self.submitted = 0;
         self.has_work = false;
@@ -94,7 +94,8 @@ impl Client {
         self.ask(group, Op::Submit(Submit::of(vec![job])))
     }
 
-    /// Corrupts other jobs on each node, as soon as the nodes have stored them all.
+    /// Corrupts different jobs on each healthy node, once all of them have stored all jobs. Returns whether that is
+    /// done.
     pub(super) fn flip_bits(&mut self, group: &Cluster, healthy: &[NodeId]) -> bool {
         let last = *group.acknowledged().last().expect("jobs were submitted");
         if self.flipped.is_empty() && healthy.iter().all(|node| matches!(group.stored_job(*node, last), Ok(Some(_)))) {
@@ -180,7 +181,8 @@ impl Client {
             }
             (_, Reply::Claimed(jobs)) => {
                 for job in jobs {
-                    // The worker does not report, so a job comes again after its lease. Only its first delivery counts.
+                    // The worker never reports back, so jobs return when their leases expire. Only check the first
+                    // delivery.
                     let Some(payload) = self.to_run.remove(&job.id) else { continue };
                     if job.payload.to_bytes() != payload || (job.attempt > 1 && !self.may_have_lost_claim) {
                         return Err(Violation::NotServed(format!(
@@ -208,7 +210,7 @@ impl Client {
         Ok(())
     }
 
-    /// Counts the requests that have not timed out.
+    /// Drops the requests that have timed out, and returns how many remain.
     fn in_flight(&mut self, group: &Cluster) -> usize {
         for (_, (_, op)) in self.asked.extract_if(.., |_, (at_ms, _)| group.now_us() / 1000 - *at_ms > TIMEOUT_MS) {
             self.may_have_lost_claim |= matches!(op, Op::Claim(_));

@@ -1,4 +1,4 @@
-//! The ways in which a node stays half alive.
+//! Lasting faults, which leave a node running but impaired.
 
 use raftdeck_raft::NodeId;
 use raftdeck_scenario::messages::{Arrival, Traffic};
@@ -6,10 +6,10 @@ use rand::{RngExt as _, rngs::StdRng};
 
 use crate::{cluster::Cluster, groups::nodes::STEP_MS, violation::Violation};
 
-/// A service manager starts a node again after so long.
+/// How often the service manager restarts a node that is down.
 pub(super) const RESTART_EVERY_MS: u64 = 1_000;
 
-/// A corrupt disk loses another page after so long.
+/// How often a corrupt disk is corrupted again.
 const CORRUPT_EVERY_MS: u64 = 4_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,7 @@ pub(super) enum Lasting {
         write_us: u64,
     },
     CorruptDisk,
-    /// Its messages, and those for it, arrive only at this interval.
+    /// Messages to and from the node are only delivered at this interval.
     SlowLink {
         every_ms: u64,
     },
@@ -71,7 +71,7 @@ impl Lasting {
         }
     }
 
-    /// The caller enlarges the disk.
+    /// Ends the fault. For a full disk, the caller must raise the capacity instead.
     pub(super) fn end(self, group: &mut Cluster, node: NodeId) {
         match self {
             Lasting::HangingDisk | Lasting::SlowDisk { .. } => group.release_disk(node),
@@ -85,7 +85,7 @@ impl Lasting {
         }
     }
 
-    /// Called after each step.
+    /// Keeps the fault going, and restarts the node if it is down. Called after each step.
     pub(super) fn go_on(self, group: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         let now_ms = group.now_us() / 1000;
         match self {

@@ -1,10 +1,11 @@
-//! Faults that last. Memory and disks are small, and a minority of the nodes stays broken until `way_back`. Each
-//! healthy node also has a flipped bit in some jobs.
+//! An endurance run with lasting faults. Memory and disks are small, and a minority of the nodes stays broken until the
+//! `way_back` phase. Each healthy node also has a flipped bit in some of its jobs.
 //!
-//! Clients submit more than fits into memory, run some of the jobs, and cancel and purge the others. Invariants:
+//! Clients submit more jobs than fit into memory, run some of them, and cancel and purge the rest. Invariants:
 //! - each group keeps acknowledging requests, and refuses none for lack of memory or disk space;
-//! - each job that runs has its payload and its first attempt, and each flipped bit is repaired;
-//! - a healthy node stays up and keeps its vote. Its log, its state and each write of its state database stay within their bounds.
+//! - each job is delivered with its payload and on its first attempt, and each flipped bit is repaired;
+//! - a healthy node stays up and keeps its vote. Its log, its state and each write to its state database stay within
+//!   their size limits.
 
 mod client;
 mod lasting;
@@ -32,20 +33,20 @@ use crate::{
 /// The memory budget for each group.
 const BUDGET_BYTES: u64 = 2 << 20;
 
-/// What the log keeps, and from which size on the state database is behind.
+/// How many bytes the log retains. Also the backlog of unwritten state at which the state database counts as behind.
 const KEPT_BYTES: usize = 16 << 10;
 
-/// The disk of one replica. Each of the two write-ahead logs takes 4 MiB of it.
+/// The disk capacity for one replica. The two write-ahead logs take 4 MiB each.
 const DISK_BYTES: usize = 20 << 20;
 const FREE_BYTES_MIN: u64 = 3 << 20;
 
-/// The bound of one write of the state database, with an entry beyond it and the pages that every write touches.
+/// Maximum size of one write to the state database. This allows for one extra entry, and the pages every write touches.
 const WRITE_BYTES_MAX: usize = 400 << 10;
 
-/// The longest time without progress. It includes the pause between two passes of scrubbing.
+/// Maximum time without progress. This allows for the pause between two scrubbing passes.
 const STALL_MS_MAX: u64 = 20_000;
 
-/// Adds such a run to the outcome of a seed.
+/// Performs an endurance run, and adds its results to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
     let mut run = EnduranceRun::new(options, outcome);
     let ended = catch_unwind(AssertUnwindSafe(|| run.phases()));
@@ -61,11 +62,11 @@ struct EnduranceRun<'a> {
     controllers: Controllers,
     broken: BTreeMap<NodeId, Lasting>,
     is_on_way_back: bool,
-    /// The nodes that are stopped on purpose.
+    /// The nodes that we have stopped on purpose.
     down: BTreeSet<NodeId>,
-    /// The sizes of the disks that all groups of a node share.
+    /// The capacity of each node's disk, where all its groups share one.
     disks: BTreeMap<NodeId, usize>,
-    /// One for each group. Of several, group 1 has no queues.
+    /// One client per group. If there are several groups, group 1 has no queues and no client.
     clients: Vec<Option<Client>>,
 }
 
@@ -78,7 +79,7 @@ impl<'a> EnduranceRun<'a> {
         compaction.behind_bytes = KEPT_BYTES;
         compaction.deleted_bytes_max = WRITE_BYTES_MAX / 2;
         let disk_us = 50..=rng.random_range(200..10_000);
-        // From the timing of a local cluster to that of `init`.
+        // Vary the timing, from that of a local cluster to the slower one that `init` configures.
         let election_min_ms = [Timing::default().election_min_ms, 600, 1_200][(outcome.seed % 3) as usize];
         let timing = Timing { election_min_ms, election_max_ms: 2 * election_min_ms, ..Timing::default() };
         let nodes = Nodes::new(count, groups, (count as usize, 1), || Options {
@@ -118,6 +119,7 @@ impl<'a> EnduranceRun<'a> {
                 .for_each(|drive| drive.limit(Some(DISK_BYTES)));
         }
         self.until("the first submits", |client, group| client.submit(group, 30))?;
+        // Break a minority. The remaining nodes must get through all of the following phases.
         for node in ids.iter().copied().sample(&mut self.rng, ids.len() / 2) {
             let fault = Lasting::draw(&mut self.rng);
             *self.outcome.counts.faults.entry(fault.name()).or_default() += 1;
@@ -136,7 +138,7 @@ impl<'a> EnduranceRun<'a> {
         self.diagnose_outage()
     }
 
-    /// Lets each client work until it says that it is done.
+    /// Steps the cluster and calls `work` for each client, until all are done. Fails if a client stops making progress.
     fn until(
         &mut self,
         what: &'static str,

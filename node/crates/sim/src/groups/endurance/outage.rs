@@ -1,7 +1,8 @@
-//! Breaks any number of nodes under load, and compares the diagnosis with what is really committed.
+//! Breaks any number of nodes under load, and checks the stall diagnosis against what is really committed.
 //!
-//! Invariants: a group that has committed nothing for ten seconds is diagnosed as stalled. One that commits is not, and after the
-//! faults no member counts as stalled.
+//! Invariants:
+//! - a group that has committed nothing for ten seconds is diagnosed as stalled, and a group that commits is not;
+//! - after the faults have ended, no member is reported as stalled.
 
 use raftdeck_diagnosis::commits;
 use raftdeck_raft::NodeId;
@@ -25,7 +26,7 @@ impl EnduranceRun<'_> {
         for &node in &broken {
             self.break_node(node, &ids)?;
         }
-        // Of several groups, the last one has load.
+        // Watch the last group, which always has load.
         let mut commit = self.loaded_group().committed();
         let mut still_ms = 0;
         let mut moving_ms = 0;
@@ -47,6 +48,7 @@ impl EnduranceRun<'_> {
             *self.outcome.counts.faults.entry("diagnosed-outage").or_default() += 1;
         }
 
+        // End the faults, and check that the diagnosis clears.
         for node in broken {
             for group in &mut self.nodes.groups {
                 group.release_disk(node);
@@ -64,7 +66,7 @@ impl EnduranceRun<'_> {
     }
 
     fn break_node(&mut self, node: NodeId, ids: &[NodeId]) -> Result<(), Violation> {
-        // One node must be left to answer.
+        // Leave at least one node running to report its status.
         if self.rng.random_ratio(1, 4) && self.down.len() + 1 < ids.len() {
             return self.crash(node);
         }

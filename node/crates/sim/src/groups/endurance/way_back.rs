@@ -1,9 +1,10 @@
-//! After the lasting faults, every node must find its way back under load: from these faults, and from one further setback.
+//! Checks that every node recovers under load, first from the lasting faults and then from one further setback.
 //!
 //! Invariants:
-//! - each node becomes a current voter, also if another one fails meanwhile, and the cluster then serves without any other node;
-//! - its disk holds little more than its state;
-//! - a disk that is too small ends no process.
+//! - each node becomes an up-to-date voter, even if another node fails in the meantime. The cluster can then serve
+//!   requests with that node in a bare majority;
+//! - a node's disk holds little more than its state;
+//! - a disk that is too small never crashes a process.
 
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::storage::Files as _;
@@ -16,14 +17,14 @@ use crate::{
     violation::Violation,
 };
 
-/// The time for the way back.
+/// Maximum time for the nodes to recover.
 const RETURN_MS_MAX: u64 = 90_000;
 
-/// The load on the way back: one job in so long, of this size unless the setback says otherwise.
+/// During recovery, each client submits one job at this interval. Jobs have `LIGHT_JOB_BYTES` unless stated otherwise.
 const LOAD_EVERY_MS: u64 = 200;
 const LIGHT_JOB_BYTES: usize = 100;
 
-/// What a replica needs beside its state database: the log, and two write-ahead logs. That of the log takes 2 MiB.
+/// The space a replica needs besides its state database: the log and two write-ahead logs. The log's WAL takes 2 MiB.
 const LOG_BYTES: usize = 6 << 20;
 
 impl EnduranceRun<'_> {
@@ -36,6 +37,7 @@ impl EnduranceRun<'_> {
             self.start(*node)?;
         }
         let returning = broken[0].0;
+        // Half of the time, another node fails while the first one is catching up.
         if self.rng.random() {
             let other = self.other_than(returning);
             let before_ms = self.rng.random_range(0..1_000);
@@ -61,12 +63,13 @@ impl EnduranceRun<'_> {
         setback(self, node)?;
         self.until_all_are_back(LIGHT_JOB_BYTES)?;
         self.check_disk_use()?;
-        // The outage that follows breaks other nodes. With this disk still at its limit, no majority might have room.
+        // Restore the full capacity. The next phase breaks other nodes, and this one may be needed for a majority.
         self.set_disk(node, DISK_BYTES * self.nodes.groups.len());
         Ok(())
     }
 
-    /// The disk has the advised size, so a snapshot does not fit beside the state. The node is needed at once.
+    /// Setback: the disk has the advised size, too small for a snapshot beside the state, and the node is needed at
+    /// once.
     fn half_full_disk(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 700)?;
         self.leave_free(node, FREE_BYTES_MIN as usize + self.state_bytes(node) / 2);
@@ -74,7 +77,7 @@ impl EnduranceRun<'_> {
         self.serve_without_majority_beside(node)
     }
 
-    /// The remedy is a purge.
+    /// Setback: the data outgrows the node's disk. A purge must fix that.
     fn outgrown_disk(&mut self, node: NodeId) -> Result<(), Violation> {
         self.submit(200)?;
         self.leave_free(node, FREE_BYTES_MIN as usize);
@@ -84,7 +87,8 @@ impl EnduranceRun<'_> {
         self.until("the purge", Client::purge_again)
     }
 
-    /// The load takes a quarter of the link, and much more arrives during the transfer than the log keeps.
+    /// Setback: a slow snapshot transfer. The load takes a quarter of the link, and far more entries arrive during the
+    /// transfer than the log retains.
     fn long_transfer(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 250)?;
         let slow = NetworkConditions { delay_us: 50_000..=50_000, ..NetworkConditions::calm() };
@@ -98,7 +102,7 @@ impl EnduranceRun<'_> {
         self.until_all_are_back(10_000)
     }
 
-    /// One after the other, the snapshots of all groups fit beside their states.
+    /// Setback: the disk has room for only one snapshot at a time, so the groups must take turns.
     fn room_for_one_snapshot(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 500)?;
         self.leave_free(node, FREE_BYTES_MIN as usize / 2 + self.state_bytes(node) + (3 << 19));
@@ -114,7 +118,7 @@ impl EnduranceRun<'_> {
         })
     }
 
-    /// The placement table still wants that node to lead.
+    /// Setback: the leader is corrupt. It must not get its group back, although the placement table wants it to lead.
     fn corrupt_leader(&mut self, _: NodeId) -> Result<(), Violation> {
         self.submit(30)?;
         self.until("the cancels", Client::cancel)?;
@@ -139,7 +143,7 @@ impl EnduranceRun<'_> {
         })
     }
 
-    /// All nodes crash, each with a corrupt entry that its state database has long had.
+    /// Setback: all nodes crash, each with a corrupt log entry that is already applied to its state database.
     fn corrupt_old_entries(&mut self, _: NodeId) -> Result<(), Violation> {
         self.load_for(3_000)?;
         self.submit(1)?;
@@ -153,7 +157,7 @@ impl EnduranceRun<'_> {
         self.submit(5)
     }
 
-    /// Gives all nodes a backlog, and lets one miss more than the log keeps.
+    /// Builds up a backlog on all nodes, then keeps `node` down until it has missed more entries than the log retains.
     fn fall_behind(&mut self, node: NodeId, backlog: usize) -> Result<(), Violation> {
         self.submit(backlog)?;
         self.load_for(1_500)?;
@@ -162,7 +166,7 @@ impl EnduranceRun<'_> {
         self.submit(20)
     }
 
-    /// Stops so many other nodes that this one is needed for a majority.
+    /// Stops enough other nodes that `node` is needed for a majority, and checks that submits still succeed.
     fn serve_without_majority_beside(&mut self, node: NodeId) -> Result<(), Violation> {
         let ids = self.nodes.first().ids();
         let others = ids.iter().copied().filter(|other| *other != node).sample(&mut self.rng, ids.len() / 2);
@@ -195,7 +199,7 @@ impl EnduranceRun<'_> {
         self.nodes.groups[0].start(node)
     }
 
-    /// Adds so many jobs to the backlog of each group.
+    /// Adds `count` jobs to the backlog of each group.
     fn submit(&mut self, count: usize) -> Result<(), Violation> {
         self.clients.iter_mut().flatten().for_each(Client::begin_backlog);
         self.until("the submits", |client, group| client.submit(group, count))
@@ -210,14 +214,15 @@ impl EnduranceRun<'_> {
         self.load_until(job_bytes, |groups, commits| Ok(are_all_back(groups, commits)))
     }
 
-    /// While nothing commits, a node that gets no entries looks as current as the others. `index` belongs to the last group.
+    /// Waits until the last group has committed beyond `index` and all nodes have caught up. Without a new commit, a
+    /// node that receives no entries would look as current as the others.
     pub(super) fn until_all_have_entry_after(&mut self, index: Index) -> Result<(), Violation> {
         self.load_until(LIGHT_JOB_BYTES, |groups, commits| {
             Ok(commits.last() > Some(&index) && are_all_back(groups, commits))
         })
     }
 
-    /// `is_done` also gets what each group had committed a moment ago.
+    /// Runs under load until `is_done`, which also receives each group's commit index from a moment earlier.
     fn load_until(
         &mut self,
         job_bytes: usize,
@@ -241,7 +246,7 @@ impl EnduranceRun<'_> {
         Err(Violation::NotServed(format!("a node has not found its way back in {RETURN_MS_MAX} ms; {groups}")))
     }
 
-    /// The size of a node's largest state database.
+    /// Returns the size of a node's largest state database.
     fn state_bytes(&self, node: NodeId) -> usize {
         self.nodes.drives(node).map(state_bytes).max().unwrap_or(0)
     }
@@ -258,7 +263,7 @@ impl EnduranceRun<'_> {
     fn check_disk_use(&self) -> Result<(), Violation> {
         for node in self.nodes.first().ids() {
             for drive in self.nodes.drives(node) {
-                // What is set aside waits for the operator.
+                // Ignore damaged files that were set aside. Only an operator deletes those.
                 let files = drive.save().into_iter().filter(|(name, _)| !name.contains(".damaged"));
                 let (found, limit) =
                     (files.map(|(_, bytes)| bytes.len()).sum(), state_bytes(drive) * 3 / 2 + LOG_BYTES);

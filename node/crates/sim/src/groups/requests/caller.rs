@@ -1,4 +1,4 @@
-//! A client with a token, and the users by which a simulated node judges it.
+//! Authentication for simulated requests: a caller with a token, and the users that a node checks it against.
 
 use std::{
     collections::BTreeSet,
@@ -11,17 +11,17 @@ use raftdeck_replica::group::Machine;
 use raftdeck_shared::query::Query;
 use raftdeck_users::{Denial, Forwarded, Grant, Proof, Users};
 
-/// No token expires here, so any time will do.
+/// Tokens never expire in these runs, so any time will do.
 const NOW_MS: u64 = 0;
 
-/// The hash of a user's token.
+/// Returns the hash of a user's token.
 pub(super) fn token_of(user: &str) -> [u8; 32] {
     let mut hash = [0; 32];
     hash[..user.len()].copy_from_slice(user.as_bytes());
     hash
 }
 
-/// The users in one node's replica of group 1, with its last applied entry.
+/// The users in one node's replica of group 1, with that replica's applied index.
 #[derive(Clone, Default)]
 pub(super) struct KnownUsers(Arc<Mutex<(Users, u64)>>);
 
@@ -31,7 +31,7 @@ pub(super) struct Caller {
     name: &'static str,
     grant: Grant,
     users_index: u64,
-    /// The node that it has called has found other rights.
+    /// Whether the receiving node found different permissions than the forwarding node did.
     is_outdated: bool,
 }
 
@@ -50,7 +50,7 @@ impl KnownUsers {
         Ok(Caller { known: self.clone(), name, grant, users_index: *index, is_outdated: false })
     }
 
-    /// Takes the caller of another node.
+    /// Rechecks a caller that another node has forwarded.
     pub(super) fn review(&self, Caller { name, grant, users_index, .. }: Caller) -> Result<Caller, PeerError> {
         let (users, index) = &*self.lock();
         let forwarded = Forwarded { user: name.into(), proof: Some(Proof::Token(token_of(name))), grant, users_index };

@@ -1,4 +1,4 @@
-//! What the stories do to a cluster, and how they look at it.
+//! The client that the stories use to act on a cluster and to inspect it.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::violation::Violation;
 
 pub(super) const HANDLER: &str = "h";
 
-/// After so long without faults, each group has a leader, and no request is on its way any more.
+/// After this long without faults, every group has a leader and no request is still in flight.
 pub(super) const REST_MS: u64 = 1_500;
 
 pub(super) struct Client {
@@ -40,7 +40,7 @@ pub(super) fn grant(queues: &[String]) -> Change {
     Change::set(Grant { queues: queues.iter().map(Into::into).collect(), ..Grant::of(Role::Admin) })
 }
 
-/// A claim of one job, whose lease outlasts the run.
+/// Builds a claim for one job, with a lease that outlasts the run.
 pub(super) fn claim_of(queues: &[String]) -> wire::ClaimRequest {
     wire::ClaimRequest {
         worker: "w".into(),
@@ -53,7 +53,7 @@ pub(super) fn claim_of(queues: &[String]) -> wire::ClaimRequest {
 }
 
 impl Client {
-    /// One queue in each group that has jobs.
+    /// Returns one queue name for each group except group 1, which has no jobs.
     pub(super) fn queues(&self, prefix: &str) -> Vec<String> {
         let names = || (0..1_000).map(|number| format!("{prefix}-{number}"));
         GroupId::all(self.group_count)
@@ -90,7 +90,7 @@ impl Client {
         outcome
     }
 
-    /// Repeats `work` on the leader of a group until it succeeds.
+    /// Retries `work` on the leader of a group until it succeeds.
     pub(super) async fn at_leader<T: Send + 'static, Work: Pending<T> + 'static>(
         &self,
         group: GroupId,
@@ -104,13 +104,13 @@ impl Client {
         }
     }
 
-    /// Returns the index of the entry.
+    /// Commits an operation, and returns the index of its entry.
     pub(super) async fn commit(&self, group: GroupId, op: impl Into<group::Op>) -> u64 {
         let op = op.into();
         self.at_leader(group, move |host| async move { host.group(group)?.commit(op).await }).await.index.0
     }
 
-    /// Returns when each node has the change, except `behind`.
+    /// Changes a user, and waits until every node except `behind` has applied the change.
     pub(super) async fn change_user(&self, user: &str, change: Change, behind: Option<NodeId>) {
         let index = self
             .commit(GroupId::FIRST, group::Op::Users(Box::new(raftdeck_users::Op { user: user.into(), change })))

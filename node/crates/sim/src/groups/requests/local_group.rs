@@ -1,4 +1,4 @@
-//! A simulated replica, as the algorithms on its node see it.
+//! Exposes a simulated replica to the cross-group code as a [`LocalGroup`].
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -22,7 +22,7 @@ pub(super) struct Group {
     published: Mutex<Published>,
 }
 
-/// What a node reads without asking its replica.
+/// The state that a replica publishes, so that its node can read it without a request.
 #[derive(Default)]
 struct Published {
     led_term: Option<u64>,

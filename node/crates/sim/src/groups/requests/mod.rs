@@ -1,5 +1,5 @@
-//! Requests that span groups, served by the server's own code in [`raftdeck_cross_group`]. Each of the `stories` asks a new cluster for
-//! something, with faults, and checks its invariants.
+//! Tests requests that span groups, using the server's own code in [`raftdeck_cross_group`]. A run starts a new cluster
+//! and plays the `stories` on it. Each story sends requests under faults and checks its own invariants.
 
 mod caller;
 mod client;
@@ -25,10 +25,10 @@ use crate::{
     violation::Violation,
 };
 
-/// The time for all stories. They take about a fifth of it.
+/// The time limit for all stories together. They normally take about a fifth of it.
 const RUN_MS_MAX: u64 = 400_000;
 
-/// Adds such a run to the outcome of a seed.
+/// Runs the stories, and adds the results to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
     let ended = catch_unwind(AssertUnwindSafe(|| tell_stories(options, outcome)));
     outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
@@ -38,7 +38,7 @@ fn new_world(seed: u64) -> Result<World, Violation> {
     let mut rng = StdRng::seed_from_u64(!seed);
     let groups = rng.random_range(3..=4);
     let count = if rng.random_bool(0.8) { 3 } else { 5 };
-    // With slow disks, an entry takes longer than a read.
+    // Allow slow disks, so that committing an entry can take longer than a read.
     let disk_us = 50..=rng.random_range(200..40_000);
     let options =
         || Options { disk_us: disk_us.clone(), is_state_instant: false, ..Options::calm(count, rng.random()) };

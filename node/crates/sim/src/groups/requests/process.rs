@@ -1,4 +1,4 @@
-//! A simulated node as the [`Host`] of the server's algorithms.
+//! Exposes a simulated node to the cross-group code as a [`Host`].
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{cluster::EPOCH_MS, groups::nodes::Nodes};
 
-/// The processes that are up.
+/// The processes of the nodes that are up.
 #[derive(Default)]
 pub(super) struct Processes(Mutex<BTreeMap<NodeId, Process>>);
 
@@ -46,7 +46,7 @@ impl Processes {
         self.0.lock().expect("no holder panics")
     }
 
-    /// Starts and ends processes with their nodes, and shows them the state of their replicas.
+    /// Starts and stops processes to match their nodes, and publishes the current state of their replicas.
     pub(super) fn follow(self: &Arc<Self>, nodes: &Nodes, runtime: &Runtime) {
         let mut processes = self.lock();
         for node in nodes.first().ids() {
@@ -91,7 +91,7 @@ impl Process {
         Ok(())
     }
 
-    /// Looks for the leader of a group, and lets it do `work`. As in the server, silence counts as "not done".
+    /// Runs `work` on the leader of a group, retrying until `time` is up. As in the server, a timeout means "not done".
     async fn forward<T: Send + 'static, Work: Pending<T> + 'static>(
         &self,
         group: GroupId,
@@ -222,7 +222,7 @@ impl Host for Process {
     async fn send(&self, group: GroupId, caller: &Caller, call: Request) -> Result<answer::Outcome, PeerError> {
         let work = |leader: Process| leader.execute(group, caller.clone(), proposal_of(&call));
         match self.forward(group, 2 * OTHER_GROUP_MAX, work).await {
-            // A silent leader may have got the bulk.
+            // A leader that did not answer may still have received the bulk submit, so the outcome is unknown.
             Err(error) if error.is_not_done() && matches!(call, Request::SubmitBulk(_)) => {
                 Err(PeerError::unknown(error.message))
             }
@@ -241,7 +241,7 @@ impl Host for Process {
         at_leader(self, group, timeout, work(self.clone()), |left| self.forward(group, left, work)).await
     }
 
-    /// Looks once, as if the wait had ended. The algorithm asks again.
+    /// Checks for jobs once instead of waiting. The caller asks again if there are none.
     async fn await_jobs(
         &self,
         group: GroupId,
@@ -257,6 +257,6 @@ impl Host for Process {
         unreachable!("all groups have the newest format")
     }
 
-    /// The requests of these runs have no audit log.
+    /// Does nothing: these runs do not audit requests.
     async fn audit(&self, _: GroupId, _: &Caller, _: wire::OperatorRequest, _: Outcome) {}
 }

@@ -1,10 +1,10 @@
-//! An operator shrinks a cluster without force, while nodes are down and the cluster files differ.
+//! An operator removes members without force, while some nodes are down and the cluster files differ.
 //!
 //! Invariants:
-//! - no unforced change ends a quorum, and none is refused that keeps it;
-//! - the audit log has each removal exactly once, also that of the leader;
-//! - a dry run has the verdict of the real change;
-//! - no change of members changes a setting, also after elections and restarts; an edit of the files still does.
+//! - an unforced change is refused exactly if it would lose the quorum;
+//! - each removal is in the audit log exactly once, including the removal of the leader;
+//! - a dry run gives the same verdict as the real change;
+//! - a membership change never changes a setting, even after elections and restarts. Editing the files still does.
 
 pub(crate) mod returns;
 
@@ -34,7 +34,7 @@ use crate::{
     violation::Violation,
 };
 
-/// The values of `keep_finished`: in the files of the first majority, in the other files, and after the final edit.
+/// The values of `keep_finished`: in the initial majority's files, in the other files, and after the final edit.
 const KEEP_AGREED: u64 = 1_000;
 const KEEP_OUTVOTED: u64 = 5;
 const KEEP_EDITED: u64 = 70;
@@ -44,7 +44,7 @@ const TIMEOUT_MS: u64 = 20_000;
 
 const KEEPS_QUORUM: &str = "no unforced change of members ends a quorum";
 
-/// Adds such a run to the outcome of a seed.
+/// Runs the removals, and adds the results to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
     let ended = catch_unwind(AssertUnwindSafe(|| RemovalRun::new(options, outcome)?.shrink()));
     outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
@@ -97,14 +97,14 @@ impl<'a> RemovalRun<'a> {
         let count = if self.world.rng.random_bool(0.7) { self.largest_minority() } else { 0 };
         let down = self.draw_voters(count);
         for &node in &down {
-            // The peers of a paused node do not even lose their connections.
+            // A pause is harder to detect than a crash, because the peers keep their connections.
             if self.world.rng.random_bool(0.5) {
                 self.cluster().pause(node);
             } else {
                 self.cluster().crash(node);
             }
         }
-        // Otherwise the leader has heard these nodes a moment ago, or has just been elected.
+        // Only sometimes wait. Otherwise the leader has just heard from these nodes, or has only just been elected.
         if self.world.rng.random_bool(0.3) {
             self.rest()?;
         }
@@ -132,7 +132,7 @@ impl<'a> RemovalRun<'a> {
         Ok(())
     }
 
-    /// Returns whether the leader has accepted it.
+    /// Asks the leader to remove a node. Returns whether the leader accepted the removal.
     fn request_removal(&mut self, node: NodeId, mode: ChangeMode) -> Result<bool, Violation> {
         self.until(|run| {
             let Some(leader) = run.leader() else { return Ok(None) };
@@ -147,7 +147,7 @@ impl<'a> RemovalRun<'a> {
         })
     }
 
-    /// Counts the committed entries for the audit log that say that a node was removed.
+    /// Counts the committed audit records of a node's removal.
     fn records_of_removal(&self, node: NodeId) -> usize {
         let commands = self.world.nodes.first().committed_entries().iter().filter_map(|entry| match &entry.kind {
             EntryKind::Command(bytes) => Command::decode(bytes).ok(),
@@ -157,7 +157,7 @@ impl<'a> RemovalRun<'a> {
         calls.filter(|call| matches!(&call.op, group::Op::Record(record) if record.0 == note_of_removal(node))).count()
     }
 
-    /// Brings all voters back, and restarts some that were running.
+    /// Brings all voters back, and randomly restarts some of them.
     fn restart_some(&mut self) -> Result<(), Violation> {
         for node in self.voters.clone() {
             self.cluster().resume(node)?;
@@ -169,7 +169,7 @@ impl<'a> RemovalRun<'a> {
         self.commit()
     }
 
-    /// Waits until the nodes that run have committed a new entry.
+    /// Submits a job, and waits until it is committed.
     fn commit(&mut self) -> Result<(), Violation> {
         self.until(|run| {
             let Some(leader) = run.leader() else { return Ok(None) };
@@ -221,7 +221,7 @@ impl<'a> RemovalRun<'a> {
         *self.outcome.counts.reached.entry(what).or_default() += 1;
     }
 
-    /// Steps until `attempt` has a result. Only a lost quorum makes that take long.
+    /// Steps until `attempt` returns a result. A timeout means that the quorum was lost.
     fn until<T>(&mut self, mut attempt: impl FnMut(&mut Self) -> Result<Option<T>, Violation>) -> Result<T, Violation> {
         let deadline_ms = self.world.nodes.now_ms() + TIMEOUT_MS;
         while self.world.nodes.now_ms() < deadline_ms {

@@ -1,4 +1,4 @@
-//! Runs futures in virtual time. A task belongs to a node, and pauses and ends with it, or to no node.
+//! An async executor that runs in virtual time. A task can belong to a node, and then pauses and dies with that node.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -14,7 +14,7 @@ use super::world::World;
 type Task = (Option<NodeId>, BoxFuture<'static, ()>);
 type Access = Box<dyn FnOnce(&mut World) + Send>;
 
-/// How a task waits, starts another, and reaches the world.
+/// The handle that tasks use to sleep, to spawn other tasks, and to access the [`World`].
 #[derive(Clone, Default)]
 pub(super) struct Runtime(Arc<Mutex<Queues>>);
 
@@ -35,7 +35,7 @@ impl Runtime {
         self.queues().now_ms
     }
 
-    /// Returns in a later step.
+    /// Sleeps for `ms`. Even with 0, this waits until the next step.
     pub(super) async fn sleep(&self, ms: u64) {
         let (ring, rung) = oneshot::channel();
         let due_ms = self.now_ms() + ms;
@@ -43,26 +43,26 @@ impl Runtime {
         rung.await.expect("timers outlast tasks");
     }
 
-    /// The work goes on if its caller leaves. The receiver fails if the node ends first.
+    /// Spawns a task, which keeps running if the receiver is dropped. The receiver fails if the node crashes first.
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         node: Option<NodeId>,
         work: impl Future<Output = T> + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (send, outcome) = oneshot::channel();
-        // A Tokio runtime around the simulation must not interrupt its channels.
+        // The simulation may run inside Tokio, whose cooperative scheduling must not make our channels yield.
         self.queues().spawned.push((node, Box::pin(unconstrained(async { drop(send.send(work.await)) }))));
         outcome
     }
 
-    /// Takes no time.
+    /// Runs `access` on the world. No virtual time passes.
     pub(super) async fn with<T: Send + 'static>(&self, access: impl FnOnce(&mut World) -> T + Send + 'static) -> T {
         let (send, outcome) = oneshot::channel();
         self.queues().accesses.push(Box::new(|world| drop(send.send(access(world)))));
         outcome.await.expect("accesses outlast tasks")
     }
 
-    /// Looks in each step, until there is a result.
+    /// Calls `look` once per step until it returns a result.
     pub(super) async fn until<T: Send + 'static>(
         &self,
         look: impl FnOnce(&mut World) -> Option<T> + Clone + Send + 'static,
@@ -83,19 +83,20 @@ pub(super) struct Executor {
 }
 
 impl Executor {
-    /// Runs all tasks until they wait for a later step.
+    /// Polls all tasks until each of them is waiting for a later step.
     pub(super) fn run(&mut self, world: &mut World) {
         let now_ms = world.nodes.now_ms();
         self.runtime.queues().now_ms = now_ms;
         let due = Vec::from_iter(self.runtime.queues().timers.extract_if(.., |(due_ms, _)| *due_ms <= now_ms));
         for (_, ring) in due {
-            let _ = ring.send(()); // Fails if the task waits no longer.
+            let _ = ring.send(()); // Fails if the task is no longer waiting.
         }
         let mut context = Context::from_waker(Waker::noop());
         loop {
             self.tasks.append(&mut self.runtime.queues().spawned);
             let count = self.tasks.len();
             let first = world.nodes.first();
+            // Keep the tasks of a paused node without polling them, and drop those of a crashed node.
             self.tasks.retain_mut(|(node, task)| match node {
                 Some(node) if !first.is_running(*node) => first.is_up(*node),
                 _ => task.as_mut().poll(&mut context).is_pending(),
@@ -109,7 +110,7 @@ impl Executor {
     }
 }
 
-/// A task that is dropped may start another, which would keep the runtime alive.
+/// Clears the queues last: dropping a task may spawn another one, which would keep the runtime alive.
 impl Drop for Executor {
     fn drop(&mut self) {
         self.tasks.clear();

@@ -1,4 +1,4 @@
-//! The nodes under the requests, with their cluster files and their faults.
+//! The cluster that the stories run against: its nodes, their cluster files, and their faults.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,22 +16,22 @@ use crate::{cluster::Cluster, groups::nodes::Nodes, violation::Violation};
 pub(super) struct World {
     pub(super) nodes: Nodes,
     pub(super) rng: StdRng,
-    /// Whether each read that has ended was confirmed.
+    /// For each finished read, whether the leader confirmed it.
     pub(super) reads: BTreeMap<(GroupId, Ticket), bool>,
-    /// No request of another node reaches this group before this time.
+    /// A group that forwarded requests cannot reach, and until when.
     pub(super) silence: Option<(GroupId, u64)>,
-    /// Nodes crash, pause and are cut off, and requests and replies are late or lost.
+    /// Whether faults are enabled: nodes crash, pause and are cut off, and requests and replies are delayed or lost.
     pub(super) has_faults: bool,
-    /// The first invariant that a task has seen broken.
+    /// The first violation that a task has found.
     pub(super) violation: Option<Violation>,
     pub(super) reached: Vec<&'static str>,
-    /// The node with a fault, and until when.
+    /// The node that currently has a fault, and until when.
     faulty: Option<(NodeId, u64)>,
     unreachable: Option<NodeId>,
     files: BTreeMap<NodeId, Arc<ClusterFile>>,
-    /// The default bound for finished jobs that each node finds for its disk; 0 for none.
+    /// The default size bound for finished jobs, which a real node derives from its disk. 0 means no bound.
     finished_bytes_max: u64,
-    /// What the configuration of each node was last made from.
+    /// The inputs from which each node's configuration was last built.
     configured: Vec<Basis>,
 }
 
@@ -69,12 +69,12 @@ impl World {
         self.nodes.first().ids().into_iter().choose(&mut self.rng).expect("there are nodes")
     }
 
-    /// Keeps a violation, which ends the run after this step.
+    /// Unwraps a result. A violation is saved, and ends the run after this step.
     pub(super) fn checked<T>(&mut self, outcome: Result<T, Violation>) -> Option<T> {
         outcome.map_err(|violation| _ = self.violation.get_or_insert(violation)).ok()
     }
 
-    /// A node that takes itself for the leader of a group, and that `from` can call.
+    /// Returns a random node that believes it leads the group and that `from` can reach.
     pub(super) fn leader_for(&mut self, from: NodeId, group: GroupId) -> Option<NodeId> {
         if self.silence.is_some_and(|(silent, until_ms)| silent == group && self.nodes.now_ms() < until_ms) {
             return None;
@@ -88,7 +88,7 @@ impl World {
         self.nodes.first().is_up(node) && self.unreachable != Some(node)
     }
 
-    /// How long a request or a reply travels; `None` if it is lost.
+    /// Chooses the network delay of a request or reply. Returns `None` if it is lost.
     pub(super) fn travel_ms(&mut self) -> Option<u64> {
         match self.rng.random_range(0..30) {
             0 if self.has_faults => None,
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Keeps the log of these groups from a node. Its requests still arrive.
+    /// Cuts a node off from the Raft traffic of these groups. Its forwarded requests still get through.
     pub(super) fn leave_behind(&mut self, node: NodeId, groups: impl IntoIterator<Item = GroupId>) {
         for group in groups {
             let group = self.group(group);
@@ -110,7 +110,7 @@ impl World {
         self.nodes.groups.iter_mut().for_each(Cluster::heal);
     }
 
-    /// Begins or ends a fault. One node has one at a time.
+    /// Randomly starts a fault, or ends one that is due. Only one node has a fault at a time.
     pub(super) fn step_faults(&mut self) -> Result<(), Violation> {
         let now_ms = self.nodes.now_ms();
         if let Some((node, _)) = self.faulty.take_if(|(_, until_ms)| now_ms >= *until_ms || !self.has_faults) {
@@ -144,7 +144,8 @@ impl World {
         self.configured.clear();
     }
 
-    /// Tells each replica of its node's file, of the settings in its log, and of the reports of its peers.
+    /// Updates each replica's configuration from its node's cluster file, the settings in the log, and its peers'
+    /// reports.
     pub(super) fn follow_configs(&mut self) {
         let placement = |node| Some(&self.nodes.first().replica(node)?.machine().service().placement);
         let basis = Vec::from_iter(self.files.keys().map(|&node| Basis {

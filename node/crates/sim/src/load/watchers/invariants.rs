@@ -1,4 +1,4 @@
-//! The nine invariants of watches.
+//! Checks the nine guarantees that a watch gives.
 //!
 //! | invariant | a watcher receives |
 //! |---|---|
@@ -17,12 +17,12 @@ use raftdeck_keys::{Event, Interest};
 use super::truth::Truth;
 use crate::violation::Violation;
 
-/// What one watcher has received, over all its streams.
+/// What one watcher has received across all its streams.
 pub(super) struct Received {
     pub(super) interest: Interest,
-    /// It has all events before this revision.
+    /// The watcher has received all events before this revision.
     next: i64,
-    /// Its stream has had no event yet.
+    /// Whether the current stream has yet to deliver its first event.
     has_resumed: bool,
 }
 
@@ -31,13 +31,13 @@ impl Received {
         Received { interest, next: start, has_resumed: true }
     }
 
-    /// Returns the revision at which a new stream starts.
+    /// Starts a new stream, and returns the revision to start it at.
     pub(super) fn resume(&mut self) -> i64 {
         self.has_resumed = true;
         self.next
     }
 
-    /// Checks a response: it must be the next events that are due, up to the end of a revision.
+    /// Checks that a response contains exactly the next events due, and ends at a revision boundary.
     pub(super) fn events(&mut self, events: &[Event], truth: &Truth) -> Result<(), Violation> {
         let Some(last) = events.last().map(|event| event.change.modified) else { return Ok(()) };
         let due: Vec<&Event> = self.due(truth).take(events.len() + 1).collect();
@@ -74,7 +74,7 @@ impl Received {
         Ok(())
     }
 
-    /// Checks the end of a watch by a compaction. The watcher continues at that revision.
+    /// Checks a watch that was cancelled by a compaction. The watcher continues at the compacted revision.
     pub(super) fn compacted(&mut self, revision: i64, truth: &Truth) -> Result<(), Violation> {
         if revision <= self.next || !truth.compactions.contains(&revision) {
             return Err(self.broke("resumable", &format!("it was cancelled for a compaction at {revision}")));
@@ -89,7 +89,7 @@ impl Received {
             .map_or(Ok(()), |missing| Err(self.broke("reliable", &format!("it never got {missing:?}"))))
     }
 
-    /// The events that the watcher must still receive.
+    /// Returns the events that the watcher has yet to receive.
     fn due<'a>(&self, truth: &'a Truth) -> impl Iterator<Item = &'a Event> {
         let first = truth.events.partition_point(|event| event.change.modified < self.next);
         truth.events[first..].iter().filter(|event| self.wants(event))

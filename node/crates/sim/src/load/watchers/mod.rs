@@ -1,8 +1,9 @@
-//! Clients that write and watch keys while faults happen. Every tenth seed has them.
+//! Clients that write and watch keys under faults. Every tenth seed has them.
 //!
-//! The watchers use the [`Watches`] of the real node, with a small buffer and small batches. They read at their own pace, and
-//! resume on another node when theirs crashes. `invariants` judges each response by `truth`, a model that reads the committed log.
-//! That also judges every reply, and what each node shows of the keys. `writes` draws the operations.
+//! The watchers use the real node's [`Watches`], with a small buffer and small batches. They read at different speeds,
+//! and resume elsewhere when their node crashes. `writes` generates the operations. `truth` is a reference model that
+//! follows the committed log, and checks every reply and every node's keys. `invariants` checks each watch response
+//! against that model.
 
 mod invariants;
 mod truth;
@@ -19,28 +20,28 @@ use crate::{cluster::Cluster, violation::Violation};
 
 const WATCHERS: usize = 8;
 
-/// The buffer of a node holds about ten events, so that slow watchers need the history.
+/// A node's buffer holds only about ten events, so that slow watchers have to read from the history.
 const BUFFER_BYTES: u64 = 10_000;
 
 pub(crate) struct Watchers {
     rng: StdRng,
     truth: Truth,
-    /// The watches of each process. A waker is the position of its watcher.
+    /// The watches on each process. Each watch's waker is the index of its watcher.
     processes: BTreeMap<Process, Watches<usize>>,
     watchers: Vec<Watcher>,
     /// How often each situation was reached.
     pub(crate) reached: BTreeMap<&'static str, u64>,
 }
 
-/// A node, and the number of its start.
+/// One run of a node: its id and its start count.
 type Process = (NodeId, u64);
 
 struct Watcher {
     received: Received,
     stream: Option<(Process, WatchId)>,
-    /// It was woken since it was last up to date.
+    /// Whether the watcher has been woken since it was last up to date.
     is_awake: bool,
-    /// The probability that it reads in a step.
+    /// The probability that the watcher reads in a given step.
     pace: f64,
 }
 
@@ -53,7 +54,7 @@ impl Watchers {
         })
     }
 
-    /// Sends one write, and lets some nodes and watchers make a step.
+    /// Sends one write, and advances a random subset of the nodes and watchers.
     pub(crate) fn step(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         if let Some(&leader) = cluster.leaders().choose(&mut self.rng) {
             cluster.request_keys(leader, writes::draw(&mut self.rng, self.truth.revision))?;
@@ -61,7 +62,7 @@ impl Watchers {
         self.watch(cluster, &cluster.ids())
     }
 
-    /// On a recovered cluster, every watcher must reach the last revision.
+    /// Checks that every watcher reaches the last revision once the cluster has recovered.
     pub(crate) fn finish(&mut self, cluster: &Cluster, members: &[NodeId]) -> Result<(), Violation> {
         self.watchers.iter_mut().for_each(|watcher| watcher.pace = 1.0);
         let mut complete = Ok(());
@@ -84,6 +85,7 @@ impl Watchers {
             |node: &NodeId| Some(((*node, cluster.starts(*node)), &cluster.replica(*node)?.machine().service().keys));
         let up: BTreeMap<Process, &Keys> = nodes.iter().filter_map(keys_of).collect();
         self.processes.retain(|process, _| up.contains_key(process));
+        // Check each node's keys, and usually let it pass new events on to its watches.
         for (process, keys) in &up {
             self.truth.check_atomic(keys, |key| cluster.add_value(process.0, key))?;
             if cluster.replica(process.0).is_some_and(|replica| !replica.awaited().is_empty()) {
@@ -98,6 +100,7 @@ impl Watchers {
             }
         }
         let processes: Vec<Process> = up.keys().copied().collect();
+        // A watcher without a stream resumes on a random node. The others read at their own pace.
         for (at, watcher) in self.watchers.iter_mut().enumerate() {
             let situation = match watcher.stream.filter(|(process, _)| up.contains_key(process)) {
                 None => {
@@ -138,7 +141,7 @@ impl Watcher {
         Watcher { received: Received::new(interest, rng.random_range(1..30)), stream: None, is_awake: false, pace }
     }
 
-    /// Reads one response, as a stream of the node does. Returns the name of the situation.
+    /// Reads one response, as a real node's watch stream does. Returns the name of the situation, for counting.
     fn read(
         &mut self,
         watches: &mut Watches<usize>,
@@ -166,7 +169,7 @@ impl Watcher {
         if batch.keys_mut().all(|key| cluster.add_value(node, key)) {
             return self.received.events(&batch.events, truth).map(|()| situation);
         }
-        // A compaction has removed a value, or the disk fails.
+        // A value is missing, because it was compacted or the disk is failing. The watcher must resume.
         self.stream = None;
         Ok("watch-lacks-value")
     }

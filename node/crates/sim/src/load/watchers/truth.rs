@@ -1,7 +1,8 @@
-//! What really happened to the keys: a simple model applies the committed log, without the code of the store.
+//! A reference model of the key-value store, which applies the committed log without using the store's code.
 //!
-//! The model does each operation in one step. It knows no users, alarms, clocks or pieces. So a real machine runs beside it, and
-//! says only which operations these have refused, and in which entry an operation or a lease ends.
+//! The model applies each operation in a single step. It knows nothing about users, alarms, clocks, or operations that
+//! are applied in pieces. For those, a real state machine runs beside it. That machine only tells the model which
+//! operations were refused, and in which entry an operation or a lease ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,14 +25,14 @@ pub(super) struct Truth {
     pub(super) revision: i64,
     /// The revisions at which a compaction was requested.
     pub(super) compactions: BTreeSet<i64>,
-    /// How often each operation and situation was in the log.
+    /// How often each operation and situation occurred in the log.
     pub(super) reached: BTreeMap<&'static str, u64>,
     keys: Content,
     /// The keys as of each revision.
     contents: BTreeMap<i64, Content>,
     leases: BTreeSet<LeaseId>,
     machine: Machine,
-    /// The operation in flight, and the entry that began it.
+    /// The operation that is being applied in pieces, and the index of the entry that began it.
     begun: Option<(u64, Op)>,
     applied: usize,
 }
@@ -45,7 +46,7 @@ impl Default for Truth {
 }
 
 impl Truth {
-    /// Applies the entries of the committed log that are new.
+    /// Applies the committed entries that the model has not seen yet.
     pub(super) fn follow(&mut self, log: &[Entry]) -> Result<(), Violation> {
         for entry in &log[std::mem::replace(&mut self.applied, log.len())..] {
             let index = self.machine.applied() + 1;
@@ -71,7 +72,7 @@ impl Truth {
                 let reply = self.real().reply_to(index).cloned();
                 self.apply(&op, &reply.ok_or_else(|| self.broke(format!("{op:?} has no reply")))?)?;
             }
-            // The writers let only one lease expire, so the order does not matter.
+            // Only one lease can expire (see `writes`), so the order does not matter.
             if let Some(&lease) = self.leases.iter().find(|lease| self.real().lease_time(**lease).is_none()) {
                 self.reach("keys-lease-expired");
                 self.end_lease(lease);
@@ -80,11 +81,11 @@ impl Truth {
         Ok(())
     }
 
-    /// The invariant: a node shows the keys as they were at its revision, also between the pieces of the next one.
+    /// Checks that a node shows the keys exactly as of its revision, even while it applies the next one in pieces.
     pub(super) fn check_atomic(&self, keys: &Keys, add_value: impl Fn(&mut KeyValue) -> bool) -> Result<(), Violation> {
         let (revision, mut found) = (keys.revision(), keys.find(Span::prefix("")).keys);
         if !found.iter_mut().all(add_value) {
-            return Ok(()); // Its disk fails.
+            return Ok(()); // The node's disk is failing.
         }
         let real = self.contents.get(&revision);
         if real.is_some_and(|real| real.values().eq(&found) && real.len() == keys.len()) {
@@ -122,7 +123,7 @@ impl Truth {
                     self.events.truncate(events);
                 }
                 self.end_revision();
-                // The node completes the reply to a large action from the history.
+                // Complete the reply to a large action from the history, as a node would.
                 let outcome = &outcome.clone().map(|outcome| match (op, outcome) {
                     (Op::Large(_), Outcome::Done(done)) => {
                         let outline = Outline { action: action.clone(), done, revision: reply.revision };
@@ -152,7 +153,7 @@ impl Truth {
         Found { count: i64::try_from(keys.len()).expect("there are few keys"), keys, more: false }
     }
 
-    /// Knows only the options that the writers use.
+    /// Executes an action on the model. Supports only the options that `writes` uses.
     fn run(&mut self, action: &Action) -> Result<Done, Refusal> {
         let count = |keys: &[KeyValue]| i64::try_from(keys.len()).expect("there are few keys");
         Ok(match action {

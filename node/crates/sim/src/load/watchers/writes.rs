@@ -1,4 +1,4 @@
-//! Draws every operation on keys.
+//! Generates random key-value operations of every kind.
 
 use bytes::Bytes;
 use raftdeck_keys::{
@@ -12,7 +12,8 @@ const KEYS: [&str; 5] = ["a/1", "a/2", "a/3", "b/1", "b/2"];
 /// The only lease that expires.
 const SHORT: LeaseId = LeaseId(3);
 
-/// Draws an operation for a store at about this revision. Pieces begin late, so that each run has entries of both kinds.
+/// Generates an operation for a store at about this revision. Applying in pieces is only enabled after 20 revisions, so
+/// that each run has entries both with and without it.
 pub(super) fn draw(rng: &mut StdRng, revision: i64) -> Op {
     let lease = LeaseId(rng.random_range(0..=SHORT.0));
     let op = match rng.random_range(0..200) {
@@ -81,7 +82,7 @@ fn put(rng: &mut StdRng, key: &'static str, lease: LeaseId) -> Action {
     })
 }
 
-/// Some stay in memory, some may leave it, and some have a row of their own.
+/// Generates a value in one of three sizes: always in memory, evictable, or large enough for its own row.
 fn draw_value(rng: &mut StdRng) -> Bytes {
     format!("{:010}", rng.random::<u32>()).repeat([1, 7, 52][rng.random_range(0..3)]).into()
 }
@@ -109,7 +110,7 @@ fn draw_auth(rng: &mut StdRng) -> AuthChange {
     }
 }
 
-/// The names of the variants that an operation consists of, each after `keys-`.
+/// Returns the names of the enum variants that make up an operation, each prefixed with `keys-`.
 pub(super) fn names(op: &Op) -> Vec<&'static str> {
     macro_rules! name {
         ($value:expr, $of:ident: $($variant:ident)*) => {

@@ -1,4 +1,4 @@
-//! The fault commands of the command line, and its `submit`, on a simulated cluster.
+//! Simulates the command line's fault commands and its `submit` command, for use in scenarios.
 
 use raftdeck_raft::NodeId;
 use raftdeck_scenario::{
@@ -13,18 +13,18 @@ use raftdeck_shared::faults::TTL_MAX;
 use super::{Simulated, unexpected};
 use crate::{cluster::Cluster, violation::Violation};
 
-/// As on the command line.
+/// How long a fault lasts without `--for`. The same default as on the command line.
 const LASTS_DEFAULT_US: u64 = 60_000_000;
 
-/// How long a line waits for the leader that it needs.
+/// How long a command waits for a leader or for an answer.
 const LEADER_WAIT_US: u64 = 30_000_000;
 
-/// The options that the simulator has, without a value and with one. Its jobs never run, so their queue does not matter.
+/// The supported flags, and the supported options with a value. `--queue` is accepted, but ignored.
 const FLAGS: [&str; 7] = ["--hard", "--one-way", "--low", "--full", "--fail-fsync", "--yes", "--json"];
 const OPTIONS: [&str; 9] =
     ["--for", "--stall", "--offset", "--delay", "--jitter", "--loss", "--duplicate", "--node", "--queue"];
 
-/// A fault that ends by itself, or by `heal`.
+/// A fault that ends when its time is up, or on `heal`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timed {
     Cut { from: NodeId, to: NodeId },
@@ -113,7 +113,7 @@ impl Simulated {
         Ok(())
     }
 
-    /// Without `--node`, the job goes to a leader that has a majority, and the line waits for the answer.
+    /// Submits a job. Without `--node`, prefers a leader that can reach a majority, and waits for the answer.
     fn submit(&mut self, line: &ShellLine) -> Result<(), Stop> {
         if let Some(name) = line.value("--node") {
             let node = self.node(name)?;
@@ -127,7 +127,7 @@ impl Simulated {
         Ok(())
     }
 
-    /// Lets time pass until something is found, at most for [`LEADER_WAIT_US`].
+    /// Advances time until `find` returns a value, for at most [`LEADER_WAIT_US`].
     fn wait_for<T>(&mut self, find: impl Fn(&Cluster) -> Option<T>) -> Result<Option<T>, Violation> {
         let until_us = self.cluster.now_us() + LEADER_WAIT_US;
         while find(&self.cluster).is_none() && !self.advance(until_us)? {}
@@ -139,7 +139,7 @@ impl Simulated {
             self.cluster.crash(node);
             self.cluster.reset(node);
         }
-        // The faults of a real node end with its process. A cut stays at its other end.
+        // A real node's faults end with its process. Link faults remain, because the peer still applies them.
         self.end_faults(|fault, _| fault.concerns(node) && !matches!(fault, Timed::Cut { .. } | Timed::Link { .. }))
     }
 
@@ -160,7 +160,7 @@ impl Simulated {
         self.end_faults(|_, _| true)
     }
 
-    /// Ends the timed faults that are meant, given each with the time of its end.
+    /// Ends the timed faults selected by `is_meant`, which receives each fault and its end time.
     pub(super) fn end_faults(&mut self, is_meant: impl Fn(Timed, u64) -> bool) -> Result<(), Violation> {
         let meant = Vec::from_iter(self.timed.extract_if(.., |fault, until_us| is_meant(*fault, *until_us)));
         for (fault, _) in meant {
@@ -177,7 +177,7 @@ impl Simulated {
     }
 }
 
-/// Returns the words that are no options, with spaces between them.
+/// Returns the positional arguments, joined by spaces. Fails on an unsupported option.
 fn arguments(line: &ShellLine) -> Result<String, Stop> {
     let mut arguments = Vec::new();
     let mut words = line.words().into_iter().skip(1);
@@ -196,7 +196,7 @@ fn arguments(line: &ShellLine) -> Result<String, Stop> {
     Ok(arguments.join(" "))
 }
 
-/// The links from each side to each later one and, unless `is_one_way`, back.
+/// Returns the links from each side to every later side, and also the reverse links unless `is_one_way`.
 fn links(sides: &[Vec<NodeId>], is_one_way: bool) -> Vec<(NodeId, NodeId)> {
     let mut links = Vec::new();
     for (at, side) in sides.iter().enumerate() {
@@ -208,7 +208,7 @@ fn links(sides: &[Vec<NodeId>], is_one_way: bool) -> Vec<(NodeId, NodeId)> {
     links
 }
 
-/// The value of an option, without its sign.
+/// Parses an option's value as a duration, ignoring its sign.
 fn duration_us(line: &ShellLine, option: &str) -> Result<Option<u64>, Stop> {
     let Some(text) = line.value(option) else { return Ok(None) };
     match raftdeck_types::duration::parse(text.trim_start_matches(['+', '-'])) {

@@ -1,8 +1,8 @@
-//! A majority is lost. The operator recovers the group and removes the lost nodes, which then start again.
+//! A majority is lost. The operator recovers the group and removes the lost nodes, which then unexpectedly come back.
 //!
-//! Invariant: if one of them reaches a recovered node, they all halt, and none of them ever leads.
+//! Invariant: if any of the lost nodes reaches a recovered node, they all halt, and none of them ever becomes leader.
 //!
-//! The disks of the lost nodes are also salvaged, each with an unreadable block.
+//! The run also salvages the disk of each lost node, with one unreadable block.
 
 use std::{
     collections::BTreeSet,
@@ -27,7 +27,7 @@ use crate::{
 
 const ALL_HALT: &str = "nodes that return after a recovery form no second cluster";
 
-/// Adds such a run to the outcome of a seed.
+/// Runs the recovery and the return, and adds the results to the outcome of a seed.
 pub(crate) fn run(options: &SwarmOptions, outcome: &mut Outcome) {
     let ended = catch_unwind(AssertUnwindSafe(|| RemovalRun::new(options, outcome)?.recover_and_return()));
     outcome.violation = ended.unwrap_or_else(|panic| Err(Violation::of_panic(&*panic))).err();
@@ -52,7 +52,7 @@ impl RemovalRun<'_> {
         for &node in &lost {
             self.remove_by_force(node)?;
         }
-        // For a while, the leader still sends to the nodes that it has removed.
+        // The leader keeps sending to removed nodes for a while, so wait for that to end.
         self.rest()?;
 
         for &node in &lost {
@@ -61,7 +61,7 @@ impl RemovalRun<'_> {
         self.expect_all_halt(&lost)?;
         self.reached("removed-majority-returned");
 
-        // They remember it without the recovered nodes.
+        // The lost nodes must stay halted even when the recovered nodes are gone.
         for node in self.voters.clone() {
             self.cluster().crash(node);
         }
@@ -84,7 +84,7 @@ impl RemovalRun<'_> {
             other_log: None,
         };
         self.until(|run| {
-            // The simulated process may end in the middle of a recovery.
+            // The node may have crashed in the middle of the previous attempt.
             run.cluster().start(node)?;
             let is_done = run.cluster().generation() > 0 || run.cluster().recover(&order, &Lineage::default())?;
             Ok(is_done.then_some(()))

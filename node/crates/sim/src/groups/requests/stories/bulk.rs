@@ -1,4 +1,4 @@
-//! A user with some of the queues cancels the jobs that it has counted, and retries them.
+//! A user who may only use some queues counts jobs, cancels them in bulk, and then retries them.
 
 use raftdeck_cross_group::{AsOf, Host as _, LocalGroup as _};
 use raftdeck_jobs::{HistoryKind, IfFailed, JobState};
@@ -35,7 +35,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
         check(!was_released, "a bulk cancel starts none of its jobs", cleanup)?;
     }
 
-    // This rate makes steps of one job, and the child's comes first.
+    // At this rate each step handles one job, and the child comes first.
     let retry = BulkRequest { action: "retry".into(), query: "state:cancelled".into(), rate: 10, ..Default::default() };
     let attempts = client.with_faults(until_done(client, retry)).await;
     client.expect(&counted, JobState::Available, "a bulk action that succeeds has reached each job").await?;
@@ -59,7 +59,7 @@ async fn count(client: &Client, queues: &[String]) -> AsOf {
     as_of
 }
 
-/// Returns the number of attempts.
+/// Retries a bulk action until it succeeds. Returns the number of attempts.
 async fn until_done(client: &Client, request: BulkRequest) -> u32 {
     let mut attempts = 1;
     while client.bulk(client.any_node().await, USER, request.clone()).await.is_err() {

@@ -1,4 +1,4 @@
-//! Certificates are recorded under faults, between changes of the user with their name.
+//! Records certificates under faults, and in between changes the user that they belong to.
 
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group;
@@ -56,7 +56,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Returns `None` until each node has applied the entry.
+/// Returns every node's users, or `None` until all nodes have applied the entry at `index`.
 fn users_of_each_node(world: &mut World, index: u64) -> Option<Vec<Users>> {
     let first = world.nodes.first();
     let mut all = Vec::new();

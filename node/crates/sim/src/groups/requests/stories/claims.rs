@@ -12,7 +12,7 @@ use crate::{
 
 const USER: &str = "worker";
 
-/// Longer than the time for one request, and shorter than a claim waits for an election.
+/// How long a group stays silent: longer than one request's timeout, but shorter than a claim waits for an election.
 const SILENCE_MS: u64 = 1_400;
 
 pub(super) async fn tell(client: &Client) -> Result<(), Violation> {

@@ -1,4 +1,5 @@
-//! Each story has its own users and queues. It prepares them without faults, so that it knows exactly which jobs exist.
+//! Scripted tests of cross-group requests, called stories. Each has its own users and queues. It sets them up without
+//! faults, so that it knows exactly which jobs exist.
 
 mod bulk;
 mod certificates;

@@ -1,4 +1,4 @@
-//! A pipeline over several groups fails at its first job, and is retried with its dependents.
+//! A pipeline that spans several groups fails at its first job, which is then retried with its dependents.
 
 use raftdeck_cross_group::{Host as _, LocalGroup as _, dependents, lookups::retry_of};
 use raftdeck_jobs::{JobId, JobState, Op};
@@ -32,7 +32,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
         client.cancel(job).await;
     }
     while client.job(stages[3]).await.is_some_and(|job| job.state == JobState::Blocked) {}
-    // The news of these ends may arrive twice, and late.
+    // Notifications of these cancellations may arrive twice or late, so wait until all have been delivered.
     let is_delivered = |group: &crate::Cluster| {
         let leader = group.leader().and_then(|leader| group.replica(leader));
         leader.is_some_and(|leader| leader.machine().service().jobs.is_outbox_empty())
@@ -40,7 +40,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     client.runtime.until(move |world| world.nodes.groups.iter().all(is_delivered).then_some(())).await;
     client.runtime.sleep(4_200).await;
 
-    // An interrupted request may have retried the second stage already.
+    // Retry the first stage and sometimes also the second, as an interrupted request might have done.
     for stage in &stages[..=client.draw(2).await] {
         retry(client, *stage).await;
     }

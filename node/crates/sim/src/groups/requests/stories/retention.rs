@@ -1,4 +1,5 @@
-//! The cluster files differ, and are edited. All replicas keep exactly the finished jobs that the settings in the log keep.
+//! Edits the retention settings in the cluster files, so that the files differ between nodes. Every replica must keep
+//! exactly the finished jobs that the settings in the log call for.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use crate::{
 
 const KEEP_FEW: usize = 3;
 
-/// So many rounds, with a pause after each, give all replicas the time to delete.
+/// The number of trim rounds, each followed by a pause, that gives all replicas enough time to delete.
 const ROUNDS: usize = 7;
 
 pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
@@ -69,7 +70,7 @@ pub(super) async fn edit(client: &Client, settings: &JobSettings, is_edited: imp
     client.runtime.with(edit).await;
 }
 
-/// Finishes so many jobs in each queue, in turns. Returns them in that order.
+/// Finishes `count` jobs in each queue, going round the queues. Returns the jobs in the order they finished.
 pub(super) async fn finish(client: &Client, queues: &[String], count: usize) -> Vec<JobId> {
     let mut finished = Vec::new();
     for _ in 0..count {
@@ -84,13 +85,13 @@ pub(super) async fn finish(client: &Client, queues: &[String], count: usize) -> 
 pub(super) async fn let_delete(client: &Client) {
     for _ in 0..ROUNDS {
         let round = |host: Process| async move { trim(&host).await };
-        // A round that fails is made up for by the next.
+        // A failed round needs no handling, because the next one repeats it.
         let _ = client.processes.run(client.leader(GroupId::FIRST).await, round).await;
         client.runtime.sleep(500).await;
     }
 }
 
-/// Checks which of these jobs each node has in its state databases.
+/// Checks that, out of `jobs`, every node stores exactly those in `kept`.
 pub(super) async fn expect(
     client: &Client,
     jobs: &[JobId],

@@ -1,4 +1,4 @@
-//! Users change while one node does not learn of it.
+//! Changes users and their permissions while one node is cut off and does not learn of the changes.
 
 use futures_util::future::join;
 use raftdeck_cross_group::{Cause, Refusal};

@@ -1,4 +1,4 @@
-//! The leaders of all groups add a schedule of the same name, at about the same time.
+//! The leaders of several groups race to add a schedule with the same name. At most one may succeed.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Returns for each group whether its request has ended in time.
+/// Adds the schedule in all groups concurrently. Returns, for each group, whether its request finished in time.
 async fn race(client: &Client, name: &Name) -> Vec<bool> {
     join_all(Vec::from_iter(client.queues("scheduled").into_iter().map(|queue| add(client, queue, name.clone())))).await
 }

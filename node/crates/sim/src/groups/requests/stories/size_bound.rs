@@ -1,5 +1,5 @@
-//! The disks are too small for the finished jobs. The default bound deletes only completed jobs of queues without their own retention,
-//! and nothing while the cluster is held.
+//! Makes the disks too small for the finished jobs. The default size bound may only delete completed jobs, and only
+//! from queues without their own retention settings. It must delete nothing while the cluster is on hold.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
     violation::Violation,
 };
 
-/// Less than any job takes, so each group keeps only its newest one.
+/// Smaller than any job, so each group keeps only its newest one.
 const TINY_BOUND_BYTES: u64 = 60;
 
 pub(super) async fn tell(client: &Client) -> Result<(), Violation> {

@@ -1,4 +1,4 @@
-//! A producer that names no group submits bulks with jobs of several groups, and repeats each call until it gets a reply.
+//! A producer submits bulks of jobs that span several groups, and retries each call until it gets a reply.
 
 use raftdeck_cross_group::{Host as _, LocalGroup as _, PeerError, fan_out};
 use raftdeck_jobs::{JobId, Op, SessionId};
@@ -20,7 +20,7 @@ const USER: &str = "producer";
 pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     client.add_user(USER, &[], None).await;
 
-    // Only one group knows this session. The others would refuse their parts.
+    // Only one group knows this session, so the other groups will refuse their parts of the bulk.
     let session = SessionId::shared(SessionId(0).owner(), 2);
     let queues = client.queues("refused");
     client.commit(client.group_of(&queues[0]), Op::JoinSession(session)).await;
@@ -52,7 +52,7 @@ pub(super) async fn tell(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
-/// The jobs go to the queues in turn, from a random one on. The handler of each job tells its position.
+/// Builds a bulk that goes round the queues, starting at a random one. Each job's handler encodes its position.
 async fn new_bulk(client: &Client, queues: &[String], call: SessionCall) -> SubmitBulkRequest {
     let length = queues.len() + 1 + client.draw(4).await;
     let in_turn = queues.iter().cycle().skip(client.draw(queues.len()).await).take(length);
@@ -72,7 +72,7 @@ async fn submit(client: &Client, bulk: &SubmitBulkRequest) -> Result<Vec<Submitt
     Ok(SubmitBulkRequest::reply(outcome).unwrap_or_default().jobs)
 }
 
-/// The queues must have no jobs but those of the bulk.
+/// Retries a bulk until it succeeds. The queues must contain no jobs other than this bulk's.
 async fn until_done(client: &Client, bulk: &SubmitBulkRequest, queues: &[String]) -> Result<Vec<Submitted>, Violation> {
     let mut may_be_done = count(client, queues).await > 0;
     loop {
