@@ -1,34 +1,34 @@
-//! A case: the load and the cluster of one result.
+//! A benchmark case: the load and the cluster that produce one result.
 
 use std::time::Duration;
 
 use crate::args::{Growth, Workload};
 
-/// Clients of w1, unless set.
+/// The default number of clients for w1.
 pub(crate) const CLIENTS_DEFAULT: u16 = 64;
 
-/// Clients of w2 and w4.
+/// The number of clients for w2 and w4.
 pub(crate) const CLIENTS_OF_BULKS_AND_KILLS: u16 = 16;
 
-/// Producers of w3, and as many workers.
+/// The number of producers for w3, and also the number of workers.
 pub(crate) const PRODUCERS: u16 = 64;
 
 pub(crate) const DEPTH_DEFAULT: u32 = 64;
 pub(crate) const NODES_DEFAULT: u8 = 3;
 
-/// Handler of the jobs that stay in the queue beside the load: no worker claims them. A temporary cluster must have it, with
-/// `external = true`.
+/// The handler for background jobs that no worker claims, so that they stay queued during the load. A temporary cluster
+/// must declare it with `external = true`.
 pub const WAITING_HANDLER: &str = "bench-waiting";
 
-/// A measurement with one result.
+/// One measurement, which produces one result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
-    /// Nodes of the temporary cluster.
+    /// The number of nodes in the temporary cluster.
     pub nodes: u8,
-    /// Its Raft groups.
+    /// The number of Raft groups in the temporary cluster.
     pub groups: u8,
     pub(crate) queues: Option<u16>,
-    /// The row of a `--grow` table.
+    /// If the case is a row of a `--grow` table: the quantity that grows, and its value.
     pub(crate) row: Option<(Growth, u64)>,
     pub(crate) workload: Workload,
     pub(crate) load: Load,
@@ -38,7 +38,7 @@ pub struct Case {
     pub(crate) payload_bytes: usize,
     pub(crate) keys: Option<std::num::NonZeroUsize>,
     pub(crate) window: Duration,
-    /// Requests per second in an open loop.
+    /// Requests per second for an open loop, or `None` for a closed loop.
     pub(crate) rate: Option<u32>,
     pub(crate) limits: bool,
     pub(crate) existing: Existing,
@@ -48,9 +48,9 @@ pub struct Case {
 pub(crate) enum Load {
     /// w1 and w2: submit this many jobs per request.
     Submit { batch: u16 },
-    /// w3: at most this many unfinished jobs at a time.
+    /// w3: run jobs to completion, with at most `depth` unfinished at a time.
     Life { depth: u32 },
-    /// w4
+    /// w4: submit jobs while the leader is killed.
     Kill,
 }
 

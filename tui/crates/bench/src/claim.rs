@@ -1,4 +1,4 @@
-//! Claims of the bench.
+//! Helpers for claiming and completing the benchmark's jobs.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use raftdeck_shared::{
 
 use crate::{CALL_TIMEOUT, Error};
 
-/// Longer than any job takes here.
+/// The lease duration, which is longer than any benchmark job takes.
 pub(crate) const LEASE_MS: u64 = 10_000;
 
-/// Jobs of a claim when the rest of a queue is completed.
+/// The number of jobs per claim when draining a queue.
 const REST: u32 = 200;
 
 pub(crate) fn claim(job: &NewJob, max_jobs: u32, wait_ms: u64) -> ClaimRequest {
@@ -30,7 +30,7 @@ pub(crate) fn claim(job: &NewJob, max_jobs: u32, wait_ms: u64) -> ClaimRequest {
     }
 }
 
-/// Completes the jobs that are left in the queue of a job.
+/// Completes all jobs that are left in the same queue as `job`.
 pub(crate) async fn complete_rest(clients: &[Arc<Client>], job: &NewJob) -> Result<(), Error> {
     let claim = claim(job, REST, 0);
     let each = clients.iter().map(async |client| -> Result<(), Error> {
@@ -39,7 +39,7 @@ pub(crate) async fn complete_rest(clients: &[Arc<Client>], job: &NewJob) -> Resu
             if jobs.is_empty() {
                 return Ok(());
             }
-            // One call for all of them: a node refuses calls beyond a limit.
+            // Ack them all in one call, because a node limits the number of concurrent calls.
             let lease = |job: &ClaimedJob| Some(LeaseRef { job: job.id, token: job.token });
             let acks = jobs.iter().map(|job| Ack { lease: lease(job), result: Bytes::new() }).collect();
             client.ack_all(acks, CALL_TIMEOUT).await?;

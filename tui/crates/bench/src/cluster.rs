@@ -1,4 +1,4 @@
-//! The cluster under load.
+//! The interface to the cluster under load, and the clients and jobs that the load uses.
 
 use std::{
     collections::BTreeMap,
@@ -17,18 +17,18 @@ use raftdeck_shared::{
 
 use crate::{Error, case::Case};
 
-/// How long a call to the cluster may take, elections included.
+/// The timeout for a call to the cluster, including any elections.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connections that all clients share.
+/// Maximum number of connections. Additional clients share them.
 const CONNECTIONS_MAX: usize = 16;
 
-/// The cluster under load. The command line implements it: it knows how to start, find and stop nodes.
+/// The cluster under load. The command line implements this trait, since it knows how to start, find and stop nodes.
 pub trait Cluster {
     /// Returns the API addresses of the nodes.
     fn addresses(&self) -> Vec<String>;
 
-    /// Returns what connections to the nodes need.
+    /// Returns the credentials for connecting to the nodes.
     fn credentials(&self) -> ClusterCredentials;
 
     /// Returns the number of voters.
@@ -60,7 +60,7 @@ pub(crate) fn clients(cluster: &dyn Cluster, clients: u16) -> Result<Vec<Arc<Cli
     Ok(connections.iter().cycle().take(clients.into()).cloned().collect())
 }
 
-/// Returns a job in a queue of its own. If a worker loses its lease, another one gets it at once.
+/// Returns a job template for a new queue. It has no retry delay, so a job whose lease expires is available at once.
 pub(crate) fn job(case: &Case) -> NewJob {
     let random = uuid::Uuid::new_v4().simple().to_string();
     NewJob {
@@ -72,7 +72,7 @@ pub(crate) fn job(case: &Case) -> NewJob {
     }
 }
 
-/// Returns a job for each queue of a case. The queues are spread evenly over the groups, and each has a client.
+/// Returns a job template for each queue of a case, spread evenly over the groups. Each queue has at least one client.
 pub(crate) async fn jobs(case: &Case, client: &Client) -> Result<Vec<NewJob>, Error> {
     let count = client.group_count(CALL_TIMEOUT).await?;
     let groups = GroupSet::all(count).iter();

@@ -1,6 +1,6 @@
-//! Submits the jobs that a cluster must have before the load starts: waiting jobs, or finished ones.
+//! Fills a cluster with the waiting or finished jobs that a case needs before its load starts.
 //!
-//! Several clients submit them in bulks of the largest size, and progress is printed.
+//! Several clients submit the jobs in bulks of the maximum size, while we print the progress.
 
 use std::{
     sync::{
@@ -24,12 +24,12 @@ use crate::{
     cluster::{self, Cluster},
 };
 
-/// Bulks in flight at a time.
+/// The number of bulks in flight at a time.
 const CLIENTS: u16 = 4;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// Jobs that are still to be submitted.
+/// The jobs that have yet to be submitted.
 #[derive(Debug)]
 struct Rest {
     left: AtomicU64,
@@ -42,7 +42,7 @@ impl Rest {
         Rest { left: AtomicU64::new(jobs), bulk: by_bytes.clamp(1, BULK_JOBS_MAX) as u64 }
     }
 
-    /// Returns the size of the next bulk, or `None` when all jobs are on their way.
+    /// Returns the size of the next bulk, or `None` when no jobs are left.
     fn next(&self) -> Option<usize> {
         let take = |left: u64| Some(left.saturating_sub(self.bulk));
         let left = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).unwrap_or(0);
@@ -51,7 +51,7 @@ impl Rest {
     }
 }
 
-/// Submits the existing jobs of a case, and completes them if they are to be finished ones.
+/// Submits the jobs in `case.existing`. If the case needs finished jobs, also completes them.
 pub(crate) async fn fill(case: &Case, cluster: &dyn Cluster) -> Result<(), Error> {
     let (jobs, state) = match case.existing {
         Existing::Waiting(jobs) => (jobs, "waiting"),
@@ -89,7 +89,7 @@ pub(crate) async fn fill(case: &Case, cluster: &dyn Cluster) -> Result<(), Error
     }
 }
 
-/// Claims and completes this many jobs of the queue.
+/// Claims and completes this many jobs from the queue.
 async fn complete(client: &Arc<Client>, job: &NewJob, jobs: usize) -> Result<(), Error> {
     let mut left = jobs;
     while left > 0 {

@@ -1,4 +1,4 @@
-//! `--grow`: how the cost grows with one quantity while the others keep their defaults.
+//! Implements `--grow`, which shows how the cost grows with one quantity while the others keep their defaults.
 //!
 //! | table | rows | load |
 //! |---|---|---|
@@ -9,9 +9,9 @@
 //! | history | 0, 100,000, 1,000,000 finished jobs | w3 after them |
 //! | memory | 100,000 waiting jobs | none |
 //!
-//! The defaults are 3 nodes, 64 clients and 200 B. Each row has its own cluster, so that no row pays for an earlier one.
-//! No worker has the handler of the waiting jobs: w3 measures the same at every depth, and what grows is what the cluster
-//! keeps beside it.
+//! The defaults are 3 nodes, 64 clients and 200 B. Each row gets a new cluster, so that earlier rows cannot affect it.
+//! No worker claims the waiting jobs. So w3 does the same work at every depth, and only the amount of data that the
+//! cluster holds changes.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ pub(crate) fn tables(args: &Args) -> Result<Vec<Table>, String> {
     args.grow.iter().map(table).collect()
 }
 
-/// Returns the case of a row. The value was checked, so it fits its type.
+/// Returns the case for a row. The caller has checked that `point` is in range, so it fits its type.
 fn case(args: &Args, growth: Growth, point: u64) -> Case {
     let submits = Case {
         keys: None,
@@ -125,7 +125,7 @@ struct Measurement {
     p50_us: u64,
     p99_us: u64,
     errors: u64,
-    /// Median of the nodes.
+    /// The median memory use of the nodes.
     node_mib: u64,
 }
 

@@ -1,7 +1,7 @@
-//! w4: the longest time without an answer after the leader is killed.
+//! Workload w4, which measures how long the cluster is unavailable after its leader is killed.
 //!
-//! Clients submit as in w1. After [`ANSWER_TIMEOUT`] without an answer they try again, and the client library then asks another
-//! node. The pause is the longest time between two answers to any client, from the last one before the kill.
+//! Clients submit as in w1. They retry after [`ANSWER_TIMEOUT`], and the client library then tries another node. The
+//! result is the longest gap between two answers to any of the clients, starting at the last answer before the kill.
 
 use std::{
     sync::Arc,
@@ -20,23 +20,23 @@ use crate::{
     window::{Outcome, accepted, ended, watch},
 };
 
-/// The leader is killed after three seconds. The last two of them are the window of rate and latencies.
+/// The leader is killed after the warm-up and the window. Rate and latencies are measured during the window.
 const WARM_UP: Duration = Duration::from_secs(1);
 pub(crate) const WINDOW: Duration = Duration::from_secs(2);
 
 /// How long a client waits for an answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The cluster has recovered after this time without a pause above [`PAUSE_MAX`].
+/// The cluster counts as recovered after running this long without a gap longer than [`PAUSE_MAX`].
 const RECOVERED_AFTER: Duration = Duration::from_secs(4);
 const PAUSE_MAX: Duration = Duration::from_millis(300);
 
-/// Longest time to wait for the recovery.
+/// Maximum time to wait for the recovery.
 const RECOVERY_MAX: Duration = Duration::from_secs(20);
 
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
-/// Kills the leader once and restarts it.
+/// Measures one repetition: kills the leader under load, and restarts it afterwards.
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Outcome, Error> {
     let job = cluster::job(case);
     let clients = cluster::clients(cluster, case.clients)?;
@@ -61,7 +61,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Outcom
     Ok(Outcome { counts, gap_ms: Some(gap.as_secs_f64() * 1000.0), ..outcome })
 }
 
-/// Waits until the cluster answers without long pauses, at most [`RECOVERY_MAX`].
+/// Waits until the cluster answers without long gaps, for at most [`RECOVERY_MAX`].
 async fn recovered(tally: &Tally, killed: Instant) {
     let mut last_pause = killed;
     while killed.elapsed() < RECOVERY_MAX && last_pause.elapsed() < RECOVERED_AFTER {
@@ -72,7 +72,7 @@ async fn recovered(tally: &Tally, killed: Instant) {
     }
 }
 
-/// Returns the longest time between two answers, from the last one before the kill, or `None` without an answer after it.
+/// Returns the longest gap between answers, starting at the last one before the kill. `None` if none came afterwards.
 fn longest_pause(answers: &[Instant], killed: Instant) -> Option<Duration> {
     let after = answers.partition_point(|answer| *answer <= killed);
     let from = after.saturating_sub(1);

@@ -9,25 +9,27 @@
 //! | w3 | 64, and 64 workers | submits; the workers claim and complete | jobs completed per second, latency from submit to completion |
 //! | w4 | 16 | as w1; after 3 s the leader gets a SIGKILL | the longest time without an answer to any client |
 //!
-//! An answer means that the job is on the disks of a majority, after an fsync, and applied. No setting relaxes this.
+//! An answer means that the job has been fsynced on a majority of the nodes, and applied. No setting relaxes this.
 //!
-//! How it is measured:
-//! - One second of warm-up, then the window (`tally`). The rate counts answers within the window. Latencies are those of
-//!   requests that started within it, also if the answer comes later, so that slow requests are not cut off.
-//! - In a *closed loop* (the default) the next request waits for the answer. A stalled cluster then gets fewer requests, so
-//!   the latencies say little about callers with a schedule. In an *open loop* (`--rate`) each request is due at a fixed
-//!   time, and its latency counts from then, whether a client was free or not (`turns`).
-//! - Each repetition has its own queue, and each case its own temporary cluster.
-//! - Of several repetitions, the one with the median rate is reported in full, with the rates of all. Errors and losses are
-//!   the sum of all.
+//! How we measure:
+//! - A one-second warm-up is followed by the measured *window* (`tally`). The rate counts the answers that arrive in
+//!   the window. The latencies cover the requests that start in it, even if they finish later, so that slow requests
+//!   are not left out.
+//! - In a *closed loop* (the default), a client waits for each answer before it sends the next request. A stalled
+//!   cluster then gets fewer requests, so the latencies understate what callers with a fixed schedule would see. In an
+//!   *open loop* (`--rate`), each request is due at a fixed time. Its latency counts from then, even if no client was
+//!   free (`turns`).
+//! - Each repetition has its own queue, and each case has its own temporary cluster.
+//! - With several repetitions, we report the one with the median rate in full, and list the rates of all. Errors and
+//!   lost jobs are summed over all repetitions.
 //!
-//! The load shares the machine with the nodes, so it must cost little: one thread, one task per client, one payload for all
-//! jobs, and uncontended counters. The cores that each process used are part of the result (`usage`).
+//! The load generator shares the machine with the nodes, so it must be cheap. It uses one thread, one task per client,
+//! one payload for all jobs, and uncontended counters. The result includes the CPU use of each process (`usage`).
 //!
 //! `--grow` (`grow`) repeats a workload while one quantity grows, each time on a new cluster.
 //!
-//! This crate only measures. The command line starts and stops clusters ([`Cluster`]) and prints the results. Jobs that w1
-//! and w2 leave on a running cluster are completed at the end.
+//! This crate only measures. The command line starts and stops clusters ([`Cluster`]) and prints the results. On an
+//! existing cluster, w1 and w2 clean up by completing their jobs at the end.
 
 mod args;
 mod case;
@@ -63,7 +65,7 @@ use self::{case::Load, cluster::CALL_TIMEOUT, limits::Limits, report::Report};
 /// Measures one case on a cluster that has no other load.
 ///
 /// # Errors
-/// The cluster refuses the jobs or does not answer.
+/// If the cluster refuses the jobs or does not answer.
 pub async fn measure(case: &Case, cluster: &dyn Cluster) -> Result<Measured, Error> {
     if let Some((growth, point)) = case.row {
         eprintln!("{} {point}", growth.name());

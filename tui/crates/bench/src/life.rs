@@ -1,7 +1,7 @@
-//! w3: jobs from submit to completion. Producers submit, workers claim and complete, and a ledger records the progress of
-//! each job.
+//! Workload w3, which measures jobs from submit to completion. Producers submit jobs, workers claim and complete them,
+//! and a ledger tracks the progress of each job.
 //!
-//! A payload starts with a stamp: the time at which its submit was due, and the job's number in the ledger.
+//! Each payload starts with a *stamp*: the time at which its submit was due, and the job's number in the ledger.
 
 use std::{
     sync::{
@@ -32,17 +32,17 @@ use crate::{
     window::{Outcome, accepted, ended, watch, window},
 };
 
-/// Length of a stamp: microseconds and job number.
+/// The size of a stamp: a time in microseconds and a job number.
 pub(crate) const STAMP_BYTES: usize = 16;
 
-/// An acknowledged job is lost if it is not completed after this time: two leases, and a bit. A worker that gets no reply to a
-/// claim loses the first one.
+/// How long to wait for the remaining jobs before we count them as lost. This is a little over two leases, because a
+/// job's first lease is wasted if the reply to its claim gets lost.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(2 * LEASE_MS + 5_000);
 
-/// Jobs that a worker holds at a time.
+/// Maximum number of jobs that a worker holds at a time.
 pub(crate) const PREFETCH: u32 = 8;
 
-/// Longest wait of a claim.
+/// How long a claim waits for a job.
 const CLAIM_WAIT_MS: u64 = 500;
 
 const PAUSE: Duration = Duration::from_millis(20);
@@ -51,10 +51,10 @@ const PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 struct Lives {
     epoch: Instant,
-    /// One for each queue.
+    /// A job template for each queue.
     jobs: Vec<NewJob>,
     keys: Option<std::num::NonZeroUsize>,
-    /// Permits for unfinished jobs.
+    /// Limits the number of unfinished jobs. Each of them holds a permit.
     room: Semaphore,
     ledger: Mutex<Ledger>,
     tally: Arc<Tally>,
@@ -66,7 +66,7 @@ struct Lives {
 struct Ledger {
     jobs: Vec<Life>,
     acknowledged: usize,
-    /// Acknowledged jobs that were completed.
+    /// The number of acknowledged jobs that were completed.
     completed: usize,
     done_twice: u64,
 }
@@ -82,7 +82,7 @@ enum Submit {
     #[default]
     InFlight,
     Acknowledged(JobId),
-    /// The job may exist all the same.
+    /// The submit returned an error. The job may still have been created.
     Failed,
 }
 
@@ -113,7 +113,7 @@ impl Ledger {
         life.submit != Submit::Failed
     }
 
-    /// Returns the acknowledged jobs without a completion.
+    /// Returns the acknowledged jobs that are not known to be completed.
     fn open(&self) -> Vec<(usize, JobId)> {
         let open = |(number, life): (usize, &Life)| match life.submit {
             Submit::Acknowledged(id) if !life.completed => Some((number, id)),
@@ -122,7 +122,7 @@ impl Ledger {
         self.jobs.iter().enumerate().filter_map(open).collect()
     }
 
-    /// Returns how many acknowledged jobs have no completion, and how many were completed twice.
+    /// Returns the number of acknowledged jobs that were not completed, and the number of duplicate completions.
     fn outcome(&self) -> (u64, u64) {
         ((self.acknowledged - self.completed) as u64, self.done_twice)
     }
@@ -158,9 +158,10 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, depth: u32) -> R
     }
     let outcome = watch(case, cluster, tally).await;
     turns.stop();
-    // A producer that waits for a permit must not submit any more.
+    // Stop the producers that are still waiting for a permit.
     lives.room.close();
     ended(submitting, tally).await;
+    // Give the workers time to finish the remaining jobs.
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     while lives.ledger().outcome().0 > 0 && Instant::now() < deadline {
         tokio::time::sleep(PAUSE).await;
@@ -202,7 +203,7 @@ impl Lives {
 }
 
 impl Lives {
-    /// Asks the cluster for the jobs without a known completion: an ack with an unknown outcome may have succeeded.
+    /// Looks up the jobs that are not known to be completed, since an ack with an unknown outcome may have succeeded.
     async fn query_open(&self, client: &Client) {
         let open = self.ledger().open();
         for (number, id) in open {
@@ -216,7 +217,7 @@ impl Lives {
 
 async fn produce(client: Arc<Client>, lives: Arc<Lives>, turns: Arc<Turns>) {
     loop {
-        // The permit first: in a closed loop, the wait for it is not part of the job's latency.
+        // Get the permit first, so that in a closed loop the wait for it does not count towards the job's latency.
         let Ok(permit) = lives.room.acquire().await else { return };
         let Some(begun) = turns.next().await else { return };
         permit.forget();
@@ -231,7 +232,7 @@ async fn produce(client: Arc<Client>, lives: Arc<Lives>, turns: Arc<Turns>) {
     }
 }
 
-/// Claims up to [`PREFETCH`] jobs at a time and completes each at once.
+/// Claims up to [`PREFETCH`] jobs at a time, and completes each of them immediately.
 async fn work(client: Arc<Client>, job: NewJob, lives: Arc<Lives>) {
     let mut jobs = Jobs::claim(&client, claim(&job, PREFETCH, CLAIM_WAIT_MS));
     let mut completing = FuturesUnordered::new();
@@ -245,13 +246,13 @@ async fn work(client: Arc<Client>, job: NewJob, lives: Arc<Lives>) {
                 Ok(payload) => lives.completed(payload),
                 Err(error) => lives.tally.failed(error.to_string()),
             },
-            () = tokio::time::sleep(PAUSE), if completing.is_empty() => {} // Look again whether all jobs are drained.
+            () = tokio::time::sleep(PAUSE), if completing.is_empty() => {} // Recheck `drained`.
         }
     }
 }
 
 async fn take_and_complete(client: &Client, taken: Taken) -> Result<Bytes, ClientError> {
-    // The room is free for the next claim, which travels with this ack.
+    // Release the job's prefetch slot now, so that the next claim can be sent together with this ack.
     let job = taken.into_job();
     complete(client, &job).await?;
     Ok(job.payload)

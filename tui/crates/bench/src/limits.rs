@@ -1,5 +1,5 @@
-//! Measures what bounds every result: an fdatasync after a small append, and a round trip to a node. An answer in w1 takes
-//! at least a round trip of the client, a round trip between nodes, and the flushes of a follower.
+//! Measures the two latencies that limit every result: an fdatasync after a small append, and a round trip to a node. A
+//! submit in w1 needs at least one client round trip, one round trip between nodes, and a follower's flushes.
 
 use std::{
     fs::OpenOptions,
@@ -14,13 +14,13 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use crate::{Error, cluster::Cluster};
 
-/// Length of each measurement.
+/// How long each measurement runs.
 const LENGTH: Duration = Duration::from_secs(1);
 
-/// A small log entry.
+/// The size of each append, like that of a small log entry.
 const APPEND_BYTES: usize = 200;
 
-/// Medians, in microseconds.
+/// The median latencies, in microseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) fsync_us: f64,
@@ -28,9 +28,10 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Measures both while the cluster has no load.
+    /// Measures both latencies. The cluster must have no load.
     pub(crate) async fn measure(cluster: &dyn Cluster) -> Result<Limits, Error> {
-        // The data of a running cluster may be elsewhere; its disk is assumed to be like that of temporary files.
+        // We don't know where an existing cluster keeps its data, so assume that the temporary directory's disk is
+        // similar.
         let dir = cluster.data_dir().unwrap_or_else(std::env::temp_dir);
         if system::is_in_memory(&dir) {
             eprintln!("{} is in memory: an fsync costs nothing there", dir.display());

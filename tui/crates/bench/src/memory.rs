@@ -1,7 +1,7 @@
-//! Measures the memory of a node: idle, for each connection, and for each waiting job.
+//! Measures a node's memory use when idle, per connection, and per waiting job.
 //!
-//! The growth of the resident memory is divided by the number of added connections or jobs. A job counts with everything
-//! that belongs to it: its record, its place in the indexes, and its entry in the kept part of the log.
+//! We divide the growth in resident memory by the number of connections or jobs added. The figure for a job includes
+//! its record, its index entries, and its share of the retained log.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -17,13 +17,13 @@ use crate::{
     usage::{OWN, Usage},
 };
 
-/// Connections, spread over the nodes. A process may usually have 1024 open files.
+/// The number of connections, spread over the nodes. This stays below the usual limit of 1024 open files.
 const CONNECTIONS: usize = 900;
 
-/// Time for work in flight to end before memory is read.
+/// How long to let work in flight finish before we read the memory use.
 const CALM: Duration = Duration::from_secs(1);
 
-/// Memory in bytes; the median of the nodes.
+/// Memory use in bytes, as the median over the nodes.
 #[derive(Debug, Serialize)]
 pub struct Memory {
     grow: Growth,
@@ -37,7 +37,7 @@ pub struct Memory {
     job_bytes: u64,
 }
 
-/// Measures all three, with the waiting jobs of the case.
+/// Measures all three figures, using the case's waiting jobs.
 pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, jobs: u64) -> Result<Memory, Error> {
     let idle = nodes_bytes(cluster).await?;
     let connections = connections(cluster).await?;
@@ -70,7 +70,7 @@ impl fmt::Display for Memory {
     }
 }
 
-/// Opens connections, uses each once, and keeps them.
+/// Opens the connections, and uses each one once so that it is really established.
 async fn connections(cluster: &dyn Cluster) -> Result<Vec<HealthClient<raftdeck_shared::client::Channel>>, Error> {
     let addresses = cluster.addresses();
     let mut open = Vec::with_capacity(CONNECTIONS);

@@ -1,4 +1,4 @@
-//! The options, checked and resolved into cases.
+//! Validates the options, and turns them into cases.
 
 use std::time::Duration;
 
@@ -19,16 +19,16 @@ const BATCH_DEFAULT: u16 = 100;
 /// Everything that one call of `raftdeck bench` measures.
 #[derive(Debug)]
 pub enum Plan {
-    /// A result for each case.
+    /// One result for each case.
     Cases(Vec<Case>),
-    /// A table for each option of `--grow`.
+    /// One table for each value of `--grow`.
     Tables(Vec<Table>),
 }
 
-/// Checks the options and resolves them into cases. `running` says whether a running cluster is measured.
+/// Validates the options, and turns them into cases. `running` is true if we measure an existing cluster.
 ///
 /// # Errors
-/// A usage error that names the option, its limit and its value.
+/// If the options are invalid. The message names the option, its limit and its value.
 pub fn plan(args: &Args, running: bool) -> Result<Plan, String> {
     if !args.grow.is_empty() {
         return grow::tables(args).map(Plan::Tables);
@@ -67,7 +67,7 @@ pub fn plan(args: &Args, running: bool) -> Result<Plan, String> {
     Ok(Plan::Cases(cases))
 }
 
-/// Checks which options go together, which clap cannot.
+/// Rejects the invalid combinations of options that clap cannot express.
 fn check(args: &Args, running: bool) -> Result<(), String> {
     let has = |workload| args.workload.contains(&workload);
     for (option, given, workload) in [

@@ -1,7 +1,8 @@
-//! Jobs for a worker, as they become available.
+//! Prefetches jobs for a worker.
 //!
-//! A worker says how many jobs it can run at a time. While it runs fewer, a claim for the others waits at the leader,
-//! so a new job reaches the worker at once. The next claim does not wait until the earlier jobs are settled.
+//! A worker can hold a fixed number of jobs. Whenever it has free slots, a claim for them waits at the leader, so that
+//! a new job reaches the worker immediately. We send the next claim without waiting for earlier jobs to be
+//! acknowledged.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,13 +16,12 @@ use raftdeck_shared::{
     wire,
 };
 
-/// Pause after a claim that failed.
+/// How long to pause after a failed claim.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A job. It counts against the worker's `max_jobs` until this is dropped.
+/// A claimed job. It occupies one of the worker's `max_jobs` slots until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Taken {
-    /// The job, leased.
     job: wire::ClaimedJob,
     _room: OwnedSemaphorePermit,
 }
@@ -32,22 +32,22 @@ impl Taken {
     }
 }
 
-/// The jobs of one worker. When this is dropped, jobs that were claimed and not taken return when their leases end.
+/// The stream of jobs for one worker. If it is dropped, prefetched jobs return to the queue when their leases expire.
 #[derive(Debug)]
 pub(crate) struct Jobs {
     claimed: mpsc::Receiver<Result<Taken, ClientError>>,
 }
 
 impl Jobs {
-    /// Waits for the next job. After an error, call it again: claiming continues.
+    /// Waits for the next job. Claiming continues after an error, so the caller can simply call this again.
     ///
     /// # Errors
-    /// A claim failed, see [`ClientError`].
+    /// If a claim failed. See [`ClientError`].
     pub(crate) async fn next(&mut self) -> Result<Taken, ClientError> {
         self.claimed.recv().await.expect("the claiming task runs as long as this receiver exists")
     }
 
-    /// Claims jobs for a worker, which never has more than `max_jobs` of the claim at a time.
+    /// Starts claiming jobs in the background. The worker never holds more than `claim.max_jobs` at a time.
     pub(crate) fn claim(client: &Arc<Client>, claim: wire::ClaimRequest) -> Jobs {
         let (found, claimed) = mpsc::channel(claim.max_jobs.max(1) as usize);
         tokio::spawn(keep_claiming(Arc::clone(client), claim, found));
@@ -61,6 +61,7 @@ async fn keep_claiming(
     found: mpsc::Sender<Result<Taken, ClientError>>,
 ) {
     let room = Arc::new(Semaphore::new(claim.max_jobs.max(1) as usize));
+    // Wait for one free slot, and then claim jobs for all slots that are free.
     while let Ok(first) = Arc::clone(&room).acquire_owned().await {
         let mut places = vec![first];
         while let Ok(place) = Arc::clone(&room).try_acquire_owned() {

@@ -1,4 +1,4 @@
-//! w1 and w2: clients that submit, each with one request in flight.
+//! Workloads w1 and w2, in which each client submits jobs with one request in flight.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::{
     window::{Outcome, accepted, ended, watch, window},
 };
 
-/// Pause of a client after a failed call.
+/// How long a client pauses after a failed call.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Measures one repetition.
@@ -38,6 +38,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, batch: u16) -> R
     turns.stop();
     ended(load, &tally).await;
     let unsent = tally.unsent(turns.left_at(tally.window().end));
+    // On an existing cluster, clean up the jobs that we submitted.
     if cluster.data_dir().is_none() {
         for job in &jobs {
             complete_rest(&clients, job).await?;
@@ -46,7 +47,7 @@ pub(crate) async fn measure(case: &Case, cluster: &dyn Cluster, batch: u16) -> R
     Ok(Outcome { counts: tally.counts(), unsent: case.rate.map(|_| unsent), ..outcome })
 }
 
-/// Submits until `turns` end.
+/// Submits jobs until `turns` is stopped.
 pub(crate) async fn submit(
     client: Arc<Client>,
     job: NewJob,

@@ -1,7 +1,7 @@
-//! Counts the answers of a repetition.
+//! Counts the answers during one repetition.
 //!
-//! Invariants: the rate counts answers within the window; latencies are those of requests that started within it, whenever the
-//! answer came. So the rate is exact at both ends, and a request that takes longer than the window is part of the latencies.
+//! The rate counts the answers that arrive within the window. The latencies cover the requests that start within it,
+//! whenever they finish. This makes the rate exact at both ends, and includes even requests that outlast the window.
 
 use std::{
     ops::Range,
@@ -11,13 +11,13 @@ use std::{
 
 use hdrhistogram::Histogram;
 
-/// Longer latencies are recorded as this one.
+/// Longer latencies are capped at this value.
 const LATENCY_MAX_US: u64 = 600_000_000;
 
-/// Significant digits of a latency.
+/// The precision of recorded latencies, in significant digits.
 const DIGITS: u8 = 3;
 
-/// Counters that all clients share. Clients run on one thread, so the lock is always free.
+/// The counters that all clients share. The clients run on one thread, so the lock is never contended.
 #[derive(Debug)]
 pub(crate) struct Tally {
     window: Range<Instant>,
@@ -26,11 +26,11 @@ pub(crate) struct Tally {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Counts {
-    /// Jobs answered since the start, also outside the window.
+    /// Jobs answered since the start, including those outside the window.
     pub(crate) answered: u64,
     /// Jobs answered in the window.
     pub(crate) in_window: u64,
-    /// Failed calls since the start, also outside the window.
+    /// Failed calls since the start, including those outside the window.
     pub(crate) errors: u64,
     pub(crate) last_error: Option<String>,
     /// In microseconds.
@@ -60,7 +60,7 @@ impl Tally {
     /// Counts an answer for this many jobs, whose request started at `begun`.
     pub(crate) fn answered(&self, begun: Instant, jobs: u64) {
         let mut counts = self.counts.lock().expect("no holder panics");
-        // Read within the lock, so that the times of the answers are in order.
+        // Read the clock while we hold the lock, so that the answer times are in order.
         let now = Instant::now();
         counts.add(&self.window, begun, now, jobs);
         if let Some(answers) = &mut counts.answers {
@@ -68,7 +68,8 @@ impl Tally {
         }
     }
 
-    /// Counts requests that were due and not sent by the end of the window. Their latency is at least the time they waited.
+    /// Records the requests that were due but still unsent when the window ended, and returns their number. Their
+    /// latency is recorded as the time they had waited by then.
     pub(crate) fn unsent(&self, due: impl Iterator<Item = Instant>) -> u64 {
         let mut counts = self.counts.lock().expect("no holder panics");
         let in_window = due.filter(|due| self.window.contains(due));
@@ -81,7 +82,7 @@ impl Tally {
         counts.last_error = Some(why);
     }
 
-    /// Returns answers and errors so far.
+    /// Returns the number of answered jobs and of errors so far.
     pub(crate) fn so_far(&self) -> (u64, u64) {
         let counts = self.counts.lock().expect("no holder panics");
         (counts.answered, counts.errors)

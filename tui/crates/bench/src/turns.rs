@@ -1,9 +1,9 @@
-//! Decides when a client may send its next request: at once (closed loop), or by a schedule (open loop).
+//! Decides when a client may send its next request: immediately (closed loop), or on a schedule (open loop).
 //!
-//! By the schedule, request `n` is due at `start + n / rate`, whatever happened to earlier ones. A late client takes the
-//! oldest request that is due and counts its latency from then. So a stall shows in every request that it delayed, not only
-//! in those in flight. (The runtime's timers have a resolution of a millisecond, so a separate thread keeps the schedule and
-//! wakes the clients.)
+//! In an open loop, request `n` is due at `start + n / rate`, regardless of earlier requests. A client that is late
+//! takes the oldest due request, and measures its latency from the due time. A stall therefore shows up in every
+//! request that it delayed, not just those in flight. A separate thread keeps the schedule and wakes the clients,
+//! because tokio's timers only have millisecond resolution.
 
 use std::{
     sync::{
@@ -36,7 +36,7 @@ struct Schedule {
 }
 
 impl Turns {
-    /// Starts an open loop with this many requests per second, or a closed loop.
+    /// Starts an open loop with this many requests per second, or a closed loop if `rate` is `None`.
     pub(crate) fn start(rate: Option<u32>) -> Arc<Turns> {
         let open = rate.map(|rate| Open {
             schedule: Schedule { start: Instant::now(), rate },
@@ -46,7 +46,7 @@ impl Turns {
         let turns = Arc::new(Turns { stopped: AtomicBool::new(false), open });
         if turns.open.is_some() {
             let kept = Arc::downgrade(&turns);
-            // The thread ends after the last reference is dropped, at the latest when the next request would be due.
+            // The thread only holds a weak reference, so it exits at its next wakeup after `Turns` is dropped.
             thread::spawn(move || {
                 let mut given = 0;
                 while let Some(next) = kept.upgrade().and_then(|turns| turns.give(&mut given)) {
@@ -57,7 +57,7 @@ impl Turns {
         turns
     }
 
-    /// Releases the requests that are due and returns when the next one is.
+    /// Releases the requests that are due. Returns when the next one is due, or `None` if the loop is stopped.
     fn give(&self, given: &mut u64) -> Option<Instant> {
         let open = self.open.as_ref().filter(|_| !self.stopped.load(Ordering::Relaxed))?;
         let due = open.schedule.due_by(Instant::now());
@@ -84,7 +84,7 @@ impl Turns {
         }
     }
 
-    /// Returns the requests that were due by `end` and not sent.
+    /// Returns the due times of the requests that were due by `end`, but not sent.
     pub(crate) fn left_at(&self, end: Instant) -> impl Iterator<Item = Instant> {
         self.open.iter().flat_map(move |open| {
             let taken = open.taken.load(Ordering::Relaxed);

@@ -1,17 +1,17 @@
-//! Cores and memory that processes use.
+//! Samples the CPU and memory use of the nodes and of this process.
 
 use std::{collections::BTreeMap, time::Instant};
 
 use raftdeck_shared::system;
 
-/// Name of this process among those of the nodes.
+/// The name under which this process is listed beside the nodes.
 pub(crate) const OWN: &str = "bench";
 
 /// A sample of all processes.
 #[derive(Debug)]
 pub(crate) struct Usage {
     at: Instant,
-    /// Seconds of user and system time since the start of each process.
+    /// The user and system CPU time of each process since it started, in seconds.
     busy_s: BTreeMap<String, f64>,
     rss_bytes: BTreeMap<String, u64>,
 }
@@ -28,7 +28,7 @@ impl Usage {
         }
     }
 
-    /// Returns the cores that each process used on average since an earlier sample.
+    /// Returns the average number of cores that each process has used since an earlier sample.
     pub(crate) fn cores_since(&self, before: &Usage) -> BTreeMap<String, f64> {
         let seconds = (self.at - before.at).as_secs_f64();
         let each = self.busy_s.iter().filter_map(|(name, busy)| {

@@ -17,7 +17,7 @@ use crate::{
     usage::Usage,
 };
 
-/// Time before the window in which connections, sessions and caches are made.
+/// The time before the window, for setting up connections and sessions and for warming caches.
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The result of one repetition.
@@ -44,7 +44,7 @@ pub(crate) fn window(case: &Case) -> Range<Instant> {
     start..start + case.window
 }
 
-/// Submits one job, so that a refusal is reported once, in the words of the node.
+/// Submits one job as a check, so that we fail early with the node's own error message if it refuses such jobs.
 pub(crate) async fn accepted(client: &Client, job: &NewJob) -> Result<(), Error> {
     client.submit(job.clone(), CALL_TIMEOUT).await?;
     Ok(())
@@ -71,7 +71,7 @@ pub(crate) async fn watch(case: &Case, cluster: &dyn Cluster, tally: &Tally) -> 
     Outcome::new(tally.counts(), after.cores_since(&before), after.rss_bytes())
 }
 
-/// Waits for the requests in flight. Every call ends by its deadline.
+/// Waits for the requests in flight to finish. This cannot hang, because every call has a timeout.
 pub(crate) async fn ended(mut load: JoinSet<()>, tally: &Tally) {
     while let Some(ended) = load.join_next().await {
         if let Err(error) = ended

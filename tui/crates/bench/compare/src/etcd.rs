@@ -1,4 +1,4 @@
-//! The workloads of keys, for etcd and for Raftdeck's etcd port. The connections are spread over all endpoints.
+//! Key-value workloads, for etcd and for Raftdeck's etcd port. Connections are spread over all endpoints.
 
 use std::{cell::Cell, rc::Rc, time::Instant};
 
@@ -22,14 +22,14 @@ mod wire {
 
 const READ_KEYS: usize = 1000;
 
-/// The writer of a watched key is at most so many puts ahead of the average watcher.
+/// Maximum number of puts by which the writer of a watched key may be ahead of the average watcher.
 const PUTS_AHEAD_MAX: usize = 100;
 
 #[derive(Clone)]
 struct Client {
     channel: Channel,
     prefix: Rc<str>,
-    /// The number of the next new key, which all clients share.
+    /// The number of the next new key. All clients share this counter.
     next_key: Rc<Cell<usize>>,
 }
 
@@ -67,7 +67,7 @@ pub async fn run(options: &Options) -> Result<()> {
     }
 }
 
-/// Each client reads one key at a time, linearizably.
+/// Writes a fixed set of keys, and then measures linearisable reads. Each client reads one key at a time.
 async fn reads(readers: Vec<Client>, options: &Options) -> Result<()> {
     let meter = Meter::new(options);
     let mut clients = Clients::new();
@@ -100,7 +100,8 @@ async fn reads(readers: Vec<Client>, options: &Options) -> Result<()> {
     meter.measure(clients, options).await
 }
 
-/// Each client watches the same key on its own stream, while one writer changes it. An operation is one delivered event.
+/// Measures watches. Each client watches the same key on its own stream, while one writer changes it. Each delivered
+/// event counts as one operation.
 async fn watch(watchers: Vec<Client>, options: &Options) -> Result<()> {
     let meter = Meter::new(options);
     let room = Rc::new(Semaphore::new(PUTS_AHEAD_MAX * watchers.len()));

@@ -1,7 +1,9 @@
-//! Puts one workload on a running cluster. `compare.py` starts the cluster and calls this program.
+//! A load generator for comparing Raftdeck with other systems. `compare.py` starts a cluster, and then calls this
+//! program to run one workload against it.
 //!
-//! It prints one line of JSON after the warm-up, and one after each window. A failed request ends it with an error, so that
-//! no figure counts refusals. It has one thread for all clients, and leaves the other cores to the nodes.
+//! The program prints one line of JSON after the warm-up, and one after each window. It exits with an error if a
+//! request fails, so that refused requests never count as throughput. All clients share one thread, which leaves the
+//! other cores to the nodes.
 
 mod etcd;
 mod meter;
@@ -18,19 +20,19 @@ use tokio::task::LocalSet;
 
 use crate::payloads::Content;
 
-/// Clients share at most so many connections.
+/// Maximum number of connections. Additional clients share them.
 const CONNECTIONS_MAX: usize = 16;
 
 struct Options {
     protocol: String,
     workload: String,
     endpoints: Vec<String>,
-    /// The queues, or the prefix of the keys. Only Raftdeck's jobs use more than the first.
+    /// The queue names, or the key prefix. Only Raftdeck's job workloads use more than the first name.
     names: Vec<String>,
     clients: usize,
-    /// The maximum number of jobs between submit and completion.
+    /// Maximum number of jobs that are submitted but not yet completed.
     in_flight: usize,
-    /// Submits a second, for the workload `rate`.
+    /// Submits per second, for the `rate` workload.
     rate: u32,
     payload_bytes: usize,
     content: Content,

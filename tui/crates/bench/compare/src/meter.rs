@@ -1,4 +1,4 @@
-//! Counts operations and their latencies in windows, in the same way for every system.
+//! Measures throughput and latency for each time window, in the same way for every system.
 
 use std::{
     cell::{Cell, RefCell},
@@ -26,7 +26,7 @@ pub struct Meter {
 
 impl Meter {
     pub fn new(options: &Options) -> Rc<Meter> {
-        // With this seed, successive loads on one cluster send different payloads.
+        // Seed with the process id, so that successive runs against one cluster send different payloads.
         let seed = process::id().into();
         let payloads = RefCell::new(Payloads::new(options.content, options.payload_bytes, seed));
         let epoch = Instant::now();
@@ -39,12 +39,12 @@ impl Meter {
         self.payloads.borrow_mut().make(self.epoch.elapsed().as_nanos() as u64)
     }
 
-    /// Counts an operation that ends now.
+    /// Records an operation that has just ended.
     pub fn record(&self, started: Instant) {
         self.latencies_us.borrow_mut().saturating_record(started.elapsed().as_micros() as u64);
     }
 
-    /// Counts an operation that began when its payload was made.
+    /// Records an operation that has just ended, taking its start time from the payload.
     pub fn record_payload(&self, payload: &[u8]) -> Result<()> {
         let time = self
             .payloads
@@ -65,7 +65,7 @@ impl Meter {
         latencies.reset();
     }
 
-    /// Lets clients that never end run through the warm-up and all windows.
+    /// Runs the clients through the warm-up and all windows, and then stops them. Fails if a client ends early.
     pub async fn measure(&self, mut clients: Clients, options: &Options) -> Result<()> {
         for length in options.lengths() {
             if let Ok(ended) = timeout(length, clients.join_next()).await {

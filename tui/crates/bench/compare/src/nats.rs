@@ -1,7 +1,7 @@
-//! A stream of NATS JetStream in files, with a replica on each endpoint. All clients are at its leader. Workers share a pull
-//! consumer, and wait for the answer to each ack.
+//! A driver for NATS JetStream. It uses a file-backed stream with a replica on each endpoint, and connects all clients
+//! to the stream's leader. Workers share one pull consumer, and wait for each ack to be confirmed.
 //!
-//! This speaks the text protocol itself, because the official client cannot be built without TLS.
+//! We implement the text protocol ourselves, because the official client cannot be built without TLS.
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
@@ -21,10 +21,10 @@ use crate::{
 
 const WRITE_COMMANDS_MAX: usize = 1024;
 
-/// Small messages share a system call through buffers of this size, and larger ones bypass them.
+/// The size of the I/O buffers. They let small messages share a system call, while larger ones bypass them.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The time for all servers to learn the subjects of a new stream and consumer. Until then, they drop requests.
+/// How long to wait for all servers to learn the subjects of a new stream and consumer. Until then they drop requests.
 const PROPAGATION: Duration = Duration::from_millis(200);
 
 struct Message {
@@ -35,7 +35,7 @@ struct Message {
 struct Connection {
     name: String,
     commands: mpsc::UnboundedSender<Vec<u8>>,
-    /// The index is the id of the subscription.
+    /// The inboxes, indexed by subscription id.
     inboxes: RefCell<Vec<mpsc::UnboundedSender<Message>>>,
 }
 
@@ -193,7 +193,7 @@ pub struct Consumer {
     jobs: Inbox,
     acks: Inbox,
     pull_subject: String,
-    /// The jobs of the last pull that this worker has not taken yet.
+    /// How many jobs from the last pull this worker has yet to take.
     requested: u16,
 }
 

@@ -1,14 +1,15 @@
-//! Makes payloads of an exact size. Each carries a time, and no two are equal.
+//! Generates unique payloads of an exact size, each carrying a timestamp.
 //!
-//! The generator shares its cores with the nodes, so JSON is mostly copied from events that are formatted before the load
-//! begins. This file needs only `std`, so that `test_comparison.py` can compile it alone.
+//! The load generator shares its cores with the nodes, so it must be cheap. JSON payloads are therefore mostly copied
+//! from events that were formatted in advance. This file only uses `std`, so that `test_comparison.py` can compile it
+//! on its own.
 
 use std::{ops::RangeInclusive, str::FromStr};
 
-/// Raftdeck accepts no larger payload.
+/// The largest payload that Raftdeck accepts.
 const BYTES_MAX: usize = 1 << 20;
 
-/// An event recurs only after so many bytes, which is far beyond the window of lz4.
+/// The total size of the prepared events. An event only repeats after this many bytes, far beyond lz4's window.
 const EVENTS_BYTES: usize = 8 << 20;
 
 const BEFORE_TIME: &str = r#"{"time":""#;
@@ -27,14 +28,14 @@ const WORDS: &str = "account address approved arrived available balance booking 
 
 #[derive(Clone, Copy)]
 pub enum Content {
-    /// These bytes do not compress.
+    /// Incompressible random bytes.
     Random,
-    /// This resembles the webhook of a mail service: a list of events, and a text that fills the rest.
+    /// JSON that resembles a mail service's webhook: a list of events, and a text field that fills the rest.
     Json,
 }
 
 impl Content {
-    /// Returns the possible sizes. The smallest has room for the fields that every payload has.
+    /// Returns the supported payload sizes. The minimum leaves room for the fields that every payload has.
     pub fn sizes(self) -> RangeInclusive<usize> {
         match self {
             Content::Random => 16..=BYTES_MAX,
@@ -55,7 +56,7 @@ impl FromStr for Content {
     }
 }
 
-/// This is SplitMix64, which repeats no number within 2^64 draws.
+/// A SplitMix64 generator, which repeats no number within 2^64 draws.
 struct Random(u64);
 
 impl Random {
@@ -82,7 +83,7 @@ pub struct Payloads {
 }
 
 impl Payloads {
-    /// Prepares payloads of one of the [`Content::sizes`].
+    /// Prepares to generate payloads. `bytes` must be within [`Content::sizes`].
     pub fn new(content: Content, bytes: usize, seed: u64) -> Payloads {
         assert!(content.sizes().contains(&bytes));
         let names = NAMES.split(' ').collect();
@@ -107,7 +108,7 @@ impl Payloads {
         }
     }
 
-    /// Returns the time with which a payload was made, or `None` if it is not one of these payloads.
+    /// Returns a payload's timestamp, or `None` if this is not one of our payloads.
     pub fn time_of(&self, payload: &[u8]) -> Option<u64> {
         if payload.len() != self.bytes {
             return None;

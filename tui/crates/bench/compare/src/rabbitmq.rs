@@ -1,5 +1,6 @@
-//! A quorum queue of RabbitMQ with publisher confirms, and a channel for each client. The first endpoint leads the queue,
-//! because it is declared there. AMQP does not answer an ack, so a job is complete when the library has taken its ack.
+//! A driver for RabbitMQ. It uses a quorum queue with publisher confirms, and one channel per client. The queue is
+//! declared on the first endpoint, which makes that node its leader. AMQP does not confirm acks, so a job counts as
+//! complete once the client library has accepted its ack.
 
 use amqprs::{
     Ack, BasicProperties, Cancel, CloseChannel, FieldTable, Nack, Return,
@@ -75,7 +76,7 @@ impl Queue for RabbitMq {
     }
 }
 
-/// It has one message in flight, so each confirm is for that message.
+/// A publisher has only one message in flight, so each confirm refers to that message.
 pub struct Publisher {
     channel: Channel,
     queue: String,

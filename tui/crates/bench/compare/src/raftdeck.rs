@@ -1,5 +1,5 @@
-//! Raftdeck's jobs, written from `proto/jobs.proto` alone. It opens no sessions, and does not route: all calls go to the
-//! first endpoint, on one `Calls` stream for each connection.
+//! A driver for Raftdeck's job API, written from `proto/jobs.proto` without the client library. It uses no sessions and
+//! does no routing: all calls go to the first endpoint, on one `Calls` stream per connection.
 
 use std::{
     cell::{Cell, RefCell},
@@ -28,13 +28,13 @@ const HANDLER: &str = "echo";
 const LEASE_MS: u64 = 30_000;
 const CLAIM_WAIT_MS: u64 = 1000;
 
-// These limits are those of the library, in `shared/src/client`.
+// These limits match those of the client library in `shared/src/client`.
 const FRAME_CALLS_MAX: usize = 256;
-/// A frame is full after so many bytes. With one more call of the largest size, it still fits a message.
+/// A frame is full at this size. Even with one more call of the maximum size, it still fits into a message.
 const FRAME_FULL_BYTES: usize = 1 << 20;
 const MESSAGE_BYTES_MAX: usize = 6 << 20;
 
-/// Waits for a call, and puts it into a frame with those that wait behind it.
+/// Waits for a call, and batches it into a frame with any others that are already queued.
 async fn next_frame(outgoing: &mut mpsc::UnboundedReceiver<wire::Call>) -> Option<wire::CallFrame> {
     let first = outgoing.recv().await?;
     let mut bytes = first.encoded_len();
@@ -55,7 +55,7 @@ struct Connection {
 
 impl Connection {
     async fn open(endpoint: &str) -> Result<Rc<Connection>> {
-        // Like the library, this keeps hyper's defaults for the windows and frames of HTTP/2.
+        // Like the client library, keep hyper's default HTTP/2 window and frame sizes.
         let channel = Endpoint::new(format!("http://{endpoint}"))?.connect().await?;
         let (calls, outgoing) = mpsc::unbounded_channel();
         let frames = stream::unfold(outgoing, |mut outgoing| async move {
@@ -93,7 +93,7 @@ impl Connection {
 pub struct Raftdeck {
     connections: Vec<Rc<Connection>>,
     queues: Vec<String>,
-    /// Whether the workers name no queue, so that each claim concerns all groups.
+    /// Whether workers claim without naming a queue, so that each claim spans all groups.
     claims_anywhere: bool,
 }
 

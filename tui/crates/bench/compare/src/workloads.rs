@@ -1,4 +1,4 @@
-//! The workloads of job queues, and what they need from a system.
+//! The job queue workloads, and the traits that a system's driver must implement for them.
 
 use std::{
     rc::Rc,
@@ -15,10 +15,10 @@ use crate::{
     meter::{Clients, Meter},
 };
 
-/// A worker holds at most so many jobs.
+/// Maximum number of jobs that a worker holds at a time.
 pub const PREFETCH: u16 = 8;
 
-/// At a fixed rate, requests are due at multiples of this. A wake-up for each would take CPU time from the nodes.
+/// At a fixed rate, due times are rounded up to this. Waking for every request would take CPU time from the nodes.
 const TICK_US: u64 = 250;
 
 pub trait Queue {
@@ -28,14 +28,14 @@ pub trait Queue {
     async fn producer(&self, number: usize) -> Result<Self::Producer>;
     async fn worker(&self, number: usize) -> Result<Self::Worker>;
 
-    /// Deletes the queue, if the system keeps running for later rounds.
+    /// Deletes the queue. Only needed for systems that keep running between rounds.
     async fn close(&self) -> Result<()> {
         Ok(())
     }
 }
 
 pub trait Producer: 'static {
-    /// Returns when a majority has flushed the job.
+    /// Submits a job, and returns once a majority has flushed it to disk.
     async fn submit(&mut self, payload: Vec<u8>) -> Result<()>;
 }
 
@@ -58,7 +58,7 @@ pub async fn run(queue: impl Queue, options: &Options) -> Result<()> {
     queue.close().await
 }
 
-/// Each producer waits for a reply before its next request.
+/// Measures submits in a closed loop: each producer waits for a reply before it sends its next request.
 pub async fn closed_loop(producers: Vec<impl Producer>, options: &Options) -> Result<()> {
     let meter = Meter::new(options);
     let mut clients = Clients::new();
@@ -75,7 +75,7 @@ pub async fn closed_loop(producers: Vec<impl Producer>, options: &Options) -> Re
     meter.measure(clients, options).await
 }
 
-/// A job counts from the start of its submit to the end of its completion.
+/// Measures whole jobs. A job's latency runs from the start of its submit to the end of its completion.
 async fn end_to_end(queue: &impl Queue, producers: Vec<impl Producer>, options: &Options) -> Result<()> {
     let meter = Meter::new(options);
     let room = Rc::new(Semaphore::new(options.in_flight));
@@ -104,8 +104,9 @@ async fn end_to_end(queue: &impl Queue, producers: Vec<impl Producer>, options: 
     meter.measure(clients, options).await
 }
 
-/// Latency counts from when a request was due, also while it waits for a free producer. A window ends only when all its
-/// requests are answered. So a stall shows in every request that it delays: there is no coordinated omission.
+/// Measures submits at a fixed rate. To avoid coordinated omission, latency counts from when a request was due,
+/// including any wait for a free producer. A window only ends when all its requests are answered. A stall therefore
+/// shows up in every request that it delays.
 async fn fixed_rate(producers: Vec<impl Producer>, options: &Options) -> Result<()> {
     let meter = Meter::new(options);
     let mut idle = producers;
@@ -131,7 +132,7 @@ async fn fixed_rate(producers: Vec<impl Producer>, options: &Options) -> Result<
     Ok(())
 }
 
-/// Yields the time of each request when it is due. It has its own thread, because tokio's timers round up to milliseconds.
+/// Yields each request's due time when it arrives. Uses a thread, because tokio's timers round up to milliseconds.
 fn start_schedule(rate: u32, length: Duration) -> mpsc::UnboundedReceiver<Instant> {
     let (sender, receiver) = mpsc::unbounded_channel();
     let requests = (length.as_secs_f64() * f64::from(rate)) as u64;
