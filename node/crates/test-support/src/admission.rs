@@ -1,7 +1,7 @@
-//! Limits the tests that run clusters at a time, however many threads the harness has.
+//! Limits how many tests run clusters at the same time, however many threads the test harness uses.
 //!
-//! A test is admitted once, in the order of arrival, and stays so until its thread ends. It never waits while it holds a permit,
-//! so tests with several clusters cannot deadlock.
+//! Tests are admitted in order of arrival, and keep their permit until their thread ends. A test never waits while it
+//! holds a permit, so tests with several clusters cannot deadlock.
 
 use std::{
     cell::OnceCell,
@@ -12,10 +12,10 @@ use std::{
 
 use crate::report;
 
-/// More clusters than this would wait for one disk, whatever the number of cores.
+/// Maximum number of concurrent clusters. Beyond this, the disk is the bottleneck regardless of the number of cores.
 const SLOTS_MAX: usize = 8;
 
-/// The first of the waiting tests holds this, so that no test overtakes one that wants to be alone.
+/// Held by the first waiting test, so that later tests cannot overtake one that is waiting to run alone.
 static QUEUE: Mutex<()> = Mutex::new(());
 static SLOTS_TAKEN: Mutex<usize> = Mutex::new(0);
 static TEST_ENDED: Condvar = Condvar::new();
@@ -30,17 +30,17 @@ struct Permit {
     since: Instant,
 }
 
-/// Waits until no other cluster runs. Call it before the test starts one.
+/// Waits until no other test runs a cluster, and keeps others out. Call this before the test starts its own cluster.
 pub fn alone() {
     admit(all_slots());
 }
 
-/// Waits for room for a cluster.
+/// Waits for a free slot to run a cluster.
 pub(crate) fn beside_others() {
     admit(1);
 }
 
-/// How many clusters may run at the same time.
+/// Returns how many clusters may run at the same time.
 pub(crate) fn all_slots() -> usize {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     SLOTS_MAX.min(cores + 1)

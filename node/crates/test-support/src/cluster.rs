@@ -1,7 +1,8 @@
-//! A cluster of real processes in a temporary folder.
+//! A test cluster of real node processes in a temporary directory.
 //!
-//! The command line starts its nodes ([`Cluster::start`], [`Cluster::up`]), or the test starts each as its own child
-//! ([`Cluster::spawn`]), which needs only the program of the node. A *place* is the position of a node in the cluster file.
+//! The nodes are started either by the `raftdeck` command ([`Cluster::start`], [`Cluster::up`]) or directly as children
+//! of the test ([`Cluster::spawn`]), which only needs the node binary. A node's *place* is its index in the cluster
+//! file.
 
 use std::{
     env, fs,
@@ -31,8 +32,9 @@ use crate::{
 /// A node that does not answer in this time counts as down.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timing of all tests that are not about timing. Unoptimized nodes on a busy machine would miss the default timeouts, and at
-/// the default tick, each idle one takes almost a tenth of a core. Followers notice a killed leader without waiting for a timeout.
+/// Returns the timing for all tests that are not about timing. It is slower than the default: unoptimised nodes on a
+/// busy machine would miss the default timeouts, and at the default tick an idle node uses almost a tenth of a core.
+/// Failover tests stay fast, because followers notice a killed leader without waiting for a timeout.
 pub fn timing() -> Timing {
     Timing { tick_ms: 50, heartbeat_ms: 200, election_min_ms: 1000, election_max_ms: 1800, ..Timing::default() }
 }
@@ -56,9 +58,9 @@ pub struct Cluster {
     pub file: ClusterFile,
     pub ports: Ports,
     dir: TestDirectory,
-    /// The nodes that the test has started itself, with their places.
+    /// The nodes that the test has spawned directly, each with its place.
     children: Vec<(usize, Child)>,
-    /// Whether the command line may have started nodes.
+    /// Whether the test has run any `raftdeck` command, which may have started nodes.
     has_had_commands: AtomicBool,
 }
 
@@ -76,7 +78,7 @@ impl CallOutput {
         CallOutput { code: output.status.code().unwrap_or(-1), out: text(&output.stdout), err: text(&output.stderr) }
     }
 
-    /// The output of a command that must have succeeded.
+    /// Asserts that the command succeeded, and parses its output as JSON.
     #[track_caller]
     pub fn json(&self) -> Value {
         assert_eq!(self.code, 0, "{self:?}");
@@ -84,9 +86,9 @@ impl CallOutput {
     }
 }
 
-/// The folder and its cluster file.
+/// The directory and its cluster file.
 impl Cluster {
-    /// A folder without nodes.
+    /// Creates a directory without a cluster file or nodes.
     pub fn empty() -> Cluster {
         admission::beside_others();
         Cluster {
@@ -98,7 +100,7 @@ impl Cluster {
         }
     }
 
-    /// A folder with this cluster file, which gets [`timing`] unless it has that table. No node runs yet.
+    /// Writes a cluster file, without starting any nodes. Adds [`timing`] unless the file has a `[timing]` table.
     pub fn of_file(text: impl FnOnce(&Ports) -> String) -> Cluster {
         let mut cluster = Cluster::empty();
         let mut text = text(&cluster.ports);
@@ -115,7 +117,7 @@ impl Cluster {
         self.file = ClusterFile::load(&self.path("cluster.toml")).unwrap();
     }
 
-    /// Reads a cluster file that the command line has written, and replaces its default timing by [`timing`].
+    /// Loads a cluster file written by `raftdeck`, replacing its default timing with [`timing`].
     pub fn adopt_file(&mut self) {
         let path = self.path("cluster.toml");
         let text = fs::read_to_string(&path).unwrap();
@@ -127,16 +129,16 @@ impl Cluster {
         self.dir.path().join(name)
     }
 
-    /// The data directory of a node.
+    /// Returns the data directory of a node.
     pub fn data(&self, place: usize) -> PathBuf {
         self.path(&self.file.nodes[place].name)
     }
 }
 
-/// The command line.
+/// Control through the `raftdeck` command.
 impl Cluster {
-    /// Starts nodes with these additional settings (TOML), and waits for a leader. Leases are long, unless the settings have
-    /// a table `executor`.
+    /// Starts nodes with additional TOML settings, and waits for a leader. Leases last 30 seconds, unless the settings
+    /// have an `[executor]` table.
     pub fn start(nodes: u16, settings: &str) -> Cluster {
         let cluster = Cluster::of_file(|ports| {
             let mut text = String::from("cluster_id = \"test\"\nenable_faults = true\n");
@@ -153,7 +155,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts nodes with these options of `up`.
+    /// Starts nodes by running `raftdeck up` with these options.
     pub fn with_options(options: &str) -> Cluster {
         Cluster::empty().created_with(options)
     }
@@ -163,14 +165,14 @@ impl Cluster {
         Cluster::with_options(&format!("--tls --enable-faults --nodes {nodes}"))
     }
 
-    /// Starts nodes that serve clients of etcd, and waits for a leader.
+    /// Starts nodes that serve the etcd API, and waits for a leader.
     pub fn with_etcd(nodes: u16) -> Cluster {
         let cluster = Cluster::empty();
         let options = format!("--nodes {nodes} --etcd-port {}", cluster.ports.etcd());
         cluster.created_with(&options)
     }
 
-    /// Starts nodes that serve jobs over HTTP, with these further options of `up`.
+    /// Starts nodes that serve jobs over HTTP, passing these additional options to `raftdeck up`.
     pub fn with_http(options: &str) -> Cluster {
         let cluster = Cluster::empty();
         let options = format!("{options} --http-port {}", cluster.ports.http());
@@ -190,7 +192,7 @@ impl Cluster {
     fn created_with_timing(mut self, options: &str, timing: Timing, variables: &[(&str, &str)]) -> Cluster {
         let line = format!("up --bg --base-port {} {options}", self.ports.base());
         let words = Vec::from_iter(line.split(' '));
-        // The file does not exist before the nodes start, so they get its timing from their environment.
+        // `up` creates the cluster file and starts the nodes in one go, so pass the timing through the environment.
         let mut up = self.command(&words);
         for (name, ms) in timing_settings(timing) {
             up.env(format!("RAFTDECK_TIMING_{}", name.to_uppercase()), ms.to_string());
@@ -203,7 +205,7 @@ impl Cluster {
         self
     }
 
-    /// Starts a cluster from a backup in a new folder. Also returns the output of `restore`.
+    /// Restores a backup into a new directory, and starts the cluster. Also returns the output of `restore`.
     pub fn restored(backup: &Path, handlers: &Path) -> (Cluster, Value) {
         let mut cluster = Cluster::empty();
         let (backup, handlers) = (backup.to_str().unwrap(), handlers.to_str().unwrap());
@@ -226,23 +228,23 @@ impl Cluster {
         output.out
     }
 
-    /// Runs a command line again and again until its output has a text, and returns that output.
+    /// Repeats a command line until its output contains `text`, and returns that output.
     pub async fn until(&self, line: &str, text: &str) -> String {
         let what = format!("{text:?} from `{line}`");
         wait_for(&what, TIMEOUT, async || wanted(self.run(line), |out| out.contains(text))).await
     }
 
-    /// Runs a command.
+    /// Runs a `raftdeck` command on this cluster.
     pub fn call(&self, arguments: &[&str]) -> CallOutput {
         CallOutput::of(&self.command(arguments).output().unwrap())
     }
 
-    /// Runs a command that names the cluster in another way than by its folder.
+    /// Runs a `raftdeck` command without `--dir`, for tests that name the cluster some other way.
     pub fn call_elsewhere(arguments: &[&str]) -> CallOutput {
         CallOutput::of(&raftdeck(arguments).output().unwrap())
     }
 
-    /// Prepares a command.
+    /// Builds a `raftdeck` command for this cluster, without running it.
     pub fn command(&self, arguments: &[&str]) -> Command {
         self.has_had_commands.store(true, Ordering::Relaxed);
         let mut command = raftdeck(arguments);
@@ -251,9 +253,9 @@ impl Cluster {
     }
 }
 
-/// Nodes that are children of the test.
+/// Nodes that the test spawns directly.
 impl Cluster {
-    /// The command of a node.
+    /// Builds the command that starts a node.
     pub fn node_command(&self, place: usize) -> Command {
         let mut command = process::command(node_binary());
         command.args(["--node", &self.file.nodes[place].name, "--cluster"]).arg(self.path("cluster.toml"));
@@ -261,26 +263,26 @@ impl Cluster {
         command
     }
 
-    /// Starts a node, and does not wait for it.
+    /// Starts a node, without waiting for it to be ready.
     pub fn spawn(&mut self, place: usize) {
         self.spawn_as(place, &mut self.node_command(place));
     }
 
-    /// Starts a node with a command of the test.
+    /// Starts a node with a custom command.
     pub fn spawn_as(&mut self, place: usize, command: &mut Command) {
         self.children.push((place, command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()));
     }
 
-    /// Takes the process of a node: the test must end it.
+    /// Hands a node's process over to the test, which is then responsible for ending it.
     pub fn take_child(&mut self, place: usize) -> Child {
         let at = self.children.iter().position(|(of, _)| *of == place).expect("the test has started the node");
         self.children.remove(at).1
     }
 
-    /// Ends a node like a crash.
+    /// Kills a node, as in a crash.
     pub fn kill(&mut self, place: usize) {
         let mut child = self.take_child(place);
-        let _ = child.kill(); // It may have ended.
+        let _ = child.kill(); // It may have exited already.
         let _ = child.wait();
     }
 
@@ -288,42 +290,43 @@ impl Cluster {
         self.path(&format!("{}.log", self.file.nodes[place].name))
     }
 
-    /// What a node has logged so far.
+    /// Returns what a node has logged so far.
     pub fn log_of(&self, place: usize) -> String {
         fs::read_to_string(self.log_file(place)).unwrap_or_default()
     }
 }
 
-/// The API of the nodes.
+/// Access to the nodes' API.
 impl Cluster {
-    /// The credentials with which commands call the nodes of this cluster.
+    /// Returns the credentials that `raftdeck` commands use for this cluster.
     pub fn credentials(&self) -> Credentials {
         let directory = self.file.tls.as_ref().map(|tls| tls.folder(&self.path("cluster.toml")));
         directory.map_or(Credentials::None, |directory| Credentials::load(&Files::of_client(&directory, "admin")))
     }
 
-    /// A client that knows all nodes, or one.
+    /// Returns a client for all nodes, or only for the named one.
     pub fn client(&self, only: Option<&str>) -> Client {
         let nodes = self.file.nodes.iter().filter(|n| only.is_none_or(|name| n.name == name));
         Client::with_credentials(self.credentials(), nodes.map(|n| n.api.to_string())).unwrap()
     }
 
-    /// A connection to one node. A [`Client`] would follow the leader.
+    /// Connects to one node's job service. Unlike a [`Client`], this does not follow redirects to the leader.
     pub fn jobs(&self, name: &str) -> JobsClient<Channel> {
         JobsClient::new(channel(&self.file.node(name).unwrap().api.to_string()).unwrap())
     }
 
-    /// A new connection to the admin service of a node.
+    /// Opens a new connection to a node's admin service.
     pub fn admin(&self, place: usize) -> AdminClient<Channel> {
         client::admin(self.credentials().channel(&self.file.nodes[place].api.to_string()).unwrap())
     }
 
-    /// The status of a node. It waits for a node that hangs.
+    /// Fetches a node's status. There is no timeout, so this blocks if the node hangs.
     pub async fn status(&self, place: usize) -> Result<NodeStatus, tonic::Status> {
         self.admin(place).status(wire::StatusRequest::default()).await.map(tonic::Response::into_inner)
     }
 
-    /// The status of every node that answers in time. A busy one may be missing, so only waits use this.
+    /// Fetches the status of every node that answers in time. A busy node may be missing, so only use this when
+    /// polling.
     async fn statuses(&self) -> Vec<NodeStatus> {
         let mut statuses = Vec::new();
         for place in 0..self.file.nodes.len() {
@@ -357,19 +360,19 @@ impl Cluster {
         self.statuses_until(what, |all| all.len() == self.file.nodes.len() && all.iter().all(&condition)).await
     }
 
-    /// The status of every node. A busy one may need several tries.
+    /// Fetches the status of every node, retrying until all of them answer.
     pub async fn all_statuses(&self) -> Vec<NodeStatus> {
         self.all_until("an answer of every node", |_| true).await
     }
 
-    /// Waits until the nodes that can be reached meet a condition.
+    /// Waits until the statuses of the reachable nodes meet a condition.
     pub async fn statuses_until(&self, what: &str, condition: impl Fn(&[NodeStatus]) -> bool) -> Vec<NodeStatus> {
         let probe =
             |statuses: Vec<NodeStatus>| if condition(&statuses) { Ok(statuses) } else { Err(in_short(&statuses)) };
         self.wait_on_statuses(what, TIMEOUT, probe).await
     }
 
-    /// Waits until a probe makes a value of the statuses of the nodes that can be reached.
+    /// Polls the statuses of the reachable nodes until `probe` returns a value.
     pub async fn wait_on_statuses<T>(
         &self,
         what: &str,
@@ -379,8 +382,8 @@ impl Cluster {
         wait_for(what, timeout, async || probe(self.statuses().await)).await
     }
 
-    /// Waits until all nodes have the same log, commit index and state. Each node compacts by itself, so the logs are compared from
-    /// the first entry that all have.
+    /// Waits until all nodes have the same log, commit index and state. Nodes compact independently, so the logs are
+    /// only compared from the first entry that all of them still have.
     pub async fn wait_until_equal(&self) -> Vec<NodeStatus> {
         let are_equal = |all: &[NodeStatus]| {
             let first = all.iter().map(|status| status.first).max();
@@ -407,12 +410,12 @@ impl Drop for Cluster {
     }
 }
 
-/// The leader of the highest term.
+/// Returns the leader with the highest term.
 fn leader_in(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
     statuses.iter().filter(|status| status.role() == wire::Role::Leader).max_by_key(|status| status.term)
 }
 
-/// One line for each node.
+/// Summarises the statuses, one line per node.
 fn in_short(statuses: &[NodeStatus]) -> Seen {
     let line = |status: &NodeStatus| {
         let NodeStatus { name, term, leader, voters, first, last, commit, applied, state_hash, live_jobs, .. } = status;
@@ -425,20 +428,20 @@ fn in_short(statuses: &[NodeStatus]) -> Seen {
     statuses.iter().map(line).collect::<String>().into()
 }
 
-/// A program of the build that the test belongs to, unless `RAFTDECK_BINARIES` names the folder of another build.
+/// Returns the path of a binary from the same build as the test, or from the directory in `RAFTDECK_BINARIES`.
 fn binary(name: &str) -> PathBuf {
     let of_cargo = || ["CARGO_BIN_EXE_raftdeck", "CARGO_BIN_EXE_raftdeck-node"].into_iter().find_map(env::var_os);
     let path = match (env::var_os("RAFTDECK_BINARIES"), of_cargo()) {
         (Some(directory), _) => Path::new(&directory).join(name),
         (None, Some(sibling)) => Path::new(&sibling).with_file_name(name),
-        // A test that runs without cargo is in the folder `deps`, beside the programs.
+        // Without cargo, rely on the test executable being in `deps`, one level below the binaries.
         (None, None) => env::current_exe().unwrap().parent().unwrap().with_file_name(name),
     };
     assert!(path.exists(), "{} is not built: cargo build --workspace", path.display());
     path
 }
 
-/// The program of the node.
+/// Returns the path of the node binary.
 pub fn node_binary() -> PathBuf {
     binary("raftdeck-node")
 }
@@ -449,7 +452,7 @@ fn raftdeck(arguments: &[&str]) -> Command {
     command
 }
 
-/// Sends SIGKILL to all processes, and waits until they have ended and so given up their ports and locks.
+/// Sends SIGKILL to these processes, and waits until they have exited and released their ports and locks.
 pub fn kill_9(pids: impl IntoIterator<Item = u32>) {
     let pids = Vec::from_iter(pids);
     for &pid in &pids {

@@ -1,4 +1,4 @@
-//! A temporary folder that a failed test leaves behind, with its logs, journals and databases.
+//! A temporary directory that is kept if the test fails, so that its logs, journals and databases can be inspected.
 
 use std::{
     env, fs,
@@ -13,18 +13,18 @@ use crate::admission;
 
 const MEMORY: &str = "/dev/shm";
 
-/// The free space that each cluster needs, so that none of its nodes runs low.
+/// The free space that each cluster needs, so that none of its nodes reports low disk space.
 const BYTES_PER_CLUSTER: u64 = 1 << 30;
 
-/// So many lines are printed of each log.
+/// How many lines of each log a failed test prints.
 const TAIL_LINES: usize = 30;
 
 #[derive(Debug)]
 pub struct TestDirectory(TempDir);
 
 impl TestDirectory {
-    /// A folder in memory if there is room, so that no test waits for the flushes of another. A killed process cannot reveal a
-    /// missing flush anyway.
+    /// Creates a directory in memory if there is room, so that tests don't wait for each other's fsyncs. This costs no
+    /// coverage, because killing a process cannot reveal a missing fsync anyway.
     #[must_use]
     pub fn in_memory() -> TestDirectory {
         let is_usable = statvfs(MEMORY).is_ok_and(|memory| {
@@ -40,7 +40,7 @@ impl TestDirectory {
         TestDirectory::below(&env::temp_dir())
     }
 
-    /// A directory beside the test's executable. Programs can run there, even if `/tmp` is mounted `noexec`.
+    /// Creates a directory beside the test's executable. Programs can run there even if `/tmp` is mounted `noexec`.
     #[must_use]
     pub fn for_programs() -> TestDirectory {
         let executable = env::current_exe().expect("the path of the test's executable");
@@ -57,7 +57,7 @@ impl TestDirectory {
     }
 }
 
-/// Some tests run scripts in their folders.
+/// The mount flag that forbids running programs. We avoid such mounts, because some tests run scripts.
 #[cfg(target_os = "linux")]
 const NO_PROGRAMS: StatVfsMountFlags = StatVfsMountFlags::NOEXEC;
 #[cfg(not(target_os = "linux"))]
@@ -72,7 +72,7 @@ impl Drop for TestDirectory {
     }
 }
 
-/// The last lines of each log below a folder.
+/// Returns the last lines of each `.log` file under a directory.
 fn log_tails(directory: &Path) -> String {
     let mut paths: Vec<PathBuf> =
         fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();

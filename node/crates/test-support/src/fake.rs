@@ -1,6 +1,6 @@
-//! A fake node: the services `Jobs` and `Admin` with scripted answers, over gRPC.
+//! A fake node that serves the `Jobs` and `Admin` gRPC services with scripted answers.
 //!
-//! A test implements the part of [`Answers`] that it needs, and starts a [`FakeNode`] with it. All other requests are refused.
+//! A test implements the methods of [`Answers`] that it needs, and starts a [`FakeNode`]. Other requests are refused.
 
 use std::{net::SocketAddr, ops::Deref, sync::Arc, time::Duration};
 
@@ -36,34 +36,35 @@ use tonic::{
     },
 };
 
-/// A running fake node, which derefs to its script. Only this handle is generic, so the server is compiled once for all tests.
+/// A running fake node, which derefs to its [`Answers`]. Only this handle is generic, so the server is compiled once.
 #[derive(Debug)]
 pub struct FakeNode<A> {
     pub api: SocketAddr,
     answers: Arc<A>,
-    /// `None` if it runs on the runtime of the test.
+    /// The node's own runtime, or `None` if it runs on the test's runtime.
     runtime: Option<Runtime>,
 }
 
 impl<A: Answers> FakeNode<A> {
-    /// Serves over pipes, on the runtime of the test and until that ends. A paused clock then never overtakes an answer.
+    /// Serves over in-memory pipes, for as long as the test's runtime lives. Unlike with a socket, a paused clock
+    /// cannot jump ahead while an answer is in flight.
     #[must_use]
     pub fn in_memory(answers: A) -> FakeNode<A> {
         let answers = Arc::new(answers);
         FakeNode { api: serve_pipes(answers.clone()), answers, runtime: None }
     }
 
-    /// Serves at a free port.
+    /// Serves on a free port.
     #[must_use]
     pub fn start(answers: A) -> FakeNode<A> {
         FakeNode::start_at(([127, 0, 0, 1], 0).into(), answers)
     }
 
-    /// Serves at an address. The node has its own thread, so that it stops like a killed process when it is dropped: at once, and
-    /// with its connections.
+    /// Serves at an address. The node runs on its own thread, so that dropping it acts like killing a process: it stops
+    /// immediately and closes its connections.
     ///
     /// # Panics
-    /// The address is in use.
+    /// If the address is in use.
     #[must_use]
     pub fn start_at(address: SocketAddr, answers: A) -> FakeNode<A> {
         let answers = Arc::new(answers);
@@ -74,7 +75,7 @@ impl<A: Answers> FakeNode<A> {
     /// Stops the node, and waits until its port is free.
     ///
     /// # Panics
-    /// It has no port, or its thread has panicked.
+    /// If the node was started in memory, or if its thread has panicked.
     pub async fn kill(mut self) {
         let runtime = self.runtime.take().expect("the node has a port");
         let end = task::spawn_blocking(move || runtime.shutdown_timeout(Duration::from_secs(5)));
@@ -125,7 +126,7 @@ impl<A> Drop for FakeNode<A> {
     }
 }
 
-/// The error for a request that the test does not expect.
+/// Returns the error for a request that the test does not expect.
 #[must_use]
 pub fn not_scripted() -> Status {
     Status::unimplemented("this test server does not answer this request")
@@ -134,17 +135,17 @@ pub fn not_scripted() -> Status {
 /// The gRPC services of a fake node.
 struct Service(Arc<dyn Answers>);
 
-/// Makes [`Answers`] and both services from the lists of their calls with one reply.
+/// Generates [`Answers`] and both services from the lists of their unary calls.
 macro_rules! services {
     (
         operations { $($method:ident: $variant:ident($request:ident) -> $reply:ident;)* }
         reads { $($read:ident($read_request:ident) -> $read_reply:ident;)* }
         admin { $($admin:ident($admin_request:ident) -> $admin_reply:ident;)* }
     ) => {
-        /// The script of a fake node. A method has the name of the call that it answers.
+        /// The scripted behaviour of a fake node. Each method is named after the call that it answers.
         #[tonic::async_trait]
         pub trait Answers: Send + Sync + 'static {
-            /// Answers an operation, whether it arrives as a request of its own or on a stream of calls.
+            /// Answers a job operation, whether it arrives as a unary request or on the `Calls` stream.
             async fn call(&self, _: call::Request) -> Result<Outcome, Status> {
                 Err(not_scripted())
             }
@@ -170,7 +171,7 @@ macro_rules! services {
                 vec![Err(not_scripted())]
             }
 
-            /// When this returns, the node accepts no more connections.
+            /// The node stops accepting connections when this future completes. By default it never does.
             async fn closes_listener(&self) {
                 std::future::pending::<()>().await;
             }
@@ -227,10 +228,10 @@ macro_rules! services {
             }
         }
 
-        /// Forwards an operation to a real node, as a request of its own.
+        /// Forwards an operation to a real node, as a unary request.
         ///
         /// # Errors
-        /// Returns the errors of the node.
+        /// If the node returns an error.
         pub async fn forward(node: &JobsClient<Channel>, request: call::Request) -> Result<Outcome, Status> {
             match request {
                 $(call::Request::$variant(request) => {
@@ -276,7 +277,7 @@ macro_rules! services_with {
 
 raftdeck_shared::operations!(services_with);
 
-/// Answers the calls of a stream until it ends, in the order in which they are done.
+/// Answers the calls on a stream until it ends. Calls run concurrently, and are answered as they complete.
 async fn answer_calls(
     fake: Arc<dyn Answers>,
     mut calls: Streaming<wire::CallFrame>,

@@ -1,16 +1,16 @@
-//! What the tests of all packages share.
+//! Helpers shared by the tests of all packages.
 //!
-//! | module | content |
+//! | module | purpose |
 //! |---|---|
-//! | [`wait`] | waits for a state, with a pause and a deadline |
-//! | [`cluster`] | real nodes, as processes |
-//! | [`fake`] | a node with scripted answers, over gRPC |
-//! | [`statuses`] | the statuses of a healthy cluster |
-//! | [`ports`] | ports that no other test gets |
-//! | [`directory`] | a folder that a failed test leaves behind |
-//! | [`admission`] | limits the clusters that run at a time |
-//! | [`process`] | a process with a cleared environment, or in a terminal |
-//! | [`released`] | the records of the releases |
+//! | [`wait`] | polls for a condition, with a timeout |
+//! | [`cluster`] | runs real nodes as processes |
+//! | [`fake`] | runs a gRPC node with scripted answers |
+//! | [`statuses`] | builds the statuses of a healthy cluster |
+//! | [`ports`] | reserves ports that no other test uses |
+//! | [`directory`] | creates a temporary directory that is kept on failure |
+//! | [`admission`] | limits how many clusters run at once |
+//! | [`process`] | starts a process with a clean environment, or in a terminal |
+//! | [`released`] | checks compatibility with the records of past releases |
 //! | [`report`] | reports a test as skipped |
 
 pub mod admission;
@@ -26,7 +26,7 @@ pub mod wait;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-/// Bytes that cannot be compressed, for tests that need to fill a file.
+/// Returns incompressible bytes, for tests that need to fill a file.
 #[must_use]
 pub fn noise(length: usize) -> Vec<u8> {
     let hasher = BuildHasherDefault::<DefaultHasher>::new();
@@ -37,7 +37,7 @@ pub fn noise(length: usize) -> Vec<u8> {
 mod tests {
     use std::{fs, path::Path};
 
-    /// Cargo does not look for the tests of these packages, so it would skip such a file without a warning.
+    /// Cargo's test discovery is off in these packages, so a file missing from `main.rs` would be silently skipped.
     #[test]
     fn each_file_of_tests_is_a_module_of_the_test_executable() {
         for package in ["node", "node/crates/sim", "shared", "tui"] {

@@ -1,7 +1,8 @@
-//! Ports that no other test gets, in this process or another.
+//! Reserves ports that no other test will use, in this process or any other.
 //!
-//! A port from `bind(0)` is not safe: until the node listens, and whenever it is down, another test or an outgoing connection
-//! can take it. These are below the ephemeral ports, and below those that `raftdeck up` chooses.
+//! A port from `bind(0)` is not safe: another test or an outgoing connection can take it before the node listens, or
+//! while the node is down. So we use fixed blocks below the ephemeral range, and below the ports that `raftdeck up`
+//! chooses.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener},
@@ -14,20 +15,20 @@ use tokio::net::TcpSocket;
 const FIRST: u16 = 10_000;
 const BLOCKS: u16 = 70;
 
-/// A block is two runs of this many ports. The second starts [`PEER`] above the first.
+/// A block consists of two ranges of this many ports. The second range starts [`PEER`] above the first.
 const RUN: u16 = 50;
 
-/// Where the ports of each kind start in a block. `--base-port` puts the peer ports 100 above, and `--etcd-port` takes steps of 10.
+/// The offset of each kind of port in a block. `--base-port` puts peer ports 100 higher, and etcd ports are 10 apart.
 const ETCD: u16 = 10;
 const HTTP: u16 = 135;
 const PEER: u16 = 100;
 const METRICS: u16 = 120;
 
-/// A block of ports for a cluster of up to ten nodes, or four with ports for clients of etcd. It is reserved until it is dropped.
+/// A block of ports, reserved until it is dropped. It has room for ten nodes, or for four if they serve the etcd API.
 #[derive(Debug)]
 pub struct Ports {
     base: u16,
-    /// Listens on the last port of the first run.
+    /// Holds the reservation by listening on the last port of the first range.
     _reservation: TcpListener,
 }
 
@@ -35,7 +36,7 @@ impl Ports {
     /// Reserves a block.
     ///
     /// # Panics
-    /// All are in use.
+    /// If all blocks are in use.
     #[must_use]
     pub fn reserve() -> Ports {
         static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -51,43 +52,43 @@ impl Ports {
         ports.all(is_free).then_some(Ports { base, _reservation: reservation })
     }
 
-    /// The value for `--base-port`.
+    /// Returns the value for `--base-port`.
     #[must_use]
     pub fn base(&self) -> u16 {
         self.base
     }
 
-    /// The value for `--etcd-port`.
+    /// Returns the value for `--etcd-port`.
     #[must_use]
     pub fn etcd(&self) -> u16 {
         self.base + ETCD
     }
 
-    /// The value for `--http-port`.
+    /// Returns the value for `--http-port`.
     #[must_use]
     pub fn http(&self) -> u16 {
         self.base + HTTP
     }
 
-    /// The API address of a node. Ids start at 1.
+    /// Returns the API address of a node. Ids start at 1.
     #[must_use]
     pub fn api(&self, id: u16) -> SocketAddr {
         loopback(self.base + id - 1)
     }
 
-    /// The peer address of a node.
+    /// Returns the peer address of a node.
     #[must_use]
     pub fn peer(&self, id: u16) -> SocketAddr {
         loopback(self.base + PEER + id - 1)
     }
 
-    /// The metrics address of a node.
+    /// Returns the metrics address of a node.
     #[must_use]
     pub fn metrics(&self, id: u16) -> SocketAddr {
         loopback(self.base + METRICS + id - 1)
     }
 
-    /// A node for a cluster file.
+    /// Returns a node's entry for a cluster file.
     #[must_use]
     pub fn node(&self, id: u16) -> NodeEntry {
         NodeEntry::new(id.into(), self.api(id), self.peer(id))
@@ -98,8 +99,10 @@ fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// Whether nothing listens on a port, such as a node that a killed test has left. This socket does not listen itself: a process that
-/// another thread starts now has a copy of it for a moment, which would keep a node from listening.
+/// Whether a port is free. A killed test may have left a node listening on it.
+///
+/// We only bind and never listen. If another thread spawns a process right now, that process briefly inherits the
+/// socket, and a listening copy would stop a node from using the port.
 fn is_free(port: u16) -> bool {
     TcpSocket::new_v4().and_then(|socket| socket.set_reuseaddr(true).and(socket.bind(loopback(port)))).is_ok()
 }

@@ -1,4 +1,4 @@
-//! Starts processes that do not depend on the shell or the terminal of whoever runs the tests.
+//! Starts processes in a way that is independent of the shell and terminal that run the tests.
 
 use std::{
     env,
@@ -14,11 +14,12 @@ use rustix::{
     termios::{Winsize, tcsetwinsize},
 };
 
-/// Any other variable could name a cluster, a token, a proxy or a terminal multiplexer. By the first, `.ci/full` finds leftover nodes.
+/// The environment variables that are passed on. Any other might name a cluster, a token, a proxy or a terminal
+/// multiplexer. `.ci/full` uses `CI_PART` to find leftover nodes.
 const KEPT_VARIABLES: [&str; 7] =
     ["CI_PART", "HOME", "LD_LIBRARY_PATH", "PATH", "RUST_BACKTRACE", "TMPDIR", "TMUX_TMPDIR"];
 
-/// Prepares a command with a cleared environment.
+/// Builds a command with a clean environment.
 pub fn command(binary: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(binary);
     command.env_clear().envs(env::vars_os().filter(|(name, _)| KEPT_VARIABLES.iter().any(|kept| name == kept)));
@@ -27,7 +28,7 @@ pub fn command(binary: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Starts a binary in a new pseudo-terminal. The returned file takes its keys, and gives its output.
+/// Starts a binary in a new pseudo-terminal. Write keystrokes to the returned file, and read the output from it.
 pub fn in_terminal(binary: &str, arguments: &[impl AsRef<OsStr>], (columns, rows): (u16, u16)) -> (Child, File) {
     let controller = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
     fcntl_setfd(&controller, FdFlags::CLOEXEC).expect("a terminal that no child inherits");
@@ -37,7 +38,7 @@ pub fn in_terminal(binary: &str, arguments: &[impl AsRef<OsStr>], (columns, rows
     let size = Winsize { ws_col: columns, ws_row: rows, ws_xpixel: 0, ws_ypixel: 0 };
     tcsetwinsize(&terminal, size).expect("a terminal has a size");
     let stream = || Stdio::from(terminal.try_clone().expect("one more handle"));
-    // Without a session of its own, the binary would use the size of the terminal that runs the tests.
+    // Start a new session. Otherwise the binary would use the size of the terminal that runs the tests.
     let mut command = command("setsid");
     command.arg("-c").arg(binary).args(arguments).env("TERM", "xterm-256color");
     let child = command.stdin(stream()).stdout(stream()).stderr(stream()).spawn().expect("setsid is installed");

@@ -1,4 +1,4 @@
-//! Reads what the releases have offered and stored, and compares it with today.
+//! Checks the current code against the recorded interfaces and stored data of past releases.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tui/tests/released");
 
-/// Returns the file with this name of each release that has one.
+/// Returns the path of the named file in each release that has it.
 pub fn files(name: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(DIRECTORY).unwrap().map(|release| release.unwrap().path().join(name));
     let files: BTreeSet<_> = files.filter(|file| file.exists()).collect();
@@ -18,7 +18,8 @@ pub fn files(name: &str) -> Vec<PathBuf> {
     files.into_iter().collect()
 }
 
-/// Checks that today's list has every line of the lists of all releases. With `RAFTDECK_RECORD_RELEASE=VERSION`, stores it first.
+/// Asserts that `today` has every line that any release recorded in the file `list`. If
+/// `RAFTDECK_RECORD_RELEASE=VERSION` is set, first records `today` for that version.
 pub fn assert_kept(list: &str, today: &BTreeSet<String>) {
     if let Some(version) = env::var_os("RAFTDECK_RECORD_RELEASE") {
         let text: String = today.iter().map(|line| format!("{line}\n")).collect();
@@ -31,7 +32,7 @@ pub fn assert_kept(list: &str, today: &BTreeSet<String>) {
     }
 }
 
-/// Checks that a value has all of a released one. Objects may have gained fields.
+/// Asserts that a JSON value matches a released one, except that objects may have gained fields.
 #[track_caller]
 pub fn assert_includes(today: &Value, released: &Value, path: &str) {
     match (today, released) {

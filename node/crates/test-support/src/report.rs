@@ -1,6 +1,6 @@
-//! What cargo cannot say about a test: that it was skipped, and how long it took.
+//! Reports what cargo cannot: that a test was skipped, and how long it took.
 //!
-//! The scripts in `.ci` name a folder in `RAFTDECK_TEST_REPORT`, and print its files at their end.
+//! The scripts in `.ci` set `RAFTDECK_TEST_REPORT` to a directory, and print the files in it when they finish.
 
 use std::{
     env,
@@ -12,15 +12,15 @@ use std::{
     time::Duration,
 };
 
-/// Reports that the current test cannot run on this machine. The test then returns, and cargo counts it as passed.
+/// Reports that the current test cannot run on this machine. The test should then return, which cargo counts as a pass.
 pub fn skip(why: &str) {
     let line = format!("{} ({why})", test_name().unwrap_or_else(|| "a-test".into()));
-    // Unlike the output of `eprintln!`, this is not hidden when the test passes.
+    // Write directly to stderr, because the harness hides `eprintln!` output when a test passes.
     let _ = io::stderr().write_all(format!("SKIPPED {line}\n").as_bytes());
     append("skipped-tests", &line);
 }
 
-/// Returns whether one of these programs is not installed, and then reports the current test as skipped.
+/// Returns true, and reports the current test as skipped, if any of these programs is not installed.
 #[must_use]
 pub fn lacks(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|program| Command::new(program).arg("--help").output().is_err());
@@ -31,7 +31,7 @@ pub(crate) fn time(test: &str, took: Duration) {
     append("test-times", &format!("{:.1} {test}", took.as_secs_f64()));
 }
 
-/// The harness names the thread of each test after it. Returns `None` on any other thread.
+/// Returns the current test's name, which the harness gives to its thread. Returns `None` on any other thread.
 pub(crate) fn test_name() -> Option<String> {
     thread::current().name().filter(|name| name.contains("::")).map(str::to_owned)
 }

@@ -1,8 +1,8 @@
-//! Statuses of nodes, for tests of the code that reads them.
+//! Builds node statuses, for testing the code that reads them.
 
 use raftdeck_shared::wire::{LinkState, NodeStatus, PeerStatus, Role};
 
-/// The statuses of connected nodes with one group, which n1 leads.
+/// Returns the statuses of a fully connected cluster with one group, led by n1.
 pub fn healthy(nodes: u64) -> Vec<NodeStatus> {
     let peer = |node| PeerStatus { node, link: LinkState::Up.into(), heard_ms: Some(20), ..PeerStatus::default() };
     let status = |node| NodeStatus {
@@ -21,7 +21,7 @@ pub fn healthy(nodes: u64) -> Vec<NodeStatus> {
     (1..=nodes).map(status).collect()
 }
 
-/// Removes the status of a node, and takes down the links of its peers to that node.
+/// Simulates a stopped node: removes its status, and marks its peers' links to it as down.
 pub fn stop(statuses: &mut Vec<NodeStatus>, node: u64) {
     statuses.retain(|status| status.node != node);
     for peer in statuses.iter_mut().flat_map(|status| &mut status.peers).filter(|peer| peer.node == node) {

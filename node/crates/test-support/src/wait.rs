@@ -1,6 +1,7 @@
-//! Waits for a state. A test that polls without a pause takes the processor from the nodes that it waits for.
+//! Polls for a condition. The pauses between polls matter: a busy loop would take the CPU from the nodes under test.
 //!
-//! A probe returns the awaited value, or what it has [`Seen`] instead. `?` makes that of any error, and [`wanted`] of any state:
+//! A probe returns either the awaited value, or what it has [`Seen`] instead. `?` converts any error into a `Seen`, and
+//! [`wanted`] converts any state that fails a condition:
 //!
 //! ```text
 //! let status = wait_for("term 3", TIMEOUT, async || wanted(cluster.status(0).await?, |status| status.term == 3)).await;
@@ -14,13 +15,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Time for anything that a test waits for, unless it is known to take longer.
+/// The default timeout for anything that a test waits for.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A state that is not the awaited one, as text. It has no `Debug`, so that it can be made of all that has.
+/// A description of a state other than the awaited one. It must not implement `Debug`, so that any `Debug` type can
+/// convert into it.
 pub struct Seen(String);
 
 impl<T: Debug> From<T> for Seen {
@@ -32,7 +34,7 @@ impl<T: Debug> From<T> for Seen {
 /// Returns the state if it meets the condition.
 ///
 /// # Errors
-/// It does not.
+/// If the state does not meet the condition.
 pub fn wanted<T: Debug>(state: T, condition: impl FnOnce(&T) -> bool) -> Result<T, Seen> {
     if condition(&state) { Ok(state) } else { Err(state.into()) }
 }
@@ -40,7 +42,7 @@ pub fn wanted<T: Debug>(state: T, condition: impl FnOnce(&T) -> bool) -> Result<
 /// Polls until the probe returns a value.
 ///
 /// # Panics
-/// It returns none in time, or hangs. The message has the last state that it saw.
+/// If the probe hangs, or returns no value in time. The message includes the last state that it saw.
 #[track_caller]
 pub fn wait_for<T>(
     what: &str,
@@ -63,7 +65,7 @@ pub fn wait_for<T>(
 /// Like [`wait_for`], but blocks the thread.
 ///
 /// # Panics
-/// The probe returns no value in time.
+/// If the probe returns no value in time.
 #[track_caller]
 pub fn block_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Result<T, Seen>) -> T {
     let mut wait = Wait::begin(what, timeout, Location::caller());
@@ -75,11 +77,11 @@ pub fn block_for<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Re
     }
 }
 
-/// Runs a future while tokio's clock stands still, so that no timeout can expire, however slow the machine is. Only
-/// `tokio::time::advance` moves the clock. The test needs a runtime with one thread.
+/// Runs a future with tokio's clock stopped, so that no timeout can expire however slow the machine is. Only
+/// `tokio::time::advance` moves the clock. Requires a single-threaded runtime.
 ///
 /// # Panics
-/// The future has not ended after [`TIMEOUT`] of real time.
+/// If the future has not completed after [`TIMEOUT`] of real time.
 pub async fn with_stopped_clock<T>(future: impl Future<Output = T>) -> T {
     tokio::time::pause();
     // A paused clock jumps to the next timer when the runtime is idle, unless a blocking task is running.
@@ -108,7 +110,7 @@ impl<'a> Wait<'a> {
         Wait { what, timeout, caller, began: now, probe_began: now, last: Seen("nothing".into()) }
     }
 
-    /// The pause before the next probe. It is longer after a slow probe, such as one that starts a process.
+    /// Returns the pause before the next probe, or panics if time is up. Slow probes get longer pauses.
     fn pause_after(&mut self, seen: Seen) -> Duration {
         self.last = seen;
         if self.began.elapsed() >= self.timeout {
@@ -121,7 +123,7 @@ impl<'a> Wait<'a> {
 
     fn fail(&self, label: &str) -> ! {
         let Wait { what, timeout, caller, .. } = self;
-        // `Debug` has put the lines of a screen or a log into one.
+        // `Debug` has escaped the line breaks in screens and logs, so restore them.
         panic!("{caller}: waited {timeout:?} for {what}; {label}:\n{}", self.last.0.replace("\\n", "\n"))
     }
 }
