@@ -1,4 +1,4 @@
-//! The consensus core, and encoding of messages, without a disk.
+//! Benchmarks the Raft core and message encoding, without a disk.
 
 use std::{hint::black_box, time::Duration};
 
@@ -40,7 +40,7 @@ impl Step {
     }
 }
 
-/// Executes the output of both nodes until there is none. Every write is durable at once.
+/// Exchanges messages between the two nodes until neither has any output. Writes become durable instantly.
 fn settle(one: &mut Raft, other: &mut Raft) {
     let mut is_done = false;
     while !is_done {

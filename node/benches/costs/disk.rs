@@ -1,4 +1,4 @@
-//! Writes of the log and of the state database, on files in memory. Checkpoints of SQLite are included as often as they occur.
+//! Benchmarks writes to the log and the state database, on in-memory files. The times include SQLite's checkpoints.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Disk {
     }
 }
 
-/// Writes batches of entries of 200 bytes, like the log's thread.
+/// Appends batches of 200-byte entries, as the log's writer thread does.
 pub(crate) struct Append {
     disk: Disk,
     entries: u64,
@@ -69,7 +69,7 @@ impl Work for Append {
     }
 }
 
-/// Writes a thousand jobs to the state database, which were submitted and completed since the last write.
+/// Writes 1,000 newly submitted and completed jobs to the state database.
 pub(crate) struct State {
     disk: Disk,
     machine: Machine,

@@ -1,4 +1,4 @@
-//! Encoding of commands, and the state machine.
+//! Benchmarks command encoding and the state machine.
 
 use std::{hint::black_box, time::Duration};
 
@@ -20,7 +20,7 @@ pub(crate) fn claim(jobs: u32) -> Op {
     Op::Claim(Claim { worker: "bench".into(), queues, handlers, max_jobs: jobs, lease_ms: 10_000, round_robin: false })
 }
 
-/// Acknowledges all jobs of a claim.
+/// Builds an ack for all jobs of a claim.
 pub(crate) fn ack(claimed: &Reply) -> Op {
     let Reply::Claimed(jobs) = claimed else { panic!("not the reply to a claim: {claimed:?}") };
     let acks = jobs.iter().map(|job| Ack { job: job.id, token: job.token, result: Vec::new().into() });

@@ -1,12 +1,12 @@
-//! The cost of single steps, relative to the cost of a hash.
+//! Microbenchmarks that report the cost of single steps, as multiples of the cost of a hash.
 //!
-//! `cargo bench --workspace --bench costs` prints them, and `.ci/speed.py costs` puts them beside those of the last release.
+//! `cargo bench --workspace --bench costs` prints them, and `.ci/speed.py costs` compares them with the last release.
 //!
-//! The speed of a shared machine varies. So each step is timed in turn
-//! with a hash of 64 KiB, within milliseconds, so that both are slowed down alike. The median of many turns is reported.
+//! The speed of a shared machine varies. To cancel that out, we alternate every few milliseconds between the step and a
+//! hash of 64 KiB, so that both are slowed down equally. We report the median ratio over many turns.
 //!
-//! Log and state database are on files in memory, where an fsync costs nothing: this measures our code and SQLite. A test
-//! counts the flushes (`node/crates/sim/tests/flushes.rs`), and `raftdeck bench --limits` measures the time of one.
+//! The log and the state database use in-memory files, where an fsync is free, so we only measure our code and SQLite.
+//! `node/crates/sim/tests/flushes.rs` counts the fsyncs, and `raftdeck bench --limits` measures how long one takes.
 //!
 //! | file | content |
 //! |---|---|
@@ -15,7 +15,7 @@
 //! | `jobs` | encoding of commands, and the state machine |
 //! | `disk` | log and state database |
 //!
-//! Without `/dev/shm`, the files are on a disk, and their costs include its flushes.
+//! If there is no `/dev/shm`, the files are on a real disk, and the costs include its fsyncs.
 
 mod core;
 mod disk;
@@ -24,7 +24,7 @@ mod turns;
 
 use turns::{Work, ratio};
 
-/// All steps, in the order of the report.
+/// Returns all benchmarks, in the order they are reported.
 fn all() -> Vec<(&'static str, Box<dyn Work>)> {
     vec![
         ("core step", Box::new(core::Step::new())),

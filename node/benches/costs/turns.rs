@@ -1,23 +1,23 @@
-//! Times each step in turn with a hash.
+//! Times a benchmark in alternation with a hash, which serves as the reference for the machine's current speed.
 
 use std::{
     hint::black_box,
     time::{Duration, Instant},
 };
 
-/// Turns for each kind of work.
+/// The number of turns for each benchmark.
 const TURNS: usize = 151;
 
-/// Hashes between two pieces of work, which take about a millisecond.
+/// The number of hashes between two turns. Together they take about a millisecond.
 const HASHES: u32 = 64;
 
-/// Work whose cost is measured.
+/// A benchmark.
 pub(crate) trait Work {
-    /// Returns the number of steps and their time, without the time to prepare them.
+    /// Runs one turn. Returns the number of steps and their total time, excluding any setup.
     fn run(&mut self) -> (u32, Duration);
 }
 
-/// Returns the seconds of one hash.
+/// Returns the time of one hash, in seconds.
 fn hash_s(block: &[u8]) -> f64 {
     let (hashes, time) = timed(HASHES, || {
         for _ in 0..HASHES {
@@ -27,7 +27,7 @@ fn hash_s(block: &[u8]) -> f64 {
     time.as_secs_f64() / f64::from(hashes)
 }
 
-/// Returns the median cost of a step in hashes. Each turn has hashes before and after the work.
+/// Returns the median cost of a step, in hashes. Each turn is compared with the hashes just before and after it.
 pub(crate) fn ratio(work: &mut dyn Work) -> f64 {
     let block = vec![7; 64 << 10];
     work.run(); // Warms the caches and creates the files.

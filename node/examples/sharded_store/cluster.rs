@@ -1,4 +1,4 @@
-//! All that the store needs of Raftdeck: its command line, and transactions on the keys of a group.
+//! The store's interface to Raftdeck: it runs `raftdeck` commands, and transactions on the keys of a group.
 
 use std::{
     path::PathBuf,
@@ -16,7 +16,7 @@ use raftdeck_shared::{
 use serde_json::Value;
 use tokio::process::Command;
 
-/// Time for a group to elect a leader, and for this client to find a replica.
+/// How long to retry a transaction: enough for a group to elect a leader, and for this client to find a replica.
 const RETRY_FOR: Duration = Duration::from_secs(15);
 
 pub(crate) struct Cluster {
@@ -35,7 +35,8 @@ impl Cluster {
         self.dir.join("cluster.toml").exists()
     }
 
-    /// Runs `raftdeck` with these words, and returns its JSON. Afterwards, the store uses the nodes that the cluster has then.
+    /// Runs `raftdeck` with these arguments, and returns its JSON output. Then rebuilds the clients, in case the
+    /// command has changed the nodes.
     pub(crate) async fn run(&self, words: &str) -> Result<Value> {
         let output = Command::new(&self.raftdeck)
             .arg("--dir")
@@ -52,7 +53,7 @@ impl Cluster {
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 
-    /// Runs a transaction in a group. It may run twice if a node fails meanwhile.
+    /// Runs a transaction in a group. If a node fails, the transaction is retried and may run twice.
     pub(crate) async fn transact(&self, group: u64, txn: TxnRequest) -> Result<TxnResponse> {
         let (keys, started) = (self.groups.lock().unwrap()[GroupId(group).position()].clone(), Instant::now());
         loop {

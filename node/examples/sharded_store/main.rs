@@ -1,4 +1,5 @@
-//! A sharded table of students behind HTTP. Raftdeck does the replication, the elections and the repair. See the README beside this file.
+//! An example service: a sharded table of students, served over HTTP. Raftdeck provides the replication, the elections
+//! and the repair. See the README in this directory.
 
 mod cluster;
 mod store;

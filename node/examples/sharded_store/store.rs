@@ -1,4 +1,4 @@
-//! The endpoints. A shard is a range of ids in the keys of one Raft group, and a server is a node.
+//! Implements the HTTP endpoints. A shard is a range of ids stored as keys in one Raft group, and a server is a node.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,11 @@ use crate::cluster::Cluster;
 /// The key of the [`Layout`] in group 1.
 const LAYOUT: &str = "sharded-store/layout";
 
-/// Most rows in a transaction, and in one read of a group.
+/// Maximum number of rows in one write transaction, and in one read from a group.
 const WRITE_ROWS: usize = 128;
 const READ_ROWS: u64 = 10_000;
 
-/// The default of five minutes is too long to watch.
+/// How soon a dead node is replaced. The default of five minutes is too long for a demonstration.
 const REPLACE_AFTER: &str = "5s";
 
 #[derive(Serialize, Deserialize)]
@@ -48,15 +48,15 @@ impl Shard {
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Layout {
     shards: Vec<Shard>,
-    /// The groups for rows. Their number is fixed, so shards that are added later share them.
+    /// The number of groups that hold rows. It is fixed by `/init`, so shards that are added later share them.
     groups: u64,
-    /// The node of each server.
+    /// The node name for each server name.
     servers: BTreeMap<String, String>,
     last_node: usize,
 }
 
 impl Layout {
-    /// The shards, each with its group.
+    /// Returns each shard with its group. Group 1 holds the layout, so rows start at group 2.
     fn placed(&self) -> impl Iterator<Item = (&Shard, u64)> {
         self.shards.iter().zip((2..2 + self.groups).cycle())
     }
@@ -91,7 +91,7 @@ pub(crate) struct Grow {
     n: usize,
     #[serde(default, alias = "new_shards")]
     shards: Vec<Shard>,
-    /// The shards of each server. They give the number of replicas; the controller chooses the nodes.
+    /// The shards of each server. We only derive the number of replicas from this. The controller chooses the nodes.
     servers: BTreeMap<String, Vec<String>>,
 }
 
@@ -168,7 +168,7 @@ impl Store {
         self.save(layout).await
     }
 
-    /// Removes the named servers, and others until there are `n`.
+    /// Removes `n` servers: first the named ones, and then others as needed.
     pub(crate) async fn remove(&self, Shrink { n, mut servers }: Shrink) -> Result<Value> {
         let _changing = self.changing.lock().await;
         let mut layout = self.layout.borrow().clone();
@@ -209,7 +209,7 @@ impl Store {
         Ok(json!({ "N": servers.len(), "shards": shards, "servers": servers, "nodes": layout.servers }))
     }
 
-    /// Stores rows. The rows of different shards are written at the same time, and not atomically.
+    /// Stores rows. Different shards are written concurrently, so the write as a whole is not atomic.
     pub(crate) async fn write(&self, Write { data }: Write) -> Result<Value> {
         let mut by_group: BTreeMap<u64, Vec<Request>> = BTreeMap::new();
         for (id, row) in BTreeMap::from_iter(data.iter().map(|row| (row.stud_id, row))) {
@@ -233,7 +233,7 @@ impl Store {
         self.change(stud_id, Request::RequestDeleteRange(delete)).await
     }
 
-    /// Changes a row if it exists, which means that its version is greater than 0.
+    /// Changes a row if it exists, that is, if its key has a version greater than 0.
     async fn change(&self, id: u32, change: Request) -> Result<Value> {
         let group = self.layout.borrow().group_of(id)?;
         let exists = Compare { key: key(id.into()), result: CompareResult::Greater.into(), ..Default::default() };
@@ -242,7 +242,7 @@ impl Store {
         Ok(json!({ "stud_id": id }))
     }
 
-    /// Returns the reply as text: the rows are stored as JSON, and need no parsing.
+    /// Reads a range of rows. They are stored as JSON, so we build the reply as text without parsing them.
     pub(crate) async fn read(&self, Select { stud_id: Between { low, high } }: Select<Between>) -> Result<String> {
         ensure!(low <= high, "expected low up to {high}, got {low}");
         let (mut queried, mut parts, mut rows) = (Vec::new(), Vec::new(), Vec::new());
@@ -267,7 +267,7 @@ impl Store {
     }
 }
 
-/// The keys sort as the ids do.
+/// Returns the key for an id, zero-padded so that keys sort in id order.
 fn key(id: u64) -> Bytes {
     format!("{id:010}").into()
 }
