@@ -41,7 +41,7 @@ fi
 
 #[derive(Debug, Args)]
 pub struct Completions {
-    /// The shell that runs it
+    /// Shell to print the script for
     shell: Shell,
 }
 

@@ -75,7 +75,7 @@ pub struct Replay {
     /// Screen size of the picture
     #[arg(long, value_name = "COLUMNSxROWS", value_parser = values::size, default_value = "120x40", requires = "svg")]
     size: (u16, u16),
-    /// Time since the beginning [default: the end; with --for, the beginning]
+    /// Draw the screen at this time into the recording [default: the end; with --for, the beginning]
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "svg")]
     at: Option<Duration>,
     /// Keys to press first, by name, separated by spaces

@@ -53,6 +53,9 @@ const FIRST_STEPS: &str = "  raftdeck demo                   try a throwaway clu
   raftdeck up                     start a local cluster that keeps its data
   raftdeck submit echo hi --wait  run a job on it";
 
+/// The last line of the help. The .deb installs under `/usr`, and the tarball is laid out for `/usr/local`.
+const MANUAL: &str = "Manual: /usr[/local]/share/doc/raftdeck/docs, or docs/ in the source.";
+
 /// The commands that `-h` lists. Its output must fit an 80x24 terminal.
 const COMMON: [(&str, &str); 11] = [
     ("status", "Show the nodes, the leader, the queues and the problems"),
@@ -98,7 +101,7 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
         let common = COMMON.map(|(names, does)| format!("  {names:<17}{does}\n")).concat();
         return command.help_template(format!(
             "{start}{heading}Common commands:{heading:#}\n{common}\
-             `raftdeck --help` lists all commands, and `raftdeck help COMMAND` explains one."
+             `raftdeck --help` lists all commands, and `raftdeck help COMMAND` explains one.\n{MANUAL}"
         ));
     }
     let topics = by_topic(&command).into_iter().map(|(topic, verbs)| {
@@ -111,7 +114,7 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
     let topics: String = topics.collect();
     command.help_template(format!(
         "{start}{topics}{heading}Options:{heading:#}\n{{options}}\n\n\
-         `raftdeck help COMMAND` explains a command."
+         `raftdeck help COMMAND` explains a command.\n{MANUAL}"
     ))
 }
 

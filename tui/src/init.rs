@@ -46,7 +46,7 @@ pub struct Init {
     /// Host name or IP address of each machine, reachable by clients and the other nodes
     #[arg(value_name = "HOST", required = true, value_parser = host)]
     hosts: Vec<String>,
-    /// Folder to create
+    /// Directory to create
     #[arg(long, value_name = "DIR", default_value = "raftdeck-cluster")]
     output: PathBuf,
     /// Name of the cluster [default: a random one]
@@ -76,7 +76,7 @@ pub struct Init {
     /// Take the groups, handlers and settings from this backup, and print the commands that restore it
     #[arg(long, value_name = "BACKUP", conflicts_with = "groups")]
     from: Option<PathBuf>,
-    /// Reissue the client certificates in this folder for the new cluster, with the same roles
+    /// Reissue the client certificates in this directory for the new cluster, with the same roles
     #[arg(long, value_name = "DIR", requires = "from")]
     clients: Option<PathBuf>,
 }
@@ -141,7 +141,7 @@ fn run(args: &Init, origin: Option<&Origin>, out: &Out) -> Result<(), Failure> {
         _ => Vec::new(),
     };
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(format!("{} is not empty; name another folder with --output", dir.display()).into());
+        return Err(format!("{} is not empty; name another directory with --output", dir.display()).into());
     }
     let (path, was_there) = (dir.join(CLUSTER_FILE), dir.exists());
     fs::create_dir_all(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
@@ -302,7 +302,7 @@ fn steps(path: &Path, file: &ClusterFile, origin: Option<&Origin>) -> String {
          {} has the keys of the authority and of the client admin. It stays with you.\n{notes}\n\
          1. Install Raftdeck on each machine. Let the machines reach each other at the TCP ports {peer} and {api}, and clients at {api}.\n   \
          Let only your monitoring reach {metrics}: the metrics have no TLS.\n\
-         2. Copy each node's folder to its machine:\n{copy}\
+         2. Copy each node's directory to its machine:\n{copy}\
          3. Start all nodes; the first election waits for them. As services, with the .deb or the tarball:\n{service}   \
          Or by hand:\n{by_hand}\
          4. From here:\n     raftdeck --cluster {cluster} status\n     raftdeck --cluster {cluster} submit echo hello --wait",

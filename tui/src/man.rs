@@ -59,7 +59,7 @@ const FILES: &str = "\
 .SH FILES
 .TP
 \\&./.raftdeck
-The folder of a local cluster: cluster.toml, and the data and the log of each node.
+The directory of a local cluster, with cluster.toml and each node's data and log.
 .TP
 ~/.config/raftdeck/console.toml
 The settings of the console.

@@ -175,7 +175,7 @@ impl Streams {
 
 #[derive(Clone, Debug, Args)]
 pub struct Watch {
-    /// Print lines, as always: for scripts that say so
+    /// Print plain lines. This is always the case; the option is accepted for existing scripts
     #[arg(long, hide = true)]
     plain: bool,
     #[command(flatten)]

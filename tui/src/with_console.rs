@@ -14,7 +14,7 @@ impl<A> WithConsole<A> {
     /// Returns the console options for a command that provides its own cluster. Fails if `--context` was given.
     pub fn for_own_cluster(&self) -> Result<&ConsoleArgs, Failure> {
         if self.console_args.context.is_some() {
-            return Err(Failure::Usage("this command shows a cluster of its own; leave out --context".into()));
+            return Err(Failure::Usage("this command uses its own cluster; leave out --context".into()));
         }
         Ok(&self.console_args)
     }

@@ -69,7 +69,7 @@ const DRAFT_PREFIX: &str = ".raftdeck-backup-";
 
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// File to write, or `-` for stdout; with --keep, a folder
+    /// File to write, or `-` for stdout; with --keep, a directory
     file: PathBuf,
     /// Replace the file if it exists, unless the copy is incomplete or was made without a quorum
     #[arg(long)]
@@ -77,7 +77,7 @@ pub struct Backup {
     /// Fail and write nothing if the copy is incomplete or was made without a quorum
     #[arg(long)]
     require_complete: bool,
-    /// Add a dated file to the folder, and keep the newest N of this cluster; implies --require-complete
+    /// Add a dated file to the directory, and keep this cluster's newest N backups; implies --require-complete
     #[arg(long, value_name = "N", conflicts_with = "force", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
 }
@@ -133,7 +133,7 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<(), Failure> {
 async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     let name = args.file.display().to_string();
     if args.keep.is_none() && !args.force && args.file.exists() {
-        let how = if args.file.is_dir() { "--keep N writes into a folder" } else { "--force replaces it" };
+        let how = if args.file.is_dir() { "--keep N writes into a directory" } else { "--force replaces it" };
         return Err(format!("{name} exists; {how}").into());
     }
     if args.force && args.file.exists() && !args.file.is_file() {
@@ -158,7 +158,7 @@ async fn to_file(target: &Target, args: &Backup) -> Result<Stored, Failure> {
 /// slow reader from keeping a database frozen, and ensures that the reader sees nothing of a rejected copy.
 async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
     if args.keep.is_some() {
-        return Err(Failure::Usage("--keep needs a folder, not stdout".into()));
+        return Err(Failure::Usage("--keep needs a directory, not stdout".into()));
     }
     if !target.caller.is_command_line() || io::stdout().is_terminal() {
         return Err(Failure::Usage("a backup is binary: redirect stdout, or name a file".into()));
@@ -174,7 +174,7 @@ async fn to_stdout(target: &Target, args: &Backup) -> Result<Stored, Failure> {
 }
 
 pub(super) fn no_temporary_file() -> String {
-    format!("cannot write a temporary copy in {} (TMPDIR names another folder)", std::env::temp_dir().display())
+    format!("cannot write a temporary copy in {} (set TMPDIR to use another directory)", std::env::temp_dir().display())
 }
 
 /// Reports a complete backup to the nodes, for their metrics. Reaching one node is enough, as the others learn from it.

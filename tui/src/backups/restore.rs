@@ -68,7 +68,7 @@ pub struct Restore {
     /// Restore without the TLS, retention and handlers of the cluster that was backed up
     #[arg(long)]
     drop_settings: bool,
-    /// Start the cluster held, to look at it: nothing is claimed, scheduled or deleted until `raftdeck release`
+    /// Put the cluster on hold for inspection: nothing is claimed, scheduled or deleted until `raftdeck release`
     #[arg(long)]
     hold: bool,
 }

@@ -42,25 +42,25 @@ const LEASE_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, Args)]
 pub struct Chaos {
-    /// How long faults are injected
+    /// Inject faults for this long
     #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = values::duration)]
     length: Duration,
     /// Random seed for the faults [default: a new one]
     #[arg(long)]
     seed: Option<u64>,
-    /// Start a throwaway cluster with this many nodes, instead of using a running one; its disks and members change, too
+    /// Use a throwaway cluster with this many nodes, and also replace its disks and change its members
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     nodes: Option<u8>,
-    /// Number of Raft groups of that cluster [default: 1]
+    /// Number of Raft groups in the throwaway cluster [default: 1]
     #[arg(long, value_name = "G", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: Option<u8>,
     /// Number of nodes that hold each group [default: 3]
     #[arg(long, value_name = "R", requires = "groups", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: Option<u8>,
-    /// Multiply the timeouts of that cluster, for a busy machine [default: 1]
+    /// Multiply the throwaway cluster's timeouts by this factor, for a busy machine [default: 1]
     #[arg(long, value_name = "FACTOR", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=20))]
     slower: Option<u8>,
-    /// Jobs per second, as far as the cluster keeps up
+    /// Submit this many jobs per second, or fewer if the cluster falls behind
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rate: u32,
     /// Timeout for each group to elect a leader after the faults end
@@ -69,13 +69,13 @@ pub struct Chaos {
     /// Timeout for nodes to start, replicas to move or resync, and the last jobs to finish
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = values::duration)]
     recover_within: Duration,
-    /// Keep a minority of the nodes broken for the whole run, instead of injecting faults that heal; draw from these kinds, or from all
+    /// Keep a minority of the nodes broken for the whole run, using these kinds of faults (all kinds if none is given)
     #[arg(long, value_name = "KINDS", num_args = 0..=1, value_delimiter = ',')]
     broken_minority: Option<Vec<Defect>>,
     /// Timeout for each group to acknowledge a write while the minority is broken
     #[arg(long, value_name = "DURATION", default_value = "15s", requires = "broken_minority", value_parser = values::duration)]
     max_outage: Duration,
-    /// HTML file for the report; an older one is replaced [default: raftdeck-chaos-SEED.html]
+    /// Write the HTML report to this file, replacing it if it exists [default: raftdeck-chaos-SEED.html]
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }

@@ -36,7 +36,7 @@ use crate::{console::write_svg, sim::simulation, with_console::WithConsole};
 
 #[derive(Debug, Args)]
 pub struct Learn {
-    /// Name or number of the lesson; without one, lists all
+    /// Name or number of the lesson; omit it to list all lessons
     #[arg(value_name = "NAME")]
     name: Option<String>,
     /// Take the lesson from this file
@@ -45,10 +45,10 @@ pub struct Learn {
     /// Print the lesson as text, for a handout
     #[arg(long, conflicts_with = "check")]
     print: bool,
-    /// Run the lesson as a test, or all lessons
+    /// Run the lesson as a test; without a name, test all lessons
     #[arg(long)]
     check: bool,
-    /// Run it in the simulator, not on real nodes
+    /// Run the lesson in the simulator instead of on real nodes
     #[arg(long)]
     sim: bool,
     /// Draw the lesson as an animated SVG picture of 80 by 24 characters; the file must not exist

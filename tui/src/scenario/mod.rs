@@ -29,7 +29,7 @@ use crate::with_console::WithConsole;
 
 #[derive(Clone, Debug, Args)]
 pub struct RunScenario {
-    /// Scenario file, or the name of a built-in scenario; without one, lists those
+    /// Scenario file, or the name of a built-in scenario; omit it to list the built-in scenarios
     #[arg(value_name = "FILE|NAME")]
     scenario: Option<String>,
 }

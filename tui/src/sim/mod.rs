@@ -34,9 +34,9 @@ use crate::with_console::WithConsole;
 
 #[derive(Debug, Args)]
 pub struct Sim {
-    /// Scenario to play, a file or a built-in one; without one, runs seeds. On a terminal the console shows it, with pause and step
+    /// Scenario file or built-in scenario; omit it to run seeds. On a terminal, you can pause and step in the console
     file: Option<String>,
-    /// Seed of the scenario [default: 1]; without a scenario, the one seed to run
+    /// Seed of the scenario [default: 1]; without a scenario, run only this seed
     #[arg(long)]
     seed: Option<u64>,
     /// Seeds to run, both ends included
@@ -48,7 +48,7 @@ pub struct Sim {
     /// Nodes at the start [default: 3 to 7, by seed; with several groups, 3 to 20]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
     nodes: Option<u8>,
-    /// Raft groups; with several, nodes come and go and replicas move. `any`: 1 to 16, by seed
+    /// Number of Raft groups, or `any` to let the seed pick 1 to 16. With several, nodes come and go and replicas move
     #[arg(long, default_value_t = 1, value_parser = groups, conflicts_with = "file")]
     groups: usize,
     /// Inject only the faults with these numbers, as printed after shrinking a failing seed

@@ -28,7 +28,7 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// Creates the directory if needed, deletes abandoned drafts in it, and returns a new draft.
 pub(super) fn new_draft(directory: &Path) -> anyhow::Result<NamedTempFile> {
-    anyhow::ensure!(!directory.is_file(), "--keep needs a folder, and this is a file");
+    anyhow::ensure!(!directory.is_file(), "--keep needs a directory, but this is a file");
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     for entry in fs::read_dir(directory)?.flatten() {
         let age = entry.metadata().and_then(|metadata| metadata.modified()).ok().and_then(|at| at.elapsed().ok());

@@ -49,7 +49,7 @@ use super::{
 #[derive(Clone, Debug, Args)]
 #[command(group = ArgGroup::new("files").args(["set_aside", "merge"]))]
 pub struct Recover {
-    /// Surviving node to recover from. With --group, the default is the one with the newest log
+    /// Surviving node to recover from. With --group, defaults to the node with the newest log
     #[arg(required_unless_present = "group")]
     node: Option<String>,
     /// Recover these groups within the running cluster, instead of creating a new cluster from NODE
@@ -61,7 +61,7 @@ pub struct Recover {
     /// List the data files that NODE has set aside (`*.damaged`); with --group, recover from them
     #[arg(long, requires = "node")]
     set_aside: bool,
-    /// Write what --set-aside or --merge can read to a backup, and change no node
+    /// Write the data that --set-aside or --merge can read to a backup, without changing any node
     #[arg(long, value_name = "FILE", requires = "files")]
     to: Option<PathBuf>,
     /// Rebuild the lost state of the stopped NODE from the corrupt files of several nodes. Name copies of their data directories, unless
@@ -72,7 +72,7 @@ pub struct Recover {
     /// lists only this node
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Perform the recovery instead of printing what would be lost; --merge needs it only to give up records, and --to never
+    /// Perform the recovery instead of printing what would be lost. Not needed with --to, or if --merge loses nothing
     #[arg(long)]
     accept_data_loss: bool,
 }

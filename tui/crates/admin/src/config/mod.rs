@@ -61,7 +61,7 @@ impl Execute for Show {
 
 #[derive(Debug, Args)]
 pub struct Diff {
-    /// Cluster file to compare [default: the files with which the nodes run]
+    /// Cluster file to compare [default: the nodes' own files]
     file: Option<PathBuf>,
 }
 
@@ -109,7 +109,7 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
 
 #[derive(Clone, Debug, Args)]
 pub struct Apply {
-    /// Cluster file with the new settings; one that it leaves out gets its default, except `keep_finished_per`
+    /// Cluster file with the new settings; omitted settings return to their defaults, except `keep_finished_per`
     file: PathBuf,
 }
 

@@ -93,7 +93,7 @@ pub struct ClusterArgs {
     /// API addresses of some nodes [env: RAFTDECK_CONNECT]
     #[arg(long, global = true, value_name = "HOST:PORT,..", value_delimiter = ',')]
     pub connect: Vec<String>,
-    /// Folder of a local cluster, as `up` creates it [default: ./.raftdeck]
+    /// Directory of a local cluster created by `up` [default: ./.raftdeck]
     #[arg(long, global = true, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// Client certificate, with its key and ca.crt beside it [env: RAFTDECK_CERT] [default: that of --dir or --cluster]

@@ -132,7 +132,7 @@ impl CertificateAuthority {
         for file in nodes.iter().map(|node| Files::of_node(directory, &node.name).certificate) {
             let Ok(chain) = read_certificates(&file) else { continue };
             if verify(&chain, &before, &path).is_ok() && verify(&chain, &after, &path).is_err() {
-                return Err(at(&file, &"it is of an old authority; run `raftdeck cert renew` first"));
+                return Err(at(&file, &"it was signed by an old authority; run `raftdeck cert renew` first"));
             }
         }
         Ok(kept)
@@ -239,7 +239,7 @@ impl CertificateAuthority {
         let key = KeyPair::generate().map_err(|error| error.to_string())?;
         let signed = certificate.signed_by(&key, &self.issuer).map_err(|error| error.to_string())?;
         verify(&[signed.der().clone()], &*read_authorities(&files.authorities)?, &files.authorities).map_err(|_| {
-            let why = "`cert` cannot sign with this authority, as with one whose name repeats a part such as DC";
+            let why = "`cert` cannot sign with this authority, possibly because its name repeats a part such as DC";
             at(&files.authorities, &format!("{why}; use its own tools"))
         })?;
         write_private(&files.key, &pem("PRIVATE KEY", key.serialized_der()))?;

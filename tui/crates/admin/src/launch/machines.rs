@@ -23,7 +23,7 @@ pub fn fill(path: &Path, file: &ClusterFile) -> Result<(), String> {
     let Some(tls) = &file.tls else { return Ok(()) };
     if !tls.certificates.components().all(|part| matches!(part, std::path::Component::Normal(_))) {
         return Err(format!(
-            "the folders of the machines need a folder of certificates beside the cluster file, not {}",
+            "the machines' directories need a certificate directory beside the cluster file, not {}",
             tls.certificates.display()
         ));
     }

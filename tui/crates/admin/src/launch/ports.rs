@@ -93,7 +93,7 @@ impl Extra {
             let port =
                 port.ok_or_else(|| format!("{given}: the port of {} would be above 65535", nodes[place].name))?;
             if let Some(other) = nodes.iter().find(|node| node.addresses().any(|address| address.port() == port)) {
-                return Err(format!("port {port} ({given}) is another port of {}", other.name));
+                return Err(format!("port {port} ({given}) is already used by {}", other.name));
             }
             TcpListener::bind(loopback(port)).map_err(|e| format!("port {port} ({given}): {e}"))?;
             (self.set)(&mut nodes[place], Some(loopback(port).into()));
