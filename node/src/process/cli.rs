@@ -53,7 +53,7 @@ enum Tool {
     },
     /// Check the health of a running node. Exit with 1 if it does not answer or has no leader
     Health(Which),
-    /// Reload a node or worker on this Linux machine. Exit with 1 if it refuses its files
+    /// Reload a node or worker on this Linux machine. Exit with 1 if its files are invalid
     Reload(Reload),
     /// Run the handlers of a cluster file in a separate worker process
     Worker(Worker),

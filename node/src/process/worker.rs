@@ -36,13 +36,13 @@ pub(super) struct Worker {
     /// Cluster file with the node addresses and the handlers to run
     #[arg(long, env = "RAFTDECK_CLUSTER")]
     cluster: PathBuf,
-    /// Keep the folders of running jobs in this directory
+    /// Create the working directories of running jobs in this directory
     #[arg(long, env = "RAFTDECK_DATA")]
     data: PathBuf,
     /// Register under this name, which no other worker or node may have [default: the host name and .worker]
     #[arg(long, env = "RAFTDECK_WORKER_NAME")]
     name: Option<String>,
-    /// Authenticate with this certificate, which has its key and ca.crt beside it [default: the token in RAFTDECK_TOKEN, or client.worker.crt]
+    /// Client certificate, with its key and ca.crt beside it [default: the token in RAFTDECK_TOKEN, or client.worker.crt]
     #[arg(long, env = "RAFTDECK_CERT")]
     cert: Option<PathBuf>,
     /// Run at most this many jobs at a time

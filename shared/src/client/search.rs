@@ -2,6 +2,9 @@
 //! once.
 //!
 //! The probe is `Admin/Members`, because every user may call it and it succeeds only at a leader with a quorum.
+//!
+//! The client starts this search if its node refuses the connection or has not answered after 300 ms, so that a call
+//! with a one-second deadline survives a silent machine.
 
 use std::{sync::Arc, time::Duration};
 

@@ -2,6 +2,9 @@
 //! that the broken nodes recover afterwards.
 //!
 //! To add a kind of fault, add a variant to [`Defect`]. Both the option and the random draw use its variants.
+//!
+//! After the workload we heal the faults, and the broken nodes must catch up by themselves while writes continue.
+//! Finally we cut off as many other nodes, and each group must still acknowledge a write.
 
 use std::{
     cell::{Cell, RefCell},

@@ -1,4 +1,8 @@
 //! The point in time at which jobs were counted. Passing it to a bulk action limits the action to the counted jobs.
+//!
+//! Ages in the query are measured from the time of the count, and groups that were not counted are skipped. `cancel`
+//! and `terminate` still apply to a job that has changed since, if the query covers all unfinished states and has no
+//! free text and none of `error`, `cause`, `worker`, `heldby`, `row`, `attempt`, `ran` and `due`.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -10,6 +10,9 @@
 //! note the incomplete body in the job's log.
 //!
 //! With a secret, requests are signed per <https://www.standardwebhooks.com>, so that its libraries can verify them.
+//!
+//! If a secret without `whsec_` looks like base64, we sign with the decoded bytes first. If the server answers 400, 401
+//! or 403, we send the request once more, signed with the text itself.
 
 use std::{
     path::Path,

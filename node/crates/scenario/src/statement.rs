@@ -16,6 +16,27 @@
 //!
 //! Each request (`submit`, `read`, `transfer`, `add`, ...) comes from a client of its own. Clients are numbered from 1
 //! in the order of the file: `expect client 3 done` is about the third request.
+//!
+//! These statements run only in the simulator:
+//!
+//! - `cluster 3 batch 1`: limits an append to one entry; `batch 1` may also follow `slow-motion`.
+//! - `run 500us`: lets less than 5 ms pass, to stop between two messages.
+//! - `reset n1`: resets the other nodes' connections to n1, as its host does when the process has ended; the process
+//!   may still run.
+//! - `join n5`: starts a node that is no member of the group.
+//! - `clock n1 rate 120%`: sets the speed of n1's clock (10% to 1000%).
+//! - `voters n1 = n1 n4 n5`: ask n1 to make exactly these members the voters.
+//! - `cut n1 -> n2 votes`: loses only messages of a kind: `votes`, `entries` (appends, their answers, snapshots),
+//!   `heartbeats`, `orders` (requests to campaign).
+//! - `clog n1 -> n2`, `clog n1 -> n2 votes`: lets messages from n1 to n2 wait on their way, even if the nodes crash.
+//! - `unclog n1 -> n2`: delivers and lists the waiting messages. Add `twice`, `backwards` or `lost` to change how they
+//!   arrive.
+//! - `forge n2 -> n1 term`: delivers a message that no correct node sends, in the name of n2: a request for a vote in
+//!   the highest `term`, an append that replaces a committed `entry`, or one with `garbage` instead of an entry.
+//! - `replay 10%`: delivers messages again later.
+//! - `tear n1`: crashes n1, and its log loses its newest part.
+//! - `corrupt n1`: crashes n1, and corrupts the page of its finished jobs, which a start does not read.
+//! - `age n1 3`: crashes n1 and restores the old entry 3 in its log, as if the write that replaced it had been lost.
 
 use std::cmp::Ordering;
 

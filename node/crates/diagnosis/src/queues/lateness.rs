@@ -1,5 +1,8 @@
 //! Decides whether due work is late. It is late if it has stalled, if it is falling behind, or if it is older than the
 //! queue's maximum wait and not draining.
+//!
+//! A worker that has not registered cannot announce that it is stopping, so it counts as stopped unless one of its
+//! leases expires.
 
 use raftdeck_jobs::{Rate, Setback};
 

@@ -1,4 +1,8 @@
 //! Finds running jobs that may be stuck. A hung worker still sends heartbeats, so we go by timeouts and progress.
+//!
+//! A run without a timeout or progress is reported as stuck after the maximum wait if other jobs are waiting or five
+//! runs are affected. Otherwise it is reported after four times as long. If jobs keep piling up behind it, a third of
+//! the maximum wait is enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
 //! Fires schedules, when their time has come or when a run is requested.
+//!
+//! A run counts as missed once it is more than 10 s late. A manual run has no jitter or delay, enters the history, and
+//! follows the overlap policy.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, Name};

@@ -1,4 +1,7 @@
 //! Measures the job service's memory, which the leader uses for admission control.
+//!
+//! Sessions, statistics, idle queues, finished batches and schedule histories count toward the memory limit, but never
+//! for more than a quarter of it.
 
 use raftdeck_state_machine::{Feature, Footprint as _, footprint};
 use raftdeck_types::{JobState, size};

@@ -1,6 +1,10 @@
 //! Shares (per-user quotas): how much a user may hold in a group, and which requests are refused beyond that.
 //!
 //! A user who has reached their share must still be able to finish their jobs, so workers get separate allowances.
+//!
+//! A user's leases and worker registrations may each exceed the share by a quarter. Steps are refused once the user's
+//! jobs exceed the share by a quarter. A schedule is charged to the user who last defined it. A user with a share may
+//! register half of the workers, handlers and schedules that other users leave free, but at least 100.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 

@@ -3,6 +3,8 @@
 //! A span continues the trace from the `traceparent` header. It ends when the response starts, so a stream shows up as
 //! one short span. Spans are batched through a bounded queue, so a slow collector loses spans instead of slowing the
 //! node.
+//!
+//! A node that stops does not send the spans of its last five seconds.
 
 use std::{collections::HashMap, env, sync::OnceLock};
 

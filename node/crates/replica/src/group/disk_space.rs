@@ -5,6 +5,9 @@
 //! a majority of the voters is up and has room, the leader refuses operations that add data: first those that submit
 //! work, and later also those that start work. A single node with low space blocks nothing, because the others can
 //! continue without it.
+//!
+//! A node with less than half of `free_min_mb` hands over leadership if it can, and stores no new data that the others
+//! can commit without it.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,9 @@
 //!
 //! Every member holds the whole state, so the leader uses the smallest limit. Each node reports its limit when it
 //! connects. The log only counts to the extent that it is oversized because this node's state database is behind.
+//!
+//! Jobs and keys are each guaranteed a sixteenth of the limit, so that a full queue cannot block locks. A member that
+//! has been down since the leader started does not lower the limit.
 
 use std::collections::BTreeMap;
 

@@ -17,6 +17,8 @@
 //! | `{columns}` | for the first pane, its width |
 //!
 //! We skip a command if any of its words ends up empty, since an empty id would refer to the user's current tab.
+//!
+//! We recognize our tabs by the processes in them, so we never close one of the user's tabs, even after a reboot.
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Kind {

@@ -2,6 +2,9 @@
 //! [`crate::group::recovery`].
 //!
 //! The new database is installed like a snapshot, so a crash leaves either the old replica or the new one.
+//!
+//! If one replica has corrupt jobs and an equally recent one cannot be copied, we refuse, because the second replica
+//! may have those jobs intact. Naming the corrupt replica's node accepts the loss.
 
 use raftdeck_raft::{HardState, Index, Raft, Restart, StorageId, Term, Write, WriteSeq};
 use tokio_rusqlite::rusqlite::Connection;

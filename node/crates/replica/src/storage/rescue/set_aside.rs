@@ -2,6 +2,9 @@
 //!
 //! A node that restarts as a new member sets aside its log and all state databases unchanged. When a single replica is
 //! replaced, we set aside one state database with its log applied. A [salvage](super::salvage) can read both forms.
+//!
+//! A node's groups share one `log.db.damaged`, which the next quarantined log overwrites. A group that was quarantined
+//! earlier may then lose the entries that were only in the old log.
 
 use raftdeck_raft::{GroupId, Index, Origin};
 use tokio_rusqlite::rusqlite::Connection;

@@ -12,6 +12,9 @@
 //! - the result passes the same check as a snapshot, so a group that continues from it can commit;
 //! - a result without [`Losses`] matched the state hash that a node wrote. The caller decides whether to use a result
 //!   with losses.
+//!
+//! A schedule that has lost only its state is kept, and paused. If the record of an unfinished job is lost, the last
+//! log entries are applied without it, so jobs submitted in those entries may get different ids.
 
 mod copy;
 mod donors;
