@@ -1,4 +1,4 @@
-//! The console, live or as a recording: `console`, `record`, `replay` and `bindings`.
+//! The commands that open, record or describe the console: `console`, `record`, `replay` and `bindings`.
 
 use std::{
     fs::File,
@@ -93,7 +93,7 @@ pub struct Replay {
     /// Screen size of the picture
     #[arg(long, value_name = "COLUMNSxROWS", value_parser = values::size, default_value = "120x40", requires = "svg")]
     size: (u16, u16),
-    /// Time since the beginning [default: the end; with --for, the beginning]
+    /// Draw the screen at this time into the recording [default: the end; with --for, the beginning]
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "svg")]
     at: Option<Duration>,
     /// Keys to press first, by name, separated by spaces
@@ -149,7 +149,7 @@ pub(super) fn write_svg(picture: &Path, svg: &str) -> Result<Outcome, Failure> {
 
 #[derive(Debug, Args)]
 pub struct BareKeys {
-    // The commands below `keys` accept this option before their own name, too.
+    // The subcommands of `keys` also accept this option before their own name.
     #[command(flatten)]
     group: InGroup,
 }

@@ -1,4 +1,4 @@
-//! `man`: the manual page, with all commands by topic.
+//! `man`: prints the man page, which lists all commands by topic.
 
 use std::io;
 
@@ -53,16 +53,16 @@ const FILES: &str = "\
 .SH FILES
 .TP
 \\&./.raftdeck
-The folder of a local cluster: cluster.toml, and the data and the log of each node.
+The directory of a local cluster, with cluster.toml and each node's data and log.
 .TP
 ~/.config/raftdeck/console.toml
 The settings of the console.
 ";
 
-/// One command: how it is called, what it does, and its options.
+/// Renders the section for one command: its synopsis, description and options.
 fn section(verb: clap::Command) -> Result<String, Failure> {
     let name = verb.get_name().to_owned();
-    // The options of all commands are at the end of the page.
+    // Hide the global options here, since they are listed once at the end of the page.
     let man = Man::new(verb.mut_args(|argument| {
         let is_everywhere = argument.is_global_set() || argument.get_id() == "help";
         argument.hide(is_everywhere)

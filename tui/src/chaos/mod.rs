@@ -1,8 +1,8 @@
-//! `chaos`: faults from a seed on a real cluster, while jobs are submitted; a verdict and a report.
+//! `chaos`: injects seeded random faults into a real cluster under load, then prints a verdict and writes a report.
 //!
-//! `plan` draws the faults, `run` injects them and checks what happens, and `report` and `chart` show it. `acts` changes
-//! disks and members. `checks` has the load of schedules, keys and locks, and `audit` reads finished jobs again.
-//! `minority` has the faults that do not heal.
+//! `plan` draws the faults, `run` injects them and checks the outcome, and `report` and `chart` present it. `acts`
+//! replaces disks and changes the membership. `checks` exercises schedules, keys and locks, and `audit` rereads
+//! finished jobs. `minority` implements long-lasting faults.
 
 mod acts;
 mod audit;
@@ -37,30 +37,30 @@ use self::{
     run::Settings,
 };
 
-/// Short leases: jobs of a killed node soon continue elsewhere.
+/// We use short job leases, so that the jobs of a killed node soon resume elsewhere.
 const LEASE_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, Args)]
 pub struct Chaos {
-    /// How long faults are injected
+    /// Inject faults for this long
     #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = values::duration)]
     length: Duration,
     /// Random seed for the faults [default: a new one]
     #[arg(long)]
     seed: Option<u64>,
-    /// Start a throwaway cluster with this many nodes, instead of using a running one; its disks and members change, too
+    /// Use a throwaway cluster with this many nodes, and also replace its disks and change its members
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=NODES_MAX as i64))]
     nodes: Option<u8>,
-    /// Number of Raft groups of that cluster [default: 1]
+    /// Number of Raft groups in the throwaway cluster [default: 1]
     #[arg(long, value_name = "G", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: Option<u8>,
     /// Number of nodes that hold each group [default: 3]
     #[arg(long, value_name = "R", requires = "groups", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: Option<u8>,
-    /// Multiply the timeouts of that cluster, for a busy machine [default: 1]
+    /// Multiply the throwaway cluster's timeouts by this factor, for a busy machine [default: 1]
     #[arg(long, value_name = "FACTOR", requires = "nodes", value_parser = clap::value_parser!(u8).range(1..=20))]
     slower: Option<u8>,
-    /// Jobs per second, as far as the cluster keeps up
+    /// Submit this many jobs per second, or fewer if the cluster falls behind
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rate: u32,
     /// Timeout for each group to elect a leader after the faults end
@@ -69,18 +69,18 @@ pub struct Chaos {
     /// Timeout for nodes to start, replicas to move or resync, and the last jobs to finish
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = values::duration)]
     recover_within: Duration,
-    /// Keep a minority of the nodes broken for the whole run, instead of injecting faults that heal; draw from these kinds, or from all
+    /// Keep a minority of the nodes broken for the whole run, using these kinds of faults (all kinds if none is given)
     #[arg(long, value_name = "KINDS", num_args = 0..=1, value_delimiter = ',')]
     broken_minority: Option<Vec<Defect>>,
     /// Timeout for each group to acknowledge a write while the minority is broken
     #[arg(long, value_name = "DURATION", default_value = "15s", requires = "broken_minority", value_parser = values::duration)]
     max_outage: Duration,
-    /// HTML file for the report; an older one is replaced [default: raftdeck-chaos-SEED.html]
+    /// Write the HTML report to this file, replacing it if it exists [default: raftdeck-chaos-SEED.html]
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 }
 
-/// The cluster that gets the faults.
+/// The cluster to inject faults into.
 #[derive(Clone, Copy, Debug)]
 pub enum Subject {
     Running,
@@ -147,7 +147,7 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
             file.groups = groups;
             file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
             let own = Temporary::create("chaos", context.cluster_args.dir.as_deref(), &file)?;
-            // Nodes that are only slow get more time in the run.
+            // If all nodes are running but slow to start, carry on. The run waits for them again.
             let is_running = || own.directory.file.nodes.iter().all(|node| own.directory.process(node).is_some());
             let start =
                 async { own.start().await.map(drop).or_else(|why| if is_running() { Ok(()) } else { Err(why) }) };
@@ -170,7 +170,7 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
         minority: args.minority(),
     };
     out.note(&format!("chaos with seed {seed} for {}", format_duration(args.length)))?;
-    // A folder that cannot be written is noticed before the run.
+    // Create the report file now, so that an unwritable directory fails before the run.
     fs::write(&path, "").with_context(|| path.display().to_string())?;
     let record = run::run(&target, &settings, &mut signals, out).await;
     let record = record.inspect_err(|_| drop(fs::remove_file(&path)))?;
@@ -213,7 +213,7 @@ impl Chaos {
         }
     }
 
-    /// The command line that injects the same faults again.
+    /// Returns the command line that reproduces this run's faults.
     fn again(&self, seed: u64) -> String {
         let options =
             [("nodes", self.nodes), ("groups", self.groups), ("replicas", self.replicas), ("slower", self.slower)];

@@ -1,4 +1,5 @@
-//! `learn`: lessons about Raft. A lesson is a scenario with texts and questions; `docs/reference/scenarios.md` describes the language.
+//! `learn`: interactive lessons about Raft. A lesson is a scenario with explanations and questions. The language is
+//! described in `docs/reference/scenarios.md`.
 
 pub mod handout;
 
@@ -35,7 +36,7 @@ use crate::{console::write_svg, sim::simulation, with_console::WithConsole};
 
 #[derive(Debug, Args)]
 pub struct Learn {
-    /// Name or number of the lesson; without one, lists all
+    /// Name or number of the lesson; omit it to list all lessons
     #[arg(value_name = "NAME")]
     name: Option<String>,
     /// Take the lesson from this file
@@ -44,10 +45,10 @@ pub struct Learn {
     /// Print the lesson as text, for a handout
     #[arg(long, conflicts_with = "check")]
     print: bool,
-    /// Run the lesson as a test, or all lessons
+    /// Run the lesson as a test; without a name, test all lessons
     #[arg(long)]
     check: bool,
-    /// Run it in the simulator, not on real nodes
+    /// Run the lesson in the simulator instead of on real nodes
     #[arg(long)]
     sim: bool,
     /// Draw the lesson as an animated SVG picture of 80 by 24 characters; the file must not exist
@@ -68,10 +69,10 @@ impl Execute for WithConsole<Learn> {
 /// The seed of simulated lessons.
 const SEED: u64 = 1;
 
-/// The size of a picture.
+/// The size of an `--svg` picture, in columns and rows.
 const SIZE: (u16, u16) = (80, 24);
 
-/// How long a slow reader stops before a step.
+/// How long a simulated slow reader pauses before each step.
 const READING: Duration = Duration::from_secs(30);
 
 const TABLE: Columns = &[
@@ -123,7 +124,7 @@ async fn run(args: &Learn, console_args: &ConsoleArgs, out: &Out) -> Result<Outc
     }
 }
 
-/// Opens the console with the lesson, on a cluster that lasts as long.
+/// Opens the lesson in the console, on a temporary cluster.
 async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     raftdeck_console::need_terminal("raftdeck learn NAME --print")?;
     support::check(&entry.scenario).map_err(|error| format!("{}: {error}", entry.name))?;
@@ -138,7 +139,7 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Lists these lessons in the JSON, and all lessons by section in the text.
+/// Reports `lessons` as JSON. The text lists all lessons by section instead.
 fn list(lessons: &[Entry], out: &Out) -> Result<Outcome, Failure> {
     let row = |entry: &Entry| {
         Row::new(&entry.name)
@@ -149,7 +150,7 @@ fn list(lessons: &[Entry], out: &Out) -> Result<Outcome, Failure> {
             .field("runs_on", entry.runs_on())
     };
     let mut sections = library::sections()?;
-    // The course is printed last, so that it stays on a small screen.
+    // Print the course section last, so that it doesn't scroll off a small screen.
     sections.rotate_left(1);
     // The sections are parts of one table, so that their columns line up.
     let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
@@ -164,7 +165,7 @@ fn list(lessons: &[Entry], out: &Out) -> Result<Outcome, Failure> {
     Ok(Outcome::new(&Vec::from_iter(lessons.iter().map(Entry::report)), lines.join("\n")))
 }
 
-/// Lessons that run on real clusters at the same time. They mostly wait for timers.
+/// Maximum number of lessons to check concurrently on real clusters. They spend most of their time waiting for timers.
 const CLUSTERS_MAX: usize = 4;
 
 #[derive(Serialize)]
@@ -202,7 +203,7 @@ async fn check(lessons: Vec<Entry>, is_simulated: bool, verbs: &Verbs, out: &Out
     if failed == 0 { Ok(Outcome::PRINTED) } else { Err(format!("{failed} of {} failed", count(all, "lesson")).into()) }
 }
 
-/// Runs a lesson in the simulator, for a reader who never stops, and for a slow one.
+/// Runs a lesson in the simulator twice: without pauses, and with the pauses of a slow reader.
 fn simulated(entry: &Entry) -> Result<(), PlayError> {
     for scenario in [&entry.scenario, &entry.scenario.with_pauses(READING)] {
         play(scenario, SEED, |_, _, _| {})?;
@@ -214,7 +215,7 @@ fn simulation(entry: &Entry) -> Simulation {
     simulation::of_scenario(entry.scenario.with_moments(), SEED, format!("raftdeck learn {} --sim", entry.name))
 }
 
-/// Shows the lesson in the simulator: in the console, or as a transcript.
+/// Runs the lesson in the simulator. Shows it in the console if there is a terminal, or else returns a transcript.
 async fn simulate(entry: &Entry, console_args: &ConsoleArgs) -> Result<Outcome, Failure> {
     if io::stdout().is_terminal() && io::stdin().is_terminal() {
         return Outcome::after_handover(

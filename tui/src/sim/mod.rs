@@ -1,10 +1,10 @@
-//! `raftdeck sim`: a simulated cluster, the same for the same seed.
+//! `raftdeck sim`: runs a simulated cluster. The same seed always gives the same run.
 //!
-//! With a file it plays a scenario and prints its transcript. Without a file it runs many seeds with random faults, on all
-//! cores, and prints a summary. A seed that breaks an invariant is reduced to the faults that it needs, and printed as the command that
-//! runs it again.
+//! Given a file, it plays that scenario and prints the transcript. Otherwise it runs many seeds with random faults on
+//! all cores, and prints a summary. If a seed violates an invariant, we shrink the run to the faults needed to trigger
+//! the violation, and print a command that reproduces it.
 //!
-//! On a terminal, the console shows the scenario, or the one seed, instead.
+//! On a terminal, a scenario or a single seed is shown in the console instead.
 
 pub(crate) mod simulation;
 
@@ -34,9 +34,9 @@ use crate::with_console::WithConsole;
 
 #[derive(Debug, Args)]
 pub struct Sim {
-    /// Scenario to play, a file or a built-in one; without one, runs seeds. On a terminal the console shows it, with pause and step
+    /// Scenario file or built-in scenario; omit it to run seeds. On a terminal, you can pause and step in the console
     file: Option<String>,
-    /// Seed of the scenario [default: 1]; without a scenario, the one seed to run
+    /// Seed of the scenario [default: 1]; without a scenario, run only this seed
     #[arg(long)]
     seed: Option<u64>,
     /// Seeds to run, both ends included
@@ -48,7 +48,7 @@ pub struct Sim {
     /// Nodes at the start [default: 3 to 7, by seed; with several groups, 3 to 20]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50))]
     nodes: Option<u8>,
-    /// Raft groups; with several, nodes come and go and replicas move. `any`: 1 to 16, by seed
+    /// Number of Raft groups, or `any` to let the seed pick 1 to 16. With several, nodes come and go and replicas move
     #[arg(long, default_value_t = 1, value_parser = groups, conflicts_with = "file")]
     groups: usize,
     /// Inject only the faults with these numbers, as printed after shrinking a failing seed
@@ -83,12 +83,12 @@ fn groups(text: &str) -> Result<usize, String> {
     count.or((text == "any").then_some(ANY_GROUPS)).ok_or_else(|| format!("expected 1 to {GROUPS_MAX}, or any"))
 }
 
-/// Failing seeds that are reduced: each takes many runs.
+/// Maximum number of failing seeds to shrink, since shrinking takes many runs.
 const SHRUNK_MAX: usize = 3;
 
 const PROGRESS_EACH: Duration = Duration::from_secs(5);
 
-/// Runs to reduce one seed.
+/// Maximum number of runs to spend on shrinking one seed.
 const SHRINK_TRIES_MAX: usize = 200;
 
 async fn run(args: &Sim, console_args: &ConsoleArgs, out: &Out) -> Result<Outcome, Failure> {
@@ -153,10 +153,11 @@ struct FailedSeed {
     again: String,
 }
 
+/// Runs a range of seeds with random faults. Fails if any seed violates an invariant.
 fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
     let started = Instant::now();
     let options = options(args);
-    // Seeds that are done, those of them that broke an invariant, and the time of the last report.
+    // The number of finished seeds, the number of failed seeds, and when we last reported progress.
     let progress = Mutex::new((0_u64, 0_u64, started));
     let outcomes = run_seeds(seeds.clone(), &options, |outcome| {
         let (done, broken, reported_at) = &mut *progress.lock().expect("no holder panics");
@@ -224,6 +225,7 @@ fn swarm(args: &Sim, seeds: &RangeInclusive<u64>) -> Result<Outcome, Failure> {
     Ok(Outcome { failed, ..Outcome::new(&report, text) })
 }
 
+/// Returns the command line that reproduces a seed.
 fn again(args: &Sim, seed: u64, only: Option<&BTreeSet<u32>>) -> String {
     let groups = match args.groups {
         1 => String::new(),

@@ -1,4 +1,8 @@
-//! The state in which jobs were counted. A bulk action that is given it affects no job that the count has not seen.
+//! The point in time at which jobs were counted. Passing it to a bulk action limits the action to the counted jobs.
+//!
+//! Ages in the query are measured from the time of the count, and groups that were not counted are skipped. `cancel`
+//! and `terminate` still apply to a job that has changed since, if the query covers all unfinished states and has no
+//! free text and none of `error`, `cause`, `worker`, `heldby`, `row`, `attempt`, `ran` and `due`.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -7,17 +11,17 @@ use raftdeck_shared::plain::shown;
 
 use crate::PeerError;
 
-/// Callers hold it as text, such as `1798570000000.2-417.3-96`.
+/// The time and log indexes of a count. Callers see it as a string such as `1798570000000.2-417.3-96`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AsOf {
-    /// The time from which ages count. The first leader that is asked sets it, because the clock of any other node may be wrong.
+    /// The reference time for job ages. The first leader we ask sets it, since other nodes' clocks may be wrong.
     pub now_ms: Option<u64>,
-    /// For each group that was counted, the last entry that was applied when its count began.
+    /// The applied index of each counted group when its count began.
     pub applied: BTreeMap<GroupId, u64>,
 }
 
 impl AsOf {
-    /// An empty text stands for a count that has not begun.
+    /// Parses the string form. An empty string means that the count has not started.
     pub fn parse(text: &str) -> Result<AsOf, PeerError> {
         if text.is_empty() {
             return Ok(AsOf { now_ms: None, applied: BTreeMap::new() });
@@ -34,7 +38,7 @@ impl AsOf {
         }
     }
 
-    /// Also refuses a count of no group. A bare number, such as that of the counted jobs, reads as one.
+    /// Like `parse`, but refuses a value with no groups. Otherwise a bare number, such as a job count, would parse.
     pub fn parse_finished(text: &str) -> Result<AsOf, PeerError> {
         let as_of = AsOf::parse(text)?;
         if !text.is_empty() && as_of.applied.is_empty() {

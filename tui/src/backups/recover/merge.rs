@@ -36,7 +36,7 @@ struct MergedGroup {
     installed: bool,
 }
 
-/// The node's own directory is the first.
+/// Merges `directories` into the first one, which must be the node's own.
 pub(super) fn run(
     file: &ClusterFile,
     node: &NodeEntry,

@@ -14,7 +14,7 @@ use super::{
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reads {
     unconfirmed: BTreeMap<ReadId, Ticket>,
-    /// May be answered when this index is applied.
+    /// Confirmed reads, each with the index that must be applied before we answer it.
     confirmed: VecDeque<(Index, Waiting)>,
 }
 
@@ -47,14 +47,13 @@ impl Reads {
                 Err(error) => answers.push((ticket, Err(read_refused(error)))),
             }
         }
-        // Confirmed in the order of their indexes: a leader's commit index never falls.
+        // The queue is sorted by index, because a leader's commit index never decreases.
         while let Some((_, waiting)) = self.confirmed.pop_front_if(|(index, _)| *index <= applied) {
             answers.push((waiting.ticket, Ok(applied)));
         }
     }
 
-    /// Refuses the reads that have waited too long: a node that no longer leads may never apply the index they wait
-    /// for.
+    /// Refuses the reads that have waited too long. A former leader may never apply the index that they wait for.
     pub(super) fn give_up(&mut self, is_too_long: impl Fn(u64) -> bool, answers: &mut Answers) {
         while let Some((_, waiting)) = self.confirmed.pop_front_if(|(_, waiting)| is_too_long(waiting.since_tick)) {
             answers.push((waiting.ticket, Err(Refused::NoMajority)));

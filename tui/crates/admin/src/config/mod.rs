@@ -76,7 +76,7 @@ impl Execute for Show {
 
 #[derive(Debug, Args)]
 pub struct Diff {
-    /// Cluster file to compare [default: the files with which the nodes run]
+    /// Cluster file to compare [default: the nodes' own files]
     file: Option<PathBuf>,
 }
 
@@ -139,7 +139,7 @@ async fn compare_nodes(context: &Context) -> Result<Outcome, Failure> {
 
 #[derive(Clone, Debug, Args)]
 pub struct Apply {
-    /// Cluster file with the new settings; one that it leaves out gets its default, except `keep_finished_per`
+    /// Cluster file with the new settings; omitted settings return to their defaults, except `keep_finished_per`
     file: PathBuf,
 }
 
@@ -147,7 +147,7 @@ pub struct Apply {
 pub struct ApplyFacts {
     comparison: Comparison,
     losses: Vec<String>,
-    /// The id of the cluster that answers, if a preview is shown.
+    /// The id of the cluster that we are connected to. Only read if a preview is shown.
     cluster_id: Option<String>,
 }
 
@@ -267,7 +267,7 @@ async fn read(context: &Context) -> Result<(GetConfigReply, ClusterSettings), Fa
     Ok((config, settings))
 }
 
-/// The settings of the cluster, and those of a file.
+/// The cluster's current settings, and the settings in a file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Comparison {
     cluster_id: String,

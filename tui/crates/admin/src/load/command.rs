@@ -1,4 +1,4 @@
-//! `load`: a light, mixed load on a running cluster. Each acknowledged job is followed to its end.
+//! `load`: puts a light, mixed load on a running cluster, and tracks every acknowledged job until it finishes.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
     signals::Signals,
 };
 
-/// Rows between two heads of the table.
+/// Repeat the table header after this many rows.
 const ROWS_PER_HEAD: u64 = 20;
 
 #[derive(Clone, Debug, Args)]
@@ -87,7 +87,7 @@ struct Second {
     submitted: u64,
     ended: u64,
     unanswered: u64,
-    /// Acknowledged jobs that have not ended, at the end of the second.
+    /// The number of acknowledged but unfinished jobs at the end of the second.
     open: usize,
     submit_p50_ms: Option<f64>,
     submit_max_ms: Option<f64>,
@@ -130,7 +130,7 @@ impl Second {
     }
 }
 
-/// Prints a line a second until `until` is over.
+/// Prints one line per second until `until` completes.
 async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> Result<(), Failure> {
     let mut until = std::pin::pin!(until);
     let mut seconds = interval(Duration::from_secs(1));
@@ -149,7 +149,7 @@ async fn watch(load: &mut Load, until: impl Future<Output = ()>, out: &Out) -> R
     }
 }
 
-/// Reports how the jobs of a load have ended. The outcome is a failure if a job was lost or did not end as it was meant to.
+/// Reports the load's totals. The outcome is a failure if any job was lost or ended unexpectedly.
 pub fn conclude(command: &str, load: &Load) -> Outcome {
     let Totals { submitted, completed, discarded, unanswered, lost, wrong } = load.totals;
     let failed =
