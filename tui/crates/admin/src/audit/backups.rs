@@ -1,4 +1,4 @@
-//! `backups`: the backups that were requested, as far as the audit logs have them.
+//! `backups`: lists the backup requests that are still in the audit logs.
 
 use clap::Args;
 use raftdeck_text::values::date_time;

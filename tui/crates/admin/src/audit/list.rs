@@ -1,4 +1,4 @@
-//! `audit`: what operators asked of the nodes, merged by time.
+//! `audit`: lists operators' requests from all nodes, merged by time.
 
 use clap::Args;
 use raftdeck_shared::{
@@ -52,7 +52,7 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// A report is passed on, so it gets no names of keys.
+    /// Returns the arguments for a bug report. It hides key names, because the report is sent to other people.
     pub(crate) fn for_report(lines: u32) -> Audit {
         Audit { lines, hides_keys: true, ..Audit::default() }
     }
@@ -65,7 +65,7 @@ impl Audit {
             outcome: self.outcome.clone().unwrap_or_default(),
             text: self.text.clone().unwrap_or_default(),
             since_ms: self.since.unwrap_or(0),
-            // In a request, 0 means no end.
+            // In the request, 0 means "no end", so round it up.
             until_ms: self.until.map_or(0, |until_ms| until_ms.max(1)),
             with_applications: self.all,
         }
@@ -117,12 +117,12 @@ enum Asked<'a> {
 
 async fn run(target: &Target, args: &Audit, out: &Out) -> Result<Outcome, Failure> {
     let snapshot = target.snapshot().await?;
-    // A program that exports the log must get all of it.
+    // JSON output includes application traffic, because a program that exports the log needs all of it.
     let search = &SearchAuditRequest { with_applications: args.all || (out.json && !args.hides_keys), ..args.search() };
     let reader = Reader::of(target)?.with_snapshot(snapshot.clone().into());
     let Partial { found: mut page, missing } = rows::search(&reader, search).await?;
     let mut missing = Vec::from_iter(missing.into_iter().map(|node| node.source));
-    // A removed node that still runs refuses the search.
+    // A removed node that is still running refuses the search. Do not report it as missing.
     missing.retain(|name| !snapshot.node(name).is_ok_and(|row| snapshot.is_removed(row.id)));
     if let Some(oldest) = page.requests.first().and_then(audit::request).filter(|_| page.more && !out.json) {
         target.caller.tell(&format!("for older requests, add --before {}", plain(&oldest.id)));

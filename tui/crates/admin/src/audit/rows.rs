@@ -20,13 +20,13 @@ pub const COLUMNS: Columns =
 
 pub const REQUESTS_MAX: u32 = 500;
 
-/// The description of a request for a backup contains this.
+/// The text that identifies a backup request in the audit log.
 pub const BACKUP_TEXT: &str = "to make a backup";
 
-/// Requests for copies within this time are one backup.
+/// Backup requests by the same user within this interval count as one backup.
 const BACKUP_MS: u64 = 2_000;
 
-/// Merges the logs by time, the oldest request first.
+/// Searches the audit logs of all nodes, and merges the results, oldest first.
 pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Partial<AuditReply>, Failure> {
     let snapshot = reader.snapshot().await?;
     let (reached, silent): (Vec<_>, Vec<_>) = snapshot.present().partition(|node| node.answers());
@@ -39,7 +39,7 @@ pub async fn search(reader: &Reader, search: &SearchAuditRequest) -> Result<Part
     for (node, reply) in reached.iter().zip(replies) {
         match reply {
             Ok(reply) => page.merge(reply, &|id| snapshot.name(id)),
-            // A removed or empty node refuses only for itself.
+            // A refusal fails the whole search, unless it only means that this node is removed or empty.
             Err(status) if one_node::refused(&status) && status.code() != tonic::Code::FailedPrecondition => {
                 return Err(one_node::why(&status).into());
             }
@@ -78,7 +78,7 @@ pub async fn latest(reader: &Reader, text: &str) -> Result<Partial<Vec<Entry>>, 
     let snapshot = reader.snapshot().await?;
     let mut all = found.requests;
     all.reverse();
-    // A backup asks for each group.
+    // A backup sends one request per group. Collapse them into one entry.
     all.dedup_by(|a, b| backup_by(a).is_some() && backup_by(a) == backup_by(b) && b.at_ms - a.at_ms < BACKUP_MS);
     let entry = |seen: &Observation| {
         let asked = audit::request(seen)?;

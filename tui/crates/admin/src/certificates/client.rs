@@ -1,4 +1,4 @@
-//! `cert client`: issues a client certificate, and tells the cluster about it if that runs.
+//! `cert client`: issues a client certificate, and records it in the cluster if the cluster is running.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// Issuing needs no cluster, so it does not wait long for one.
+/// Timeout for calls to the cluster. It is short because we can issue a certificate without the cluster.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Args)]
@@ -73,7 +73,7 @@ impl Change for Client {
 
     async fn apply(&self, place: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let name = &self.name;
-        // The credentials are loaded first, because the new certificate may replace them.
+        // Load our credentials first, because the new certificate may overwrite them.
         let cluster = connect(context, &place);
         let ca = CertificateAuthority::open(&place.directory)?;
         ca.sign_client(&place.file.cluster_id, name, self.role, DAY * self.days)?;
@@ -85,7 +85,8 @@ impl Change for Client {
 }
 
 impl Client {
-    /// Returns a warning if the new certificate does not decide what its holder may do.
+    /// Returns a warning if a user or an earlier certificate gives this name other rights than the new certificate
+    /// does.
     fn other_rights(&self, account: &Account) -> Option<String> {
         let Client { name, role, .. } = self;
         if let Some(user) = &account.user {
@@ -118,7 +119,7 @@ pub(super) fn connect(context: &Context, place: &Place) -> Option<Reader> {
     Some(Reader::new(target, client, CLUSTER_TIMEOUT))
 }
 
-/// Reports all client certificates of the directory, and so also those that were issued while the cluster was down.
+/// Records all client certificates of the directory in the cluster, including any issued while it was down.
 pub(super) async fn record(context: &Context, cluster: &Reader) {
     let is_recorded = match issued_here(&cluster.target).await {
         Ok(issued) => cluster.client.record_certificates(&issued, cluster.timeout).await.is_ok(),

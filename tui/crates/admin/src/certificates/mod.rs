@@ -36,10 +36,10 @@ use crate::{
 pub use self::client::Client;
 use crate::out::Out;
 
-/// The folder of a cluster file that does not name one.
+/// The certificate directory to use if the cluster file does not name one.
 pub const DIRECTORY: &str = "certs";
 
-/// Nodes load new certificates while they run, so a command that writes one changes the cluster.
+/// Running nodes pick up new certificates, so writing one counts as changing the cluster.
 const WRITES: Impact = Impact::Changes(ActionKind::Request);
 
 #[derive(Clone, Debug, Args)]
@@ -58,7 +58,7 @@ pub struct Ca {
 #[derive(Clone, Debug)]
 pub enum CaStep {
     Create,
-    /// The one CA that stays trusted, in PEM.
+    /// Trust only this CA, given in PEM format.
     TrustOnly(String),
 }
 
@@ -261,14 +261,14 @@ fn host_or_wildcard(text: &str) -> Result<String, String> {
     text.strip_prefix("*.").map_or_else(|| host(text), |domain| Ok(format!("*.{}", host(domain)?)))
 }
 
-/// A cluster file, and the folder of its certificates.
+/// A cluster file and its certificate directory.
 #[derive(Clone, Debug)]
 pub struct Place {
     path: PathBuf,
     file: ClusterFile,
     directory: PathBuf,
     existing: Vec<Listed>,
-    /// The running cluster does not trust every CA of the directory.
+    /// Whether the directory has a CA that the running cluster does not trust.
     has_unknown_ca: bool,
 }
 
@@ -281,12 +281,13 @@ impl Place {
         Ok(Place { path, file, directory, existing, has_unknown_ca: false })
     }
 
-    /// Fails unless the directory has a CA that can sign.
+    /// Like [`Place::find`], but fails unless the directory has a CA that can sign.
     async fn with_ca(context: &Context) -> Result<Place, Failure> {
         let mut place = Place::find(&context.cluster_args)?;
         CertificateAuthority::open(&place.directory)?.time_left()?;
         let own = &read_authorities(&place.directory.join(AUTHORITIES))?.roots;
-        // Only a rotation has several. The cluster may be down, and an older release names none.
+        // There are several CAs only during a rotation. Skip the check if the cluster is down, or too old to report its
+        // CAs.
         if own.len() > 1
             && let Some(cluster) = client::connect(context, &place)
             && let Ok(UsersReply { trusted_issuers, .. }) = cluster.client.users(cluster.timeout).await
@@ -298,7 +299,7 @@ impl Place {
         Ok(place)
     }
 
-    /// `is_replaced` selects the existing certificates that the command writes again, by the names of their files.
+    /// Builds the preview. Given a file name, `is_replaced` says whether the command overwrites that certificate.
     fn preview(&self, action: &str, after: String, is_replaced: impl Fn(&str) -> bool) -> Preview {
         let replaced = Vec::from_iter(self.existing.iter().filter(|one| is_replaced(&one.file)).map(Listed::describe));
         let now = if replaced.is_empty() { "there is no such certificate".to_owned() } else { replaced.join("; ") };
@@ -320,7 +321,7 @@ impl Place {
         Outcome::new(&Written { folder: &self.directory, files }, text)
     }
 
-    /// Passes new certificates on to the folders for machines, and says what is left to do.
+    /// Copies new certificates to the per-machine directories, and tells the user what remains to be done.
     fn finish(&self, outcome: Outcome) -> Outcome {
         let mut outcome = self.refresh_machines(outcome);
         if self.file.tls.is_none() && outcome.failed.is_none() {
@@ -330,7 +331,7 @@ impl Place {
         outcome
     }
 
-    /// Updates the folders for machines, if `init` has made them.
+    /// Updates the per-machine directories, if `init` created them.
     fn refresh_machines(&self, mut outcome: Outcome) -> Outcome {
         let directory = machines::directory(&self.path);
         if !directory.is_dir() {
@@ -366,14 +367,15 @@ struct Checked {
     problem: Option<String>,
 }
 
-/// Returns the name and the role in a certificate, if it is that of a client of this cluster, under its usual file name.
+/// Returns a certificate's name and role, provided that it belongs to a client of this cluster and has the standard
+/// file name.
 pub fn client_in(directory: &Path, path: &Path, cluster_id: &str) -> Option<(String, Role)> {
     let identity = read_certificates(path).and_then(|chain| Identity::of(&chain[0])).ok()?;
     let Owner::Client { name, role } = identity.owner else { return None };
     (identity.cluster == cluster_id && Files::of_client(directory, &name).certificate == path).then_some((name, role))
 }
 
-/// Returns the names of the files that it has written.
+/// Reissues all node and client certificates, and returns the names of the files written.
 fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Result<Vec<String>, Failure> {
     let (ca, mut made) = (CertificateAuthority::open(directory)?, Vec::new());
     for node in &file.nodes {
@@ -391,7 +393,7 @@ fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Re
     Ok(made.iter().flat_map(|owner| ["crt", "key"].map(|kind| format!("{owner}.{kind}"))).collect())
 }
 
-/// The name of each certificate's file, and why it cannot be used.
+/// Checks each certificate, and returns its file name along with the reason, if any, why it cannot be used.
 fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String> {
     let test = |path: &Path| {
         let files = Files::beside(path);
@@ -424,7 +426,7 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String
         if has_expired { Err(format!("{}: the authority has expired", path.display())) } else { Ok(()) }
     };
     let mut paths = BTreeSet::from_iter(paths(directory)?);
-    // The folder of one machine has only the certificate of its node.
+    // A per-machine directory holds only its own node's certificate. Any other directory must have one for every node.
     let nodes = Vec::from_iter(file.nodes.iter().map(|node| Files::of_running_node(directory, &node.name).certificate));
     if directory.join(AUTHORITY_KEY).exists() || nodes.iter().filter(|path| path.exists()).count() > 1 {
         paths.extend(nodes);
@@ -440,7 +442,7 @@ fn problems(directory: &Path, file: &ClusterFile) -> Result<Vec<Checked>, String
         .collect())
 }
 
-/// Returns the line for a certificate that can be used now.
+/// Formats the result for a usable certificate, with a reminder if it expires soon.
 fn verdict(path: &Path) -> String {
     let chain = read_certificates(path).unwrap_or_default();
     let ends = chain.iter().filter_map(|certificate| expires(certificate).ok());

@@ -1,4 +1,4 @@
-//! The certificates of a folder, as JSON and as rows.
+//! Lists the certificates in a directory, as JSON and as rows.
 
 use std::{
     fs,
@@ -23,7 +23,7 @@ use crate::list::row::Row;
 /// A certificate with fewer days left is due for renewal.
 pub const DAYS_MIN: u32 = 30;
 
-/// The subdirectory for client certificates whose files were replaced, while their copies still work.
+/// The subdirectory that keeps overwritten client certificates, since copies of them remain valid.
 pub const REPLACED: &str = "replaced";
 
 const SECONDS_PER_DAY: u64 = 86_400;
@@ -84,7 +84,7 @@ pub fn listed(directory: &Path) -> Result<Vec<Listed>, String> {
     Ok(all)
 }
 
-/// Returns the valid client certificates of a cluster in a directory, including replaced ones. Skips what cannot be read.
+/// Returns a cluster's valid client certificates in a directory, including replaced ones. Skips unreadable files.
 pub fn issued(directory: &Path, cluster_id: &str) -> Vec<ClientCertificate> {
     let mut all = paths(directory).unwrap_or_default();
     all.extend(paths(&directory.join(REPLACED)).unwrap_or_default());
@@ -97,7 +97,7 @@ pub(crate) struct ValidClient {
     pub(crate) record: ClientCertificate,
 }
 
-/// Reads a client certificate, if a CA of the directory makes it valid now.
+/// Reads a client certificate. Returns `None` unless it is currently valid under one of the directory's CAs.
 pub(crate) fn valid_client(directory: &Path, path: &Path) -> Option<ValidClient> {
     let chain = read_certificates(path).ok()?;
     let identity = Identity::of(&chain[0]).ok()?;
@@ -109,7 +109,7 @@ pub(crate) fn valid_client(directory: &Path, path: &Path) -> Option<ValidClient>
     Some(ValidClient { cluster_id: identity.cluster, record })
 }
 
-/// The files of certificates in a folder, by name.
+/// Returns the paths of the `.crt` files in a directory, sorted by name.
 pub fn paths(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let entries = fs::read_dir(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
     let is_certificate = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "crt");

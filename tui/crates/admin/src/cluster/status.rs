@@ -26,7 +26,7 @@ use crate::{
     queues::{self, list::Queue},
 };
 
-/// The last columns to go are those by which a cluster is judged: which node, in which role, and how far it has applied.
+/// The node table. A narrow terminal always keeps the essential columns: node, role and applied index.
 const NODES: Columns = &[
     column("node", 0),
     column("api", 6),
@@ -42,10 +42,10 @@ const NODES: Columns = &[
     column("hash", 7),
 ];
 
-/// Most queues of several groups that are shown.
+/// Maximum number of queues to show for a cluster with several groups.
 const QUEUES_MAX: usize = 200;
 
-/// An election or a transfer of leadership that ends within this time is no outage: `status` waits for it.
+/// How long `status` waits for an election or leadership transfer before it reports an outage.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 const ELECTION_LOOK_EACH: Duration = Duration::from_millis(50);
@@ -61,7 +61,7 @@ struct Report {
     /// The state of each group that cannot commit.
     #[serde(skip)]
     outages: Vec<State>,
-    /// How long commits of the leader take, in milliseconds.
+    /// The leader's commit latency, in milliseconds.
     commit_p50_ms: Option<f64>,
     commit_p99_ms: Option<f64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -76,7 +76,7 @@ struct Report {
     /// A line for each node that is draining or dead.
     #[serde(skip)]
     node_lines: Vec<String>,
-    /// The nodes that only the cluster file lists.
+    /// The nodes that are in the cluster file but are not members.
     #[serde(skip)]
     removed: Vec<String>,
     #[serde(serialize_with = "serialize_findings")]
@@ -94,7 +94,7 @@ struct Report {
 #[derive(Debug, Serialize)]
 struct Quorum {
     needed: usize,
-    /// The voters that reach each other: those that the leader reaches, itself included.
+    /// The number of connected voters: the leader and the voters that it can reach.
     up: usize,
     ok: bool,
     #[serde(skip)]
@@ -129,7 +129,7 @@ fn report(snapshot: &Snapshot) -> Report {
     let health = &snapshot.health;
     let votes = health.first().votes();
     let states = health.groups().iter().map(|group| group.state);
-    // The only group of a cluster is shown as the cluster.
+    // With a single group, we report on the cluster and do not mention groups.
     let all = if health.has_several_groups() { health.groups() } else { &[] };
     let not_ok = all.iter().filter(|group| group.state != State::Ok);
     let first = snapshot.newest().and_then(|status| status.groups.first());
@@ -174,7 +174,7 @@ fn node_lines(snapshot: &Snapshot) -> Vec<String> {
 }
 
 impl Report {
-    /// Says why the cluster, or a part of it, cannot commit.
+    /// Returns why the cluster, or some of its groups, cannot commit.
     fn outage(&self) -> Option<String> {
         let worst = *self.outages.iter().max()?;
         let what = if worst == State::Electing { "no leader".to_owned() } else { worst.to_string() };
@@ -226,7 +226,7 @@ impl Report {
         if self.other_queues > 0 {
             words += &format!("\nand {} other queues: see `raftdeck queues`", self.other_queues);
         }
-        // The problems come last, so that no number of queues scrolls them away.
+        // Print problems after the queues, so that a long queue list cannot scroll them off the screen.
         for finding in &self.problems {
             words += &format!("\n{}", finding.text(now_ms()));
         }
@@ -238,7 +238,7 @@ impl Report {
 }
 
 pub fn print(snapshot: &Snapshot, out: &Out) -> Result<(), Failure> {
-    // Nodes that have just started may still be reported as unreachable.
+    // Nodes that have just started may still look unreachable, so only report disk and clock problems.
     let mut problems = diagnose(snapshot);
     problems.retain(|finding| matches!(finding.kind, Kind::LowDisk | Kind::ClockSkew));
     let report = Report { problems, ..report(snapshot) };
@@ -277,7 +277,7 @@ fn unreachable_leader(snapshot: &Snapshot) -> Option<String> {
     Some(format!("{} leads, but does not answer at {}: clients that cannot reach it fail", leader.name, leader.api))
 }
 
-/// Describes a replica, of any group, whose data contradicts that of the others.
+/// Describes a replica, in any group, whose data conflicts with the other replicas.
 fn conflicting_replica(snapshot: &Snapshot) -> Option<String> {
     if let Some(status) = snapshot.statuses().find(|status| status.second_copy) {
         let name = snapshot.name(status.id());
@@ -290,7 +290,7 @@ fn conflicting_replica(snapshot: &Snapshot) -> Option<String> {
         let index = peer.differs_at;
         return Some(format!("{node} has another state than its leader as of entry {index}"));
     }
-    // The fields above describe one group. The others appear only among the problems.
+    // The status fields checked above cover only one group. For the other groups, look at the diagnosis.
     let findings = diagnose(snapshot);
     let mut all = findings.iter().chain(findings.iter().flat_map(|finding| &finding.effects));
     let finding = all.find(|finding| matches!(finding.kind, Kind::SecondCopy | Kind::Diverged))?;

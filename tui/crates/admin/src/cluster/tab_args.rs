@@ -26,12 +26,13 @@ impl TabArgs {
         if self.panes { Some(Shape::Pane) } else { self.tabs.then_some(Shape::Tab) }
     }
 
-    /// Returns the terminal that the user has chosen. The variable alone does not ask for tabs.
+    /// Returns the terminal that the user chose. `RAFTDECK_TERMINAL` only applies together with `--tabs` or `--panes`.
     pub fn chosen(&self) -> Option<String> {
         self.terminal.clone().or_else(|| self.shape().and(variable("RAFTDECK_TERMINAL")))
     }
 
-    /// Finds the terminal of this name, or else the one in which this program runs. Says why it has passed over others.
+    /// Finds the named terminal, or else the one that we are running in. Prints a note about any terminal that it had
+    /// to skip.
     pub fn find(&self, named: Option<&str>, cluster_id: &str, out: &Out) -> Result<Option<Terminal>, Failure> {
         let mut notes = Vec::new();
         let terminal = Terminal::find(named, self.shape(), cluster_id, &variable, &mut notes)?;

@@ -1,7 +1,7 @@
-//! `up` and `down`: the nodes of a folder.
+//! `up` and `down`: start and stop the nodes of a local cluster directory.
 //!
-//! After `up` every node of the folder runs: nodes that are running are left alone, the others are started. A call that
-//! contradicts the cluster file is refused.
+//! `up` is idempotent: it leaves running nodes alone and starts the others. It refuses options that contradict the
+//! cluster file.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,7 +33,7 @@ use crate::{
     out::Out,
 };
 
-/// With five nodes, two may fail.
+/// Five nodes tolerate two failures.
 const NODES_DEFAULT: u8 = 5;
 
 #[derive(Clone, Debug, Args)]
@@ -50,7 +50,7 @@ pub struct Up {
     dry_run: bool,
 }
 
-/// `up` has a dry run of its own, which takes the path of a real run and stops before a node is started.
+/// `up` implements its own dry run, which follows the real code path and stops just before starting nodes.
 impl Change for Up {
     const ROLES: Roles = roles::OPERATORS;
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
@@ -152,6 +152,7 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
         true => ClusterDirectory::create(&dir, &directory.file)?,
         false => directory.with_certificates()?,
     };
+    // Find out which nodes already run. A node that does not answer may still have a live process.
     let nodes = &directory.file.nodes;
     let answers = join_all(nodes.iter().map(|node| ready::identify(&directory, node))).await;
     let (mut running, mut absent) = (Vec::new(), Vec::new());
@@ -185,7 +186,8 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
     Ok(Outcome::new(&UpReport { dir, started: names(&absent), running: names(&running), leader }, text))
 }
 
-/// Nodes that run here although the cluster has removed them: a removal that was not waited for.
+/// Returns the nodes that still run although the cluster has removed them. This happens if nobody waited for a removal
+/// to finish.
 fn not_members(directory: &ClusterDirectory, snapshot: &Snapshot) -> Vec<String> {
     let runs = |id: NodeId| snapshot.by_id(id).is_some_and(|node| node.answers());
     let nodes = directory.file.nodes.iter();
@@ -194,7 +196,7 @@ fn not_members(directory: &ClusterDirectory, snapshot: &Snapshot) -> Vec<String>
 }
 
 impl NewCluster {
-    /// The cluster file of a new cluster on this machine. The arguments are the defaults.
+    /// Builds the cluster file for a new local cluster. `nodes` and `groups` are defaults, which the options override.
     pub fn file(&self, nodes: u8, groups: GroupSettings) -> Result<ClusterFile, Failure> {
         let nodes = self.nodes.unwrap_or(nodes);
         let addresses = match self.base_port {
@@ -259,14 +261,14 @@ impl NewCluster {
     }
 }
 
-/// Reads handlers that are copied into a file in another directory.
+/// Loads handlers and resolves their commands, so that they still work from a cluster file in another directory.
 fn resolved_handlers(path: &Path) -> Result<BTreeMap<String, Handler>, Failure> {
     let mut handlers = ClusterFile::load_handlers(path)?;
     handlers.values_mut().for_each(|handler| handler.resolve_command(path));
     Ok(handlers)
 }
 
-/// Opens the folder of an existing cluster. Fails if the arguments contradict it.
+/// Opens an existing cluster's directory. Fails if the options contradict its cluster file.
 pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterDirectory, Failure> {
     let directory = ClusterDirectory::open(dir)?;
     let file = &directory.file;
@@ -305,7 +307,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     {
         return edit(&format!("uses ports from {port} on; to change them, edit"));
     }
-    // A folder of an earlier release has only the slow timers.
+    // Clusters from older releases have only the slow timers, so accept those too.
     if args.slow && ![Timing::slow_motion(), Timing::slow()].contains(&file.timing) {
         return edit("does not run in slow motion; start a second one with `--dir slow`, or edit [timing] in");
     }
@@ -315,6 +317,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     {
         return edit("has other handlers; to change them, edit");
     }
+    // Extra ports, fault injection and TLS can be added to an existing cluster, but only while all nodes are down.
     let mut added = Vec::new();
     for (extra, wanted) in args.extra_ports() {
         match first.and_then(extra.of).map(Address::port) {
@@ -437,7 +440,7 @@ impl Change for Down {
             loses_quorum: true,
             ..Preview::new(format!("Stop cluster {cluster}?"), now, "all local nodes are stopped; their data is kept")
         };
-        // `up` would also start a node that is down now.
+        // Only offer `up` as an undo if all nodes run, since it would also start nodes that are down now.
         if running.len() == directory.file.nodes.len() {
             preview = preview.with_undo(&["up"]);
         }
@@ -466,7 +469,8 @@ impl Change for Down {
     }
 }
 
-/// Warns if the groups of a new cluster can never survive the loss of a node. A single group grows with its cluster.
+/// Warns if a new cluster's groups can never survive the loss of a node. A single group is exempt, because it gains a
+/// replica with each added node.
 pub fn warn_of_few_replicas(file: &ClusterFile, out: &Out) {
     const FAULT_TOLERANT_MIN: usize = 3;
     if file.groups.count == 1 || file.groups.replicas >= FAULT_TOLERANT_MIN {

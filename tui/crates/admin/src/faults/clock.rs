@@ -1,4 +1,4 @@
-//! `clock`: a node's clock is wrong for a time.
+//! `clock`: temporarily skews a node's clock.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! `cut`: no message passes between the sides of a cut.
+//! `cut`: partitions the network, so that no messages pass between the sides.
 //!
-//! `n1,n2 / n3,n4,n5` cuts each link between the two sides and none within them; one side alone is cut from all others; a
-//! node in no side keeps its links to every node. Each link is cut at both ends, as far as they are reachable; a one-way cut
-//! is set where the messages are sent.
+//! `n1,n2 / n3,n4,n5` cuts every link between the two sides, and none within a side. A single side is cut off from all
+//! other nodes. A node that is on no side keeps all its links. We cut each link at both ends, or at one end if only
+//! that one is reachable. A one-way cut is injected at the sender.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -64,7 +64,7 @@ impl SetFaults for Cut {
 
     fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
         let sides = self.sides(cluster)?;
-        // A cut has two ends: where one of them refuses faults, none is set.
+        // If any node on either side has faults disabled, refuse the whole cut.
         for node in sides.0.iter().flatten().filter_map(|id| cluster.by_id(*id)) {
             if node.status().is_some_and(|status| !status.faults_enabled) {
                 node.check_faults()?;
@@ -89,7 +89,7 @@ impl SetFaults for Cut {
         Ok(faults)
     }
 
-    /// Says what each side can still do instead of naming each fault.
+    /// Reports what each side can still do, instead of listing every fault.
     fn outcome(&self, cluster: &Snapshot, _: Vec<Set>, lasts: Duration) -> Result<Outcome, Failure> {
         let sides = self.sides(cluster)?;
         let cut: Vec<_> = sides.links().iter().map(|(a, b)| [cluster.name(*a), cluster.name(*b)]).collect();
@@ -115,12 +115,12 @@ impl ForRows for Timed<Cut> {
     }
 }
 
-/// Two or more sides, none empty, no node twice.
+/// The sides of a cut. There are at least two, none is empty, and no node appears twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Sides(Vec<Vec<NodeId>>);
 
 impl Sides {
-    /// Reads the words after `cut`.
+    /// Parses the arguments of `cut`.
     fn parse(words: &[String], cluster: &Snapshot) -> Result<Sides, String> {
         let text = words.join(" ");
         let mut sides: Vec<Vec<NodeId>> = Vec::new();
@@ -150,7 +150,7 @@ impl Sides {
         Ok(Sides(sides))
     }
 
-    /// Each link that crosses, once.
+    /// Returns every link between different sides, once.
     fn links(&self) -> Vec<(NodeId, NodeId)> {
         let mut links = Vec::new();
         for (place, side) in self.0.iter().enumerate() {
@@ -161,7 +161,7 @@ impl Sides {
         links
     }
 
-    /// Describes what each side can do afterwards. Cuts that are in force already count too.
+    /// Describes whether each side has a quorum after the cut, taking existing cuts into account.
     fn effect(&self, cluster: &Snapshot) -> Vec<String> {
         let cuts = self.links().into_iter().map(|(a, b)| Disruption::Fault(a, Fault::Cut(CutFault { peer: b.0 })));
         let health = cluster.health.after(&Vec::from_iter(cuts));

@@ -1,4 +1,4 @@
-//! `disk`: the disk of a node is slow, full, or fails.
+//! `disk`: makes a node's disk stall, fill up or fail.
 
 use std::time::Duration;
 

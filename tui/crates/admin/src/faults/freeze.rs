@@ -1,4 +1,4 @@
-//! `freeze`: a node processes no message and no request for a time.
+//! `freeze`: temporarily stops a node from processing messages and requests.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;

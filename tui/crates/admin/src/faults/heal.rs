@@ -1,6 +1,6 @@
-//! `heal`: ends faults before their time.
+//! `heal`: ends injected faults early.
 //!
-//! A node numbers its own faults, so the id of a fault is `NODE:NUMBER`.
+//! Each node numbers its own faults, so a fault's id has the form `NODE:NUMBER`.
 
 use clap::Args;
 use futures_util::future::join_all;
@@ -29,14 +29,14 @@ pub struct Heal {
 }
 
 impl Heal {
-    /// The nodes that are meant, each with the ids of the faults that are to end; without ids, all of them.
+    /// Resolves the arguments to nodes, each with the ids of the faults to end. An empty list of ids means all faults.
     fn orders<'a>(&self, cluster: &'a Snapshot) -> Result<Vec<(&'a Node, Vec<u64>)>, String> {
         if self.what.is_empty() {
             return Ok(cluster.nodes.iter().map(|node| (node, Vec::new())).collect());
         }
         let mut named = Vec::new();
         for word in &self.what {
-            // A node without a name is called by its address, which has a colon too.
+            // An unnamed node goes by its address, which also contains a colon, so prefer reading the word as a node.
             let id = word.rsplit_once(':').and_then(|(node, id)| Some((cluster.node(node).ok()?, id.parse().ok()?)));
             named.push(match (cluster.node(word), id) {
                 (Ok(node), _) => (node, None),
@@ -47,7 +47,7 @@ impl Heal {
         let order = |node: &'a Node| {
             let ids = named.iter().filter(|(one, _)| one.api == node.api).map(|(_, id)| *id);
             let ids: Vec<Option<u64>> = ids.collect();
-            // A node that is named without an id stands for all its faults.
+            // If a node is named without an id, heal all its faults.
             (!ids.is_empty()).then(|| (node, ids.into_iter().collect::<Option<_>>().unwrap_or_default()))
         };
         Ok(cluster.nodes.iter().filter_map(order).collect())
@@ -73,7 +73,7 @@ impl Change for Heal {
     const RUNS: Runs = Runs::Uninterrupted;
 
     type Facts = ();
-    /// Each node with the ids of its faults; no ids mean all of them.
+    /// The nodes, each with the ids of the faults to end. An empty list means all faults.
     type Plan = Vec<(Node, Vec<u64>)>;
 
     fn risk(&self) -> Risk {
@@ -95,7 +95,7 @@ impl Change for Heal {
         let what = if self.what.is_empty() { "all nodes".to_owned() } else { self.what.join(", ") };
         let after = "these injected faults have ended; killed nodes stay down";
         let mut preview = Preview::new(format!("Heal {what}?"), cluster.quorum(), after);
-        // Without names, one node that answers is enough.
+        // When healing all nodes, it is not a failure if some are unreachable.
         if !self.what.is_empty() {
             preview.partial_failure = unreachable.into_iter().next();
         }

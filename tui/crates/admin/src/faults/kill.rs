@@ -1,6 +1,7 @@
-//! `kill`: a process ends in the middle of whatever it does.
+//! `kill`: ends a node's process abruptly, simulating a crash.
 //!
-//! Invariant: it reports success only when the process is gone: the node no longer answers, or answers from a new process.
+//! Invariant: we report success only once the process is gone, meaning that the node no longer answers or answers from
+//! a new process.
 
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use crate::{
     launch::audit,
 };
 
-/// A killed process is gone within this time, or it was not killed.
+/// How long we wait for a killed process to exit before reporting failure.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -48,7 +49,7 @@ impl Change for Kill {
     const RUNS: Runs = Runs::Uninterrupted;
 
     type Facts = ();
-    /// For each name the node, or why it is left out.
+    /// For each name, either the node to kill or the reason for skipping it.
     type Plan = Vec<Result<Node, String>>;
 
     async fn read(&self, context: &Context) -> Result<(), Failure> {
@@ -155,7 +156,8 @@ pub async fn kill(target: &Target, node: &Node) -> Result<u32, String> {
     end_process(target, &node.name, &node.api, node.status()).await
 }
 
-/// `before` tells the process from a successor that a supervisor starts at once.
+/// Injects a kill fault and waits for the process to exit. The status `before` lets us tell the old process from a new
+/// one that a supervisor may start right away.
 async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Status>) -> Result<u32, String> {
     let before = before.ok_or_else(|| format!("{name} is not reachable at {api}"))?;
     let killed =
@@ -169,7 +171,7 @@ async fn end_process(target: &Target, name: &str, api: &str, before: Option<&Sta
     poll::until(EXIT_TIMEOUT, async || {
         let is_gone = match one_node::status(&target.credentials, api, one_node::STATUS_TIMEOUT).await {
             Ok(now) => now.boot_id != before.boot_id,
-            // A stopped process does not answer either: only a refused connection shows that it is gone.
+            // A timeout proves nothing, since a suspended process does not answer either. We need a failed connection.
             Err(status) => status.code() != Code::DeadlineExceeded,
         };
         let (pid, waited) = (before.pid, EXIT_TIMEOUT.as_millis());

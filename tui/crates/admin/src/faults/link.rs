@@ -1,4 +1,4 @@
-//! `link`: messages between two nodes are late, lost, duplicated or reordered, or the link goes down and up.
+//! `link`: delays, drops, duplicates or reorders the messages between two nodes, or makes their link flap.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// The fault at one end, on the way to the other.
+    /// Returns the fault for messages sent to `peer`.
     fn towards(&self, peer: NodeId) -> Fault {
         Fault::Link(LinkFault {
             peer: peer.0,

@@ -44,7 +44,7 @@ impl Resource for Faults {
         let mut faults = Vec::new();
         for has_ended in [false, true] {
             for status in snapshot.statuses() {
-                // A fault of a newer release has no kind that a script could know.
+                // Skip faults from newer releases, for which we have no kind to report to scripts.
                 let known = if has_ended { &status.ended_faults } else { &status.faults }
                     .iter()
                     .filter(|fault| fault.spec.is_some_and(|spec| spec.fault.is_some()));

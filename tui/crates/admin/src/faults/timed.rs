@@ -1,9 +1,9 @@
-//! What all faults have in common: they are set at nodes, last for a time, and may cost the cluster its quorum.
+//! Code shared by all timed faults: injecting them into nodes, and previewing their effect on the quorum.
 //!
 //! Invariants:
-//! - if one node would refuse, or cannot be reached, no fault is set at all;
-//! - a preview assumes the worst of each fault, new or active: a link that loses all messages, flaps, or is too slow for an election
-//!   is cut, and a disk that stalls for an election timeout is a node that is down.
+//! - If the plan finds that any node would refuse its fault or is unreachable, no fault is injected.
+//! - A preview assumes the worst about every fault, new or active. A link counts as cut if it loses all messages,
+//!   flaps, or is too slow for an election. A node counts as down if its disk stalls for an election timeout.
 
 use std::{fmt::Debug, time::Duration};
 
@@ -60,7 +60,7 @@ pub(super) fn lasts(text: &str) -> Result<Duration, String> {
     Ok(lasts)
 }
 
-/// Faults, each with the node that gets it.
+/// A list of faults, each with the node to inject it into.
 pub(super) type Faults = Vec<(NodeId, Fault)>;
 
 #[derive(Serialize)]
@@ -106,7 +106,8 @@ impl<F: SetFaults> Change for Timed<F> {
         let mut preview = preview(cluster, question, &injection.faults);
         if !injection.faults.iter().any(|(_, fault)| ends_process(fault)) {
             preview.note += &format!(" The fault ends after {}.", format_duration(self.lasts));
-            // Faults have no ids before they are set, and `heal` without ids would end the earlier ones too.
+            // The new faults have no ids yet, so the undo is a plain `heal`. Only offer it if that would not also end
+            // earlier faults.
             if !cluster.health.has_faults() {
                 preview = preview.with_undo(&["heal"]);
             }
@@ -133,10 +134,10 @@ pub(super) struct Set {
     place: String,
 }
 
-/// Faults that their nodes will accept.
+/// Faults that have been checked and are ready to inject.
 #[derive(Debug)]
 pub struct Injection {
-    /// The cluster before the faults, for its addresses and for the reply.
+    /// The cluster before the faults. We need it for node addresses and for the reply.
     cluster: Snapshot,
     faults: Faults,
 }
@@ -150,7 +151,7 @@ impl Injection {
         Ok(Injection { cluster: cluster.clone(), faults })
     }
 
-    /// Sets all faults at the same time.
+    /// Injects all faults concurrently.
     pub(super) async fn set(&self, target: &Target, lasts: Duration) -> Result<Vec<Set>, Failure> {
         let cluster = &self.cluster;
         let set = self.faults.iter().filter_map(|(node, fault)| Some((cluster.by_id(*node)?, *fault)));
@@ -183,7 +184,7 @@ pub(super) fn preview(cluster: &Snapshot, question: String, faults: &Faults) -> 
     }
 }
 
-/// Says what faults mean for clients.
+/// Describes how the faults will affect clients.
 fn note(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
     let usually = if cluster.health.election_timeout_ms() < 1_000 { "usually < 1 s" } else { "some seconds" };
     let electing = cluster.group_names(|group| group.loses_leader(after));
@@ -236,7 +237,7 @@ fn cost(cluster: &Snapshot, faults: &Faults) -> String {
             _ => return "The leader keeps its quorum: jobs continue.".into(),
         }
     }
-    // The leader's own disk is one of those that a majority needs.
+    // If the stalled disk is the leader's own, the other nodes must form a majority without it.
     let is_spared = group.leader.is_some_and(|leader| match spared.up.contains(&leader) {
         true => spared.can_lead(leader),
         false => spared.has_quorum(),

@@ -1,4 +1,4 @@
-//! `timeout`: election timeouts expire now, so that a chosen node asks for votes.
+//! `timeout`: expires the election timeout of the chosen nodes, so that they campaign right away.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::{
     failure::Failure,
 };
 
-/// A node that is frozen for longer does not learn of it.
+/// How long the fault stays pending. A node that is frozen for longer than this misses it.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Args)]

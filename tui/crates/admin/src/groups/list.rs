@@ -1,4 +1,4 @@
-//! `groups`: the leader and the replicas of each Raft group, and how many of them each node has.
+//! `groups`: lists each Raft group's leader and replicas, and the number of replicas and leaders on each node.
 
 use clap::Args;
 use raftdeck_cluster::{
@@ -106,7 +106,7 @@ fn names(name: NameOf<'_>, nodes: &Nodes) -> Vec<String> {
     nodes.iter().map(|node| name(*node)).collect()
 }
 
-/// The state with its reasons: `degraded, n3 missing, moving from n3 to n5`.
+/// Formats a group's state with its reasons, such as `degraded, n3 missing, moving from n3 to n5`.
 pub fn state(name: NameOf<'_>, group: &Group) -> String {
     let parts = [
         (group.state != State::Moving).then(|| group.state.to_string()),
@@ -116,7 +116,7 @@ pub fn state(name: NameOf<'_>, group: &Group) -> String {
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
-/// A group that works is not good if it could not spare a vote.
+/// Returns the colour for a group's state. A working group gets a warning colour if it cannot afford to lose a vote.
 pub fn tone(group: &Group) -> Tone {
     match group.state {
         State::Ok if group.network.has_spare_vote() => Tone::Good,

@@ -1,4 +1,4 @@
-//! Three ways to place groups, side by side.
+//! Formats three placement schemes side by side.
 
 use raftdeck_placement::{Change, Comparison};
 
@@ -10,7 +10,7 @@ imbalance: the replicas of the fullest node, divided by the mean
 minimum: no fewer moves can give each node its new number of replicas
 Ring and rendezvous show one draw: another hash function gives other figures.";
 
-/// Formats a row for each node, and the effect of a node that joins and of one that leaves.
+/// Formats a row for each node, followed by the effect of one node joining and of one node leaving.
 pub fn text(
     schemes: &[Comparison; 3],
     nodes: impl Iterator<Item = String>,

@@ -1,4 +1,4 @@
-//! Changes of the placement table, and the wait until the groups have followed it.
+//! Changes the placement table, and waits for the groups to converge on it.
 
 use std::time::{Duration, Instant};
 
@@ -15,10 +15,10 @@ use crate::{
     progress::ProgressLine,
 };
 
-/// Shortest pause between two lines of progress.
+/// Minimum interval between progress lines.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// Asks all nodes, and fails unless the cluster has several groups.
+/// Fetches the status of all nodes. Fails unless the cluster has several groups.
 pub async fn gather(target: &Target) -> Result<Snapshot, Failure> {
     let snapshot = target.snapshot().await?;
     if !snapshot.health.has_several_groups() {
@@ -27,19 +27,20 @@ pub async fn gather(target: &Target) -> Result<Snapshot, Failure> {
     Ok(snapshot)
 }
 
-/// Returns the id and the name of the node that an operator names.
+/// Resolves a node given by the operator to its id and name.
 pub fn node(snapshot: &Snapshot, wanted: &str) -> Result<(NodeId, String), String> {
     let row = snapshot.node(wanted)?;
     let id = row.id.ok_or_else(|| format!("{wanted} is not reachable, and no cluster file gives its id"))?;
     Ok((id, row.name.clone()))
 }
 
-/// Changes the table, and returns the index of the change.
+/// Changes the placement table, and returns the log index of the change.
 pub async fn change(target: &Target, change: Change) -> Result<u64, Failure> {
     Ok(target.client_of_caller()?.place(change, CALL_TIMEOUT).await?.index)
 }
 
-/// Looks at the cluster as of `index` or later, until `look` has seen what it waits for. The command line prints the progress.
+/// Polls the cluster, showing progress, until `look` returns [`Seen::Done`]. Ignores snapshots in which no node has
+/// applied `index` yet.
 pub async fn until<T>(
     target: &Target,
     index: u64,

@@ -1,4 +1,4 @@
-//! The plan of a bulk action: one request, which a node works off.
+//! Bulk actions on all jobs that match a query. We send a single request, and a node does the work.
 
 use std::{collections::BTreeMap, time::Instant};
 
@@ -46,14 +46,14 @@ impl Bulk {
     pub(crate) fn request(&self, context: &Context) -> BulkRequest {
         let as_of = match (&self.as_of, &self.count) {
             (Some(given), _) => given.clone(),
-            // A person has said yes to the counted jobs. A script means all that match.
+            // If the user confirmed a count, act only on those jobs. Without a confirmation, act on all that match.
             (None, Some(count)) if context.is_confirmed() => count.as_of.clone(),
             (None, _) => String::new(),
         };
         BulkRequest { as_of, ..self.action.on(&self.query) }
     }
 
-    /// Sends the request, and shows how far the node is. Returns the reply, and a sentence with its counts.
+    /// Sends the request and shows progress. Returns the reply, and a sentence that summarises its counts.
     pub(crate) async fn send(
         &self,
         request: BulkRequest,

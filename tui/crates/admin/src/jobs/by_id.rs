@@ -15,16 +15,16 @@ use tonic::Code;
 use super::text::job_state;
 use crate::{command::Outcome, connect::CALL_TIMEOUT};
 
-/// The maximum number of jobs that are read at a time.
+/// Maximum number of concurrent job lookups.
 const PARALLEL_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// The job is without its payload and its result.
+    /// The job, with its payload and result removed.
     Job(Box<Job>),
-    /// The message of the node says whether it ever existed.
+    /// The job does not exist. The node's message says whether it ever did.
     Absent(String),
-    /// Its record is corrupt, for example. An action on it may still work.
+    /// The job cannot be read, for example because its record is corrupt. An action on it may still work.
     Unreadable,
 }
 
@@ -36,7 +36,7 @@ impl Found {
         }
     }
 
-    /// Returns why an action that needs the job would be refused. `of_job` judges a job that exists.
+    /// Returns the reason why an action on the job would be refused, if any. `of_job` decides for a job that exists.
     pub(crate) fn refusal(&self, of_job: impl Fn(&Job) -> Option<String>) -> Option<String> {
         match self {
             Found::Job(job) => of_job(job),
@@ -82,7 +82,7 @@ pub(crate) fn describe(jobs: &[Found]) -> String {
     Vec::from_iter(counts.iter().map(|(kind, jobs)| format!("{jobs} {kind}"))).join(", ")
 }
 
-/// Names one job by its id, and counts several.
+/// Returns `job 17` for a single id, or a count such as `3 jobs`.
 pub(crate) fn name(ids: &[u64]) -> String {
     match ids {
         [one] => format!("job {one}"),
@@ -90,7 +90,7 @@ pub(crate) fn name(ids: &[u64]) -> String {
     }
 }
 
-/// Does something to each of these jobs, one after the other.
+/// Runs `act` on each job in turn, and combines the outcomes.
 pub(crate) async fn each(ids: &[u64], act: impl AsyncFn(u64) -> Result<Outcome, String>) -> Outcome {
     let mut outcomes = Vec::new();
     for id in ids {

@@ -157,7 +157,8 @@ impl ForRows for Terminate {
     }
 }
 
-/// Only then does the opposite command restore them: a due job starts or loses its place, and a filter matches other jobs too.
+/// Returns true if all jobs were selected by id, are in `state` and are not due yet. Only then can the opposite command
+/// undo the change: a due job would start or lose its place, and a filter would also match other jobs.
 fn all_wait_for_their_time(selected: &Selected, state: JobState) -> bool {
     let Jobs::ById { found, read_at_ms } = &selected.jobs else { return false };
     let waits = |job: &Job| job.state() == state && job.run_at_ms > *read_at_ms;

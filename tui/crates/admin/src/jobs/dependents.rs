@@ -1,4 +1,4 @@
-//! Counts the jobs that depend on the selected ones, directly or through others.
+//! Counts the jobs that depend on the selected jobs, directly or transitively.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,18 +22,18 @@ use crate::{
     failure::Failure,
 };
 
-/// The count delays a command by at most this long, which also bounds the jobs that it reads.
+/// Timeout for the count. It also bounds the number of jobs that we read.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAGE_JOBS: u32 = 1000;
 
-/// The clock of this machine may be this far behind those of the nodes.
+/// Maximum time by which we assume our clock may lag behind the nodes' clocks.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Dependents {
     Counted {
         jobs: usize,
-        /// This many of them have passed their expiry.
+        /// How many of these jobs have expired.
         expired: usize,
     },
     /// There are too many jobs to read, or a group does not answer.
@@ -52,7 +52,7 @@ impl Dependents {
         }
     }
 
-    /// Names them in the reply to a cancellation, if there are any.
+    /// Appends the number of dependents, if any, to the outcome of a cancellation.
     pub(crate) fn add_to(self, mut outcome: Outcome) -> Outcome {
         if matches!(self, Dependents::Counted { jobs: 1.., .. }) && !outcome.text.is_empty() {
             outcome.text += &format!("\n{}", self.if_cancelled());
@@ -61,7 +61,8 @@ impl Dependents {
     }
 }
 
-/// Counts those that the action concerns: blocked jobs if it ends their parents, and cancelled ones if it retries them.
+/// Counts the dependents that the action affects: blocked jobs for a cancel or terminate, and cancelled jobs for a
+/// retry.
 pub(crate) async fn count(selection: &Selection, action: BulkAction, target: &Target) -> Dependents {
     if !matches!(action, BulkAction::Cancel | BulkAction::Terminate | BulkAction::Retry) {
         return Dependents::NONE;
@@ -90,7 +91,7 @@ async fn read_and_count(selection: &Selection, action: BulkAction, target: &Targ
     let mut query = Query::default().in_states(&[state]);
     let now_ms = raftdeck_text::now_ms();
     if is_retry && selection.is_by_id() {
-        // No job was cancelled by a parent before that parent existed. This spares reading most of a long history.
+        // A parent cannot have cancelled a job before it was submitted itself, so we can skip most of a long history.
         let Some(oldest_ms) = parents.iter().map(|job| job.submitted_at_ms).min() else { return Ok(Dependents::NONE) };
         query = query.newer_than(Duration::from_millis(now_ms.saturating_sub(oldest_ms)) + CLOCK_SKEW_MAX);
     }

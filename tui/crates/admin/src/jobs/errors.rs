@@ -1,4 +1,4 @@
-//! `errors`: the jobs that have failed, in groups by state, handler and the pattern of their error.
+//! `errors`: lists failed jobs, grouped by state, handler and error pattern.
 
 use clap::Args;
 use raftdeck_jobs::JobState;
@@ -58,7 +58,8 @@ impl Resource for Errors {
     }
 }
 
-/// The actions of a row affect only the jobs that it counts, so its query includes the filter.
+/// Builds the row for an error group. Its query includes `filter`, so that actions affect only the jobs that the row
+/// counts.
 pub fn row(group: &JobGroup, filter: &Query) -> Option<Row> {
     let state = states::from_number(group.state)?;
     let query = filter.clone().in_states(&[state]).of_handler(&group.handler).with_cause(&group.pattern);

@@ -1,4 +1,4 @@
-//! `event`: the jobs that wait for an event can run.
+//! `event`: signals an event, which releases the jobs that wait for it.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
@@ -34,7 +34,7 @@ impl Change for Event {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    /// The jobs that wait for it may be in any group, so a preview checks with one list that all of them answer.
+    /// The waiting jobs may be in any group. A preview lists the limits merely to check that all groups answer.
     type Facts = Option<LimitsReply>;
     type Plan = EventRequest;
 

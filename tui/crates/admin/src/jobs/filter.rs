@@ -25,12 +25,12 @@ use crate::{
     progress::ProgressLine,
 };
 
-/// A summary prints so many groups. `--json` has all.
+/// Maximum number of groups that a summary prints. `--json` includes all of them.
 const GROUPS_SHOWN: usize = 100;
 
 pub(crate) const EMPTY_VALUE: &str = "it is empty, which would select all jobs; expected a text";
 
-/// The states that one word stands for.
+/// The states that one `--state` value, such as `failed`, expands to.
 type States = Vec<JobState>;
 
 /// Conditions on jobs: a job matches if it meets all of them.
@@ -65,7 +65,7 @@ pub struct JobFilter {
     pub newer_than: Option<Duration>,
 }
 
-/// An empty filter is refused: it may be a variable of a script that was never set.
+/// Rejects an empty value, which may come from an unset variable in a script.
 fn not_empty(text: &str) -> Result<String, &'static str> {
     if text.is_empty() { Err(EMPTY_VALUE) } else { Ok(text.to_owned()) }
 }
@@ -76,17 +76,18 @@ fn query(text: &str) -> Result<Query, String> {
 }
 
 impl JobFilter {
-    /// Released scripts list jobs with an empty `--error`, so only a change refuses it.
+    /// Returns true for an empty `--error`. Existing scripts pass that when they list jobs, so we only reject it in
+    /// commands that change jobs.
     pub(crate) fn has_empty_error(&self) -> bool {
         self.error.as_deref() == Some("")
     }
 
-    /// Warns the reader of a list of what in this filter may be a mistake.
+    /// Warns about likely mistakes in the filter, such as a misspelt queue name.
     pub async fn warn_of_mistakes(&self, jobs_found: u64, context: &Context) {
         if self.has_empty_error() {
             context.out.warn("--error is empty, so it excludes no job");
         }
-        // Looking up names takes further requests, which a list with rows does not wait for.
+        // Looking up names takes extra requests, so only do it if no job was found.
         if jobs_found == 0
             && let Ok(query) = self.request().conditions()
         {
@@ -96,11 +97,12 @@ impl JobFilter {
         }
     }
 
-    /// The request for a list. It has a query only for what nodes of earlier releases cannot do.
+    /// Builds the list request. Where possible, it uses the request's plain fields instead of a query, because older
+    /// nodes understand those.
     pub fn request(&self) -> ListRequest {
         let mut query =
             self.query.clone().unwrap_or_default().with_payload(self.payload.as_deref().unwrap_or_default());
-        // In the field of the request, zero would mean any age.
+        // A zero `newer_than_ms` means "any age", so express this case as a query.
         if self.newer_than.is_some_and(|age| ms(age) == 0) {
             query = query.and("since<0s".parse().expect("it is a query"));
         }
@@ -118,7 +120,7 @@ impl JobFilter {
     }
 }
 
-/// Searches or counts to the end, and shows how far that is. The reply names the groups that it had to leave out.
+/// Runs a search or count to completion, showing progress. The reply lists any groups that were unavailable.
 pub async fn search(client: &Client, request: ListRequest, caller: &Caller) -> Result<ListReply, Failure> {
     let progress = ProgressLine::new(caller);
     let show = |so_far: &ListReply| {
@@ -129,17 +131,17 @@ pub async fn search(client: &Client, request: ListRequest, caller: &Caller) -> R
     if reply.unavailable_groups.is_empty() || !caller.is_command_line() {
         return Ok(reply);
     }
-    // A group may only be electing its leader, for which the command line waits.
+    // A missing group may just be electing a leader. On the command line, retry and wait for it.
     Ok(client.search(request, CALL_TIMEOUT, show).await.unwrap_or(reply))
 }
 
-/// `searching: 3 found in 400000 jobs`
+/// Formats a progress line, such as `searching: 3 found in 400000 jobs`.
 pub fn describe_search(so_far: &ListReply) -> String {
     let found = so_far.summary.as_ref().map_or(so_far.jobs.len() as u64, |summary| summary.jobs);
     format!("searching: {found} found in {}", count_jobs(so_far.scanned))
 }
 
-/// Names the groups that a reply has left out, if there are any.
+/// Returns a message about the groups that are missing from a reply, if any.
 pub fn describe_unavailable(reply: &ListReply) -> Option<String> {
     match &Vec::from_iter(reply.unavailable_groups.iter().map(|group| format!("g{group}")))[..] {
         [] => None,
@@ -148,7 +150,7 @@ pub fn describe_unavailable(reply: &ListReply) -> Option<String> {
     }
 }
 
-/// Counts the jobs that match, and shows which errors they have.
+/// Counts the matching jobs, grouped by state, handler and error.
 pub async fn summarize(client: &Client, filter: &JobFilter, context: &Context) -> Result<Outcome, Failure> {
     let reply = search(client, ListRequest { summary: true, ..filter.request() }, &context.out.caller).await?;
     let failed = describe_unavailable(&reply);
@@ -207,7 +209,8 @@ pub fn describe_summary(summary: &JobSummary) -> String {
     text
 }
 
-/// `discarded mail: no route to *`. A single job has its own error.
+/// Formats a group, such as `discarded mail: no route to *`. A group of one job shows the exact error instead of the
+/// pattern.
 pub fn describe_group(group: &JobGroup) -> String {
     let error = if group.jobs == 1 || group.pattern.is_empty() { &group.error } else { &group.pattern };
     let error = if error.is_empty() { String::new() } else { format!(": {}", plain(error)) };

@@ -32,7 +32,7 @@ const COLUMNS: Columns = &[
     column("error", 0),
 ];
 
-/// Longest error in a table, in characters.
+/// Maximum length of an error in the table, in characters.
 const ERROR_CHARS: usize = 60;
 
 #[derive(Debug, Args)]
@@ -64,7 +64,7 @@ impl Execute for ListArgs {
             wire::ListRequest { before_id: self.before.unwrap_or(0), limit: self.limit, ..self.filter.request() };
         let reply = filter::search(&client, request, &target.caller).await?;
         self.filter.warn_of_mistakes(reply.jobs.len() as u64, context).await;
-        // A node of an earlier release does not say where the next page begins.
+        // Older nodes do not return `next_before`, so fall back to the last job's id.
         let last = reply.jobs.last().map_or(0, |job| job.id);
         let next_before = reply.more.then_some(if reply.next_before > 0 { reply.next_before } else { last });
         let mut text = table(COLUMNS, context.out.columns, &Vec::from_iter(reply.jobs.iter().map(table_row)));
@@ -163,7 +163,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
         .argument("command", Some(format!("job {}", job.id)))
 }
 
-/// How far a running job is and its worker, what a job waits for, and the last error.
+/// Summarises a job's progress, its worker, what it waits for, and its latest log line or error.
 fn remarks(job: &Job) -> String {
     let progress = job.progress.clone().filter(|_| job.token.is_some()).unwrap_or_default();
     let after = match job_state(job.state) {

@@ -1,13 +1,15 @@
-//! A point in time as the value of an option.
+//! Parses options whose value is a point in time.
 
 use std::{ops::Range, str::FromStr};
 
 use raftdeck_shared::moment;
 
-/// As unix seconds, these numbers are the years 2001 to 5138. As milliseconds, they are 1970 to 1973.
+/// Numbers that are almost certainly Unix seconds: they mean the years 2001 to 5138 as seconds, but 1970 to 1973 as
+/// milliseconds.
 const UNIX_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 
-/// RFC 3339 or unix milliseconds. Scripts pass small numbers such as 1 for "long ago", so only unix seconds are refused.
+/// A time in RFC 3339 or Unix milliseconds. We reject numbers that look like Unix seconds, but accept smaller ones,
+/// because scripts pass values such as 1 to mean "long ago".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
     pub(crate) unix_ms: u64,

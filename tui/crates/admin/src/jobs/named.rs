@@ -1,10 +1,10 @@
-//! The arguments that a command names, so that `--merge` can tell a default that was typed from one that was left out.
+//! Records which arguments the user typed, so that `--merge` can tell an explicit default value from an omitted option.
 
 use std::collections::BTreeSet;
 
 use clap::{ArgMatches, Args, FromArgMatches, Id, parser::ValueSource};
 
-/// Holds the ids of the arguments, which are the names of their fields.
+/// The clap ids (that is, the field names) of the arguments given on the command line.
 #[derive(Clone, Debug)]
 pub(crate) struct Named(BTreeSet<String>);
 
@@ -13,7 +13,7 @@ impl Named {
         self.0.contains(id)
     }
 
-    /// Returns the new value if its argument was named, and otherwise the old one.
+    /// Returns `new` if the user gave the argument `id`, and `old` otherwise.
     pub(crate) fn pick<T>(&self, id: &str, new: T, old: T) -> T {
         if self.has(id) { new } else { old }
     }

@@ -1,4 +1,4 @@
-//! Finds the names of queues, handlers, batches and workers that match nothing.
+//! Detects unknown (probably misspelt) names of queues, handlers, batches and workers.
 
 use std::ops::ControlFlow;
 
@@ -19,10 +19,10 @@ use crate::{
     workers::list::Workers,
 };
 
-/// Each name costs a few requests, so only this many names of a query are looked up.
+/// Maximum number of names to check per query, since each takes a few requests.
 const NAMES_MAX: usize = 8;
 
-/// No list has all handlers or batches. The nearest name is looked for among this many of the newest jobs.
+/// How many of the newest jobs to search for a similar name. There is no complete list of handlers or batches.
 const SAMPLE_JOBS: u32 = 1000;
 
 /// Returns a warning for each name that is known to match nothing.
@@ -59,10 +59,11 @@ async fn check(mention: &Mention, reader: &Reader) -> Result<Option<String>, Fai
     })
 }
 
-/// One request settles the usual case, without waiting for the status of every node.
+/// Returns true if it finds a job with this name. This settles the common case in one request, without waiting for
+/// every node's status.
 async fn has_job(mention: &Mention, reader: &Reader) -> Result<bool, Failure> {
     let request = ListRequest { query: mention.jobs().to_string(), limit: 1, ..ListRequest::default() };
-    // Reading the list of queues is faster than searching all jobs.
+    // For a queue, give up after the first slice: listing the queues is faster than searching all jobs.
     let after_first_slice =
         if mention.kind == NameKind::Queue { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
     let reply = reader.client.search(request, reader.timeout, |_| after_first_slice).await?;
@@ -74,7 +75,7 @@ async fn newest_jobs(reader: &Reader) -> Result<Vec<Job>, Failure> {
     Ok(reader.client.search(request, reader.timeout, |_| ControlFlow::Break(())).await?.jobs)
 }
 
-/// A queue that has only limits so far counts too.
+/// Returns the names of all queues, including those that have limits but no jobs yet.
 async fn queue_names(reader: &Reader) -> Result<Vec<String>, Failure> {
     let (used, limited) = tokio::try_join!(queues::list::read(reader, usize::MAX), limits::read(reader))?;
     if let Some(missing) = used.missing.first() {
@@ -95,7 +96,8 @@ async fn handler_names(reader: &Reader) -> Result<Vec<String>, Failure> {
     Ok(names)
 }
 
-/// Nodes run jobs under their own names, and other workers need not register either.
+/// Returns the known worker names: registered workers, the workers of recent jobs (registering is optional), and the
+/// nodes, which run jobs under their own names.
 async fn worker_names(reader: &Reader) -> Result<Vec<String>, Failure> {
     let (registered, jobs, snapshot) =
         tokio::try_join!(Workers {}.read(reader), newest_jobs(reader), reader.snapshot())?;

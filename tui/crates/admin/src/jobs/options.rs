@@ -79,7 +79,7 @@ pub(crate) struct JobArgs {
 }
 
 impl JobArgs {
-    /// Returns the job without its payload. `at_ms` is its own time, if it has one.
+    /// Builds the job, without a payload. `at_ms` is the time at which to run it, if any.
     pub(crate) fn job(&self, handler: &str, at_ms: Option<u64>) -> Result<NewJob, Failure> {
         let job = NewJob {
             handler: handler.to_owned(),
@@ -101,7 +101,7 @@ impl JobArgs {
             suspended: self.suspended,
             allow_unknown_handler: self.allow_unknown_handler,
             retry_of: 0,
-            // The commands that have these set them.
+            // The caller fills these in if its command supports them.
             payload: Default::default(),
             idempotency_key: String::new(),
             fence: None,
@@ -133,7 +133,7 @@ fn runnable(job: NewJob) -> Result<NewJob, Failure> {
     Ok(job)
 }
 
-/// Returns the old job of a schedule with the named options of the new one.
+/// Merges a schedule's job: takes the options that the user gave from `new`, and all others from `old`.
 pub(crate) fn merge_job(named: &Named, mut new: NewJob, old: NewJob) -> Result<NewJob, Failure> {
     if let Some(kept) = old.after.first().filter(|_| !named.has("if_failed")) {
         for after in &mut new.after {

@@ -80,7 +80,7 @@ impl ForRows for Purge {
 impl Purge {
     async fn all(&self, bulk: &Bulk, client: &Client, context: &Context) -> Result<Outcome, Failure> {
         let request = bulk.request(context);
-        // A plain purge cannot be limited to the counted jobs.
+        // A plain purge cannot be restricted to the jobs that the preview counted, so `as_of` rules it out.
         let plain = if request.as_of.is_empty() { self.plain_purge() } else { None };
         match (bulk.send(request, client, context).await, plain) {
             (Ok((reply, text)), plain) => {
@@ -101,8 +101,8 @@ impl Purge {
         }
     }
 
-    /// The same purge as one operation, if the filter is simple enough. That gives no count, but it reads no record, which may be
-    /// corrupt, and nodes of earlier releases have it.
+    /// Returns an equivalent single purge operation, if the filter is simple enough. It is our fallback: it reports no
+    /// count, but older nodes support it, and it works despite corrupt job records because it reads none.
     fn plain_purge(&self) -> Option<PurgeRequest> {
         let request = self.jobs.filter.request();
         let ListRequest { states, queue, older_than_ms, .. } = request.clone();
@@ -125,7 +125,7 @@ struct PurgedByFilter<'a> {
     purged: u64,
 }
 
-/// The jobs that a plain purge has deleted.
+/// The filter that a plain purge applied.
 #[derive(Serialize)]
 struct PurgeFilter<'a> {
     queue: Option<&'a str>,
@@ -153,7 +153,8 @@ struct PurgedById {
 }
 
 async fn delete(client: &Client, ids: &[u64]) -> Result<Outcome, Failure> {
-    // The node takes a job that it does not have for a deleted one, so that a request can be repeated.
+    // To keep deletes idempotent, the node treats an unknown job as deleted. Look the jobs up first, so that we can
+    // report which ones did not exist.
     let ids = Vec::from_iter(ids.iter().copied().collect::<BTreeSet<_>>());
     let found = by_id::look_up(client, &ids).await?;
     let absent =

@@ -1,4 +1,4 @@
-//! `retry`: runs jobs again that wait, or that ended without success. They keep their ids and their history.
+//! `retry`: runs waiting or unsuccessful jobs again. The jobs keep their ids and their history.
 
 use std::time::Duration;
 
@@ -152,7 +152,7 @@ impl Retry {
             }
             WireState::Available if changed => format!("job {id} is available now"),
             WireState::Available => format!("job {id} was available already"),
-            // It was retried before, without its dependents.
+            // The job was already retried earlier, but without its dependents.
             WireState::Running | WireState::Completed if self.dependents => refused.clone(),
             WireState::Completed => return Err(format!("{refused}: there is nothing to retry")),
             _ => return Err(refused.clone()),
@@ -188,7 +188,7 @@ impl Retry {
         Ok(Outcome { failed, ..Outcome::new(&report, text) })
     }
 
-    /// Says how long the rate makes the retry take, if that is a second or more.
+    /// Tells the user how long the retry will take at this rate, if that is a second or more.
     fn tell_duration(&self, jobs: u64, context: &Context) {
         if let seconds @ 1.. = jobs / u64::from(self.rate) {
             let duration = format_duration(Duration::from_secs(seconds));

@@ -1,4 +1,4 @@
-//! What a retry does that its operator may not expect: it runs jobs outside their time, and leaves their dependents cancelled.
+//! Warns about side effects of a retry: jobs may run early or after their expiry, and their dependents stay cancelled.
 
 use raftdeck_shared::{
     states,
@@ -9,7 +9,7 @@ use raftdeck_text::{count, span_ms};
 use super::{by_id::Found, dependents::Dependents, selected::Jobs, text::count_jobs};
 use crate::command::Preview;
 
-/// Names the jobs that have expired, and those that are not yet due.
+/// Adds the number of expired jobs, and of jobs that are not due yet, to the preview.
 pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
     let (timing, total) = match jobs {
         Jobs::Unread => return,
@@ -25,7 +25,8 @@ pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
     if timing.not_due > 0 {
         let jobs_early = count_jobs(timing.not_due);
         let line = format!("{jobs_early} not yet due will run early, by up to {}", span_ms(timing.last_due_in_ms));
-        // Running a scheduled job now is what its retry is for. That a cancelled job is not yet due, no list shows.
+        // Running early is the point of retrying a scheduled job, so a hint is enough. Other jobs get a warning,
+        // because no list shows that a cancelled job is not due yet.
         if are_all_scheduled(jobs) {
             preview.hints.push(line);
         } else {
@@ -42,7 +43,7 @@ fn timing_of(found: &[Found], now_ms: u64) -> JobTiming {
     let mut timing = JobTiming::default();
     for job in found.iter().filter_map(Found::job) {
         let Some(state) = states::from_number(job.state) else { continue };
-        // The clock of this machine may be behind that of the cluster, which has stamped these times.
+        // Our clock may be behind the cluster's, which set these timestamps.
         let now_ms = now_ms.max(job.finished_at_ms.unwrap_or(job.submitted_at_ms));
         timing.append(JobTiming::of_job(state, job.run_at_ms, job.expires_at_ms, now_ms));
     }

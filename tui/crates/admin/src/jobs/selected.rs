@@ -1,4 +1,4 @@
-//! The facts and the plan that all commands on a [`Selection`] share.
+//! The read and plan steps shared by all commands that take a [`Selection`].
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub struct Selected {
 
 #[derive(Debug)]
 pub(crate) enum Jobs {
-    /// Nobody would see them, or they could not be read in time.
+    /// The jobs were not read, either because no preview is shown or because the read timed out.
     Unread,
     ById {
         found: Vec<Found>,
@@ -40,7 +40,7 @@ pub(crate) enum Jobs {
     },
     Counted {
         summary: JobSummary,
-        /// Names the groups that did not answer.
+        /// A message naming the groups that did not answer.
         left_out: Option<String>,
     },
 }
@@ -63,7 +63,7 @@ impl Selected {
         action: BulkAction,
         context: &Context,
     ) -> Result<Selected, Failure> {
-        // A wrong filter is a usage error, whether or not the cluster answers.
+        // Check the filter first, so that an invalid one is a usage error even if the cluster is down.
         let query = if selection.is_by_id() { Query::default() } else { selection.query(action)? };
         let target = context.target()?;
         let jobs = async {
@@ -76,7 +76,8 @@ impl Selected {
         Ok(Selected { action, jobs: jobs?.unwrap_or(Jobs::Unread), dependents, unknown_names })
     }
 
-    /// `after` describes the jobs after the action. `refusal` tells why the node would refuse it for a job that is named by its id.
+    /// Builds the plan and its preview. `after` describes the jobs after the action. For jobs selected by id, `refusal`
+    /// predicts why the node would refuse the action.
     pub(crate) fn plan(
         &self,
         selection: &Selection,
@@ -102,7 +103,8 @@ impl Selected {
         let noun = if ids.len() == 1 { "job" } else { "jobs" };
         let ids = Vec::from_iter(ids.iter().map(u64::to_string)).join(", ");
         let mut preview = Preview::new(format!("{} {noun} {ids}?", self.verb()), by_id::describe(found), after);
-        // The plan keeps these jobs, because the node has the last word, and records its refusals in the audit log.
+        // Jobs that we expect to be refused stay in the plan: the node decides, and records its refusals in the audit
+        // log.
         if let Some(first) = refusals.first() {
             if refusals.len() == found.len() {
                 preview.after = format!("unchanged: {first}");
@@ -132,7 +134,7 @@ impl Selected {
         Ok((bulk, preview))
     }
 
-    /// The first word of the question.
+    /// Returns the first word of the confirmation prompt.
     fn verb(&self) -> String {
         let word = if self.action == BulkAction::Purge { "delete".to_owned() } else { self.action.to_string() };
         word[..1].to_uppercase() + &word[1..]
@@ -151,7 +153,7 @@ async fn read_jobs(selection: &Selection, query: &Query, context: &Context) -> R
     Ok(Jobs::Counted { summary: reply.summary.unwrap_or_default(), left_out })
 }
 
-/// Names the largest error group, and counts the other jobs by their state.
+/// Describes the largest error group, and counts the remaining jobs.
 fn describe(summary: &JobSummary) -> String {
     let Some((largest, others)) = summary.groups.split_first() else { return "no job matches".to_owned() };
     let mut text = format!("{} {}", largest.jobs, filter::describe_group(largest));

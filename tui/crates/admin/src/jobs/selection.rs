@@ -1,4 +1,4 @@
-//! The jobs that a command is for: some by id, or all that match a filter.
+//! Selects the jobs that a command acts on, either by id or by filter.
 
 use clap::Args;
 use raftdeck_shared::{client::BulkAction, query::Query};
@@ -25,7 +25,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Selects the jobs of chosen rows. Of all jobs that match a query, these are all to which the action applies.
+    /// Selects the jobs behind the rows chosen in the console. A query is narrowed to the jobs that the action applies
+    /// to.
     pub fn of_objects(action: BulkAction, objects: &[ObjectId]) -> Result<Selection, Failure> {
         let query = match objects {
             [] => return Err(format!("{action} needs at least one job").into()),
@@ -48,7 +49,7 @@ impl Selection {
         Ok(Selection { ids, ..Selection::default() })
     }
 
-    /// Returns the arguments that mean the result of [`Selection::of_objects`] in a shell. They are only shown.
+    /// Returns the shell arguments equivalent to a result of [`Selection::of_objects`]. They are for display only.
     pub fn words(&self) -> Vec<String> {
         match &self.filter.query {
             Some(query) => vec!["--query".to_owned(), query.to_string()],
@@ -60,7 +61,7 @@ impl Selection {
         !self.ids.is_empty()
     }
 
-    /// The query for an action. Refuses a filter for jobs to which the action does not apply.
+    /// Returns the query for an action. Fails if the filter selects jobs that the action does not apply to.
     pub(crate) fn query(&self, action: BulkAction) -> Result<Query, Failure> {
         if self.filter.has_empty_error() {
             return Err(Failure::Usage(format!("invalid value '' for '--error <TEXT>': {EMPTY_VALUE}")));
@@ -73,7 +74,7 @@ impl Selection {
         action.selection(query).map_err(|error| Failure::Usage(error.to_string()))
     }
 
-    /// Whether a filter excludes no job. Every job is older than zero, and scripts say so to select all of them.
+    /// Returns true for `--older-than 0s`, which excludes no job. Scripts use it to select all jobs.
     pub(crate) fn has_idle_filter(&self) -> bool {
         self.filter.older_than.is_some_and(|age| ms(age) == 0)
     }

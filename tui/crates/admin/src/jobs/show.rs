@@ -49,7 +49,7 @@ impl Execute for ShowArgs {
         } else {
             return Ok(Outcome::new(&Report::of(&job, reply.applied), describe(&job)));
         };
-        // The bytes need not be text, and must not get a newline.
+        // Write the raw bytes, without a newline: they may be binary.
         context.out.bytes(bytes)?;
         Ok(Outcome::PRINTED)
     }
@@ -127,7 +127,7 @@ impl Report<'_> {
     }
 }
 
-/// Width of the column of labels, in cells.
+/// Width of the label column, in terminal cells.
 const LABEL: usize = 9;
 
 /// Describes a job with its history. Long payloads and outputs are cut.
@@ -163,7 +163,7 @@ fn describe(job: &wire::Job) -> String {
     words
 }
 
-/// Adds the fields of the console's page to the row of a job.
+/// Extends a job's row with the fields for the console's detail page.
 pub fn with_details(mut row: Row, job: &Job) -> Row {
     row.fields.retain(|(name, ..)| !matches!(*name, "age" | "due" | "worker, error"));
     row = row

@@ -1,4 +1,4 @@
-//! An operator's submit, step by step: which node was asked, and what it answered.
+//! Submits a single job, and reports each step to the operator: which node was asked, and what it answered.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -19,18 +19,20 @@ use crate::{
     failure::Failure,
 };
 
-/// A leader without a majority answers when it steps down, which takes up to two election timeouts.
+/// Timeout for a submit without retries. A leader that has lost its majority only answers when it steps down, which
+/// takes up to two election timeouts.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The real time for which a client in the console may be held up by a stopped clock.
+/// How long the console's client waits, in real time, while the cluster's clock is stopped.
 const STANDSTILL_MAX: Duration = Duration::from_secs(3600);
 
-/// Submits a job as applications do: it follows the leader, and tries again until it has an answer.
+/// Submits a job the way an application does: follows redirects to the leader, and retries until it gets an answer or
+/// times out.
 pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Failure> {
     let reporter = Arc::new(Reporter::new(target));
     let client: Client =
         target.client_of_caller()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
-    // The client has to outlast a failover, and in slow motion that takes much longer.
+    // The timeout must cover a failover, which takes much longer in slow motion.
     let limit = if is_slow_motion(target) { 3 * CALL_TIMEOUT } else { CALL_TIMEOUT };
     let outcome = if follows_clock(target) {
         let submit = Box::pin(client.submit(job, STANDSTILL_MAX));
@@ -42,7 +44,7 @@ pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Fai
     Ok(outcome?)
 }
 
-/// Sends a job to one node, once. It needs no session, because nothing is repeated.
+/// Sends a job to one node, without retries. No session is needed, because there can be no duplicates.
 pub async fn once(target: &Target, node: &str, job: NewJob) -> Result<Submitted, Failure> {
     let api = match target.members.iter().find(|member| member.name.as_deref() == Some(node)) {
         Some(member) => member.api.clone(),
@@ -73,7 +75,7 @@ fn is_slow_motion(target: &Target) -> bool {
     target.file.as_ref().is_some_and(|file| file.timing.is_slow_motion())
 }
 
-/// Whether the client waits in the cluster's time. Its attempts then end by the time limits of the nodes.
+/// Returns true if our timeout runs on the cluster's clock. Individual attempts then rely on the nodes' own timeouts.
 fn follows_clock(target: &Target) -> bool {
     is_slow_motion(target) && !target.caller.is_command_line()
 }
@@ -82,11 +84,12 @@ fn no_reply(limit: Duration) -> ClientError {
     ClientError::Unknown(format!("no reply within {} s", limit.as_secs()))
 }
 
-/// Shows the steps to the caller.
+/// Reports the steps of a submit to the caller.
 #[derive(Debug)]
 struct Reporter {
     target: Target,
-    /// Without a leader, a client asks all nodes many times a second. Each step is shown once.
+    /// The steps reported so far. While there is no leader, the client polls all nodes many times a second, so we
+    /// suppress repeats.
     shown: Mutex<Vec<Step>>,
 }
 
@@ -95,7 +98,7 @@ impl Reporter {
         Reporter { target: target.clone(), shown: Mutex::default() }
     }
 
-    /// Returns whether the step is new.
+    /// Reports a step unless it was reported before. Returns true if the step is new.
     fn show(&self, step: Step) -> bool {
         let mut shown = self.shown.lock().expect("no holder panics");
         if shown.contains(&step) {

@@ -1,9 +1,10 @@
 //! `raftdeck submit`: submits one job, or one for each of many files.
 //!
 //! Invariants:
-//! - all files are checked before anything is sent: if one is too large, the error names it and no job is submitted;
-//! - a job's id is printed only when a majority holds the job;
-//! - many files are sent in bulks, and a bulk is atomic; if a later bulk fails, the error says how many jobs were submitted.
+//! - All files are checked before anything is sent. If one is too large, the error names it and no job is submitted.
+//! - A job's id is printed only once a majority has stored the job.
+//! - Files are sent in bulk requests, each of which is atomic. If a later request fails, the error says how many jobs
+//!   were submitted.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -50,7 +51,7 @@ use crate::{
     queues,
 };
 
-/// If a payload is too large, this much more is read to say how large it is.
+/// How many more bytes we read from an oversized payload in order to report its size.
 const COUNTED_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Clone, Debug, Args)]
@@ -94,11 +95,11 @@ pub struct Submit {
 /// The jobs to submit.
 #[derive(Clone, Debug)]
 pub struct Submission {
-    /// Without files, this is the one job.
+    /// The job to submit or, with files, the template for each file's job.
     template: NewJob,
     /// The files of each bulk request.
     bulks: Vec<Vec<PathBuf>>,
-    /// The jobs that wait in the queue, if a preview is shown.
+    /// The number of jobs waiting in the queue. Only read for a preview.
     waiting: Option<u64>,
 }
 
@@ -132,7 +133,7 @@ impl Change for Submit {
     }
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        // Warnings about the input come at once, because --wait may take long.
+        // Print warnings about the input right away, because --wait may take a long time.
         if let Some(warning) = self.at.and_then(|at| at.warning("--at")) {
             context.out.warn(&warning);
         }
@@ -147,7 +148,7 @@ impl Change for Submit {
                 return Err(Failure::Usage(format!("{option} names one job, and {count} files are {count} jobs")));
             }
         }
-        // A missing cluster is reported before anybody types a payload.
+        // Report a missing cluster before the user starts typing a payload on stdin.
         let target = context.target()?;
         template.payload = payload(self.payload.as_deref(), &context.out.caller)?;
         let bulks = bulks(&files)?;
@@ -183,7 +184,8 @@ fn fence(text: &str) -> Result<Fence, &'static str> {
     fence.ok_or("expected a lock and a token such as nightly:17")
 }
 
-/// Counts the waiting jobs of a queue, and fails if no node could take another one. Only a preview pays for asking every node.
+/// Counts the queue's waiting jobs, and fails if the cluster could not accept the new job. This asks every node, so we
+/// only do it for a preview.
 async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Result<u64, Failure> {
     let snapshot = target.snapshot().await?;
     if let Some(node) = node
@@ -253,7 +255,8 @@ pub(crate) fn payload(given: Option<&OsStr>, caller: &Caller) -> Result<Bytes, F
     read_limited(io::stdin().lock()).context("cannot read the payload from stdin")?.map_err(Into::into)
 }
 
-/// Reads a payload. If it is too large, reads on to say how large it is, up to [`COUNTED_BYTES_MAX`]: a device never ends.
+/// Reads a payload. If it is too large, keeps reading in order to report its size, but stops after
+/// [`COUNTED_BYTES_MAX`] because a device may never end.
 fn read_limited(mut input: impl Read) -> io::Result<Result<Bytes, String>> {
     let mut bytes = Vec::new();
     let limit = limits::PAYLOAD_BYTES_MAX as u64;
@@ -275,7 +278,7 @@ fn read(path: &Path) -> Result<Bytes, Failure> {
     read.map_err(|why| format!("{}: {why}", path.display()).into())
 }
 
-/// Returns all files to submit. A folder stands for the files in it, sorted by name, without its subfolders.
+/// Returns all files to submit. A directory expands to its files, sorted by name, without recursing.
 fn files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
     let mut files = args.file.clone();
     for path in &args.bulk {
@@ -297,7 +300,8 @@ fn files(args: &Submit, out: &Out) -> Result<Vec<PathBuf>, Failure> {
         inside.sort();
         files.extend(inside);
     }
-    // A device may be the terminal of the console, and the read of a pipe could not be stopped.
+    // The console only reads regular files. A device could be its own terminal, and a read from a pipe cannot be
+    // interrupted.
     let is_special = |file: &&PathBuf| fs::metadata(file).is_ok_and(|found| !found.is_file() && !found.is_dir());
     if !out.caller.is_command_line()
         && let Some(file) = files.iter().find(is_special)
@@ -311,7 +315,7 @@ fn is_hidden(file: &Path) -> bool {
     file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-/// Splits the files into bulks, in order, each as large as the limits allow.
+/// Splits the files into bulk requests, in order, making each as large as the limits allow.
 fn bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
     let mut bulks: Vec<Vec<PathBuf>> = Vec::new();
     let mut room_bytes = 0;
@@ -349,7 +353,7 @@ async fn finish(
         let file = file.as_ref().map(|path| path.display().to_string());
         let label = file.as_ref().map_or_else(|| job.id.to_string(), |file| format!("{} {}", job.id, plain(file)));
         let Some(deadline) = deadline else {
-            // The job of an earlier submit with the same key may have run since.
+            // A duplicate refers to an earlier job with the same key, which may have run by now.
             let known = match job.duplicate {
                 true => client.get(JobId(job.id), job.index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job),
                 false => None,
@@ -388,7 +392,7 @@ struct SubmitReport<'a> {
     file: Option<String>,
 }
 
-/// What has become of a job that was read after its submit.
+/// The job's state, if we read it back after the submit.
 #[derive(Serialize)]
 struct JobProgress<'a> {
     /// The field `result`, and also `result_base64` if the result is not text.

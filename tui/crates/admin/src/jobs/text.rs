@@ -1,4 +1,4 @@
-//! Jobs in words: how many, their states, progress, outputs and errors.
+//! Formats job counts, states, progress, outputs and errors as text.
 
 use bytes::Bytes;
 use raftdeck_jobs::JobState;
@@ -15,17 +15,17 @@ pub fn job_state(number: i32) -> &'static str {
     states::from_number(number).map_or("unknown", JobState::as_str)
 }
 
-/// Returns the output of a job; none until the job is completed.
+/// Returns a job's output, or `None` if the job has not completed.
 pub fn job_output(job: &wire::Job) -> Option<&Bytes> {
     (states::from_number(job.state) == Some(JobState::Completed)).then_some(&job.result)
 }
 
-/// When a job may start, if it waits for that time.
+/// Returns the time at which a scheduled or retryable job becomes due.
 pub fn job_due_ms(job: &wire::Job) -> Option<u64> {
     matches!(states::from_number(job.state), Some(JobState::Scheduled | JobState::Retryable)).then_some(job.run_at_ms)
 }
 
-/// Describes an error of a call about one job. The text names the job, even if the node's message does not.
+/// Formats an error from a call about one job, adding the job's id to refusals that may lack it.
 pub fn job_error(id: u64, error: &ClientError) -> String {
     match error {
         ClientError::Refused { code, .. } if *code != tonic::Code::NotFound => format!("job {id}: {error}"),
@@ -33,20 +33,20 @@ pub fn job_error(id: u64, error: &ClientError) -> String {
     }
 }
 
-/// `[###-------] 3/10`; empty if the total is not known.
+/// Draws a progress bar such as `[###-------] 3/10`. Returns an empty string if the total is unknown.
 pub fn progress_bar(done: u64, total: u64) -> String {
     const CELLS: usize = 10;
     let filled = (u128::from(done.min(total)) * CELLS as u128).checked_div(total.into());
     filled.map_or_else(String::new, |filled| format!("[{:-<CELLS$}] {done}/{total}", "#".repeat(filled as usize)))
 }
 
-/// What only some jobs have, as lines with labels: options, dependencies, progress and the log. Safe to print.
+/// Returns a job's optional details (options, dependencies, progress and log) as labelled lines that are safe to print.
 pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
     let progress = job.progress.clone().unwrap_or_default();
     let weight = job.weight.map(|weight| format!(", weight {weight}")).unwrap_or_default();
     let dependents = job.dependents.iter().map(|id| format!("job {id}"));
     let dropped = (job.history_dropped > 0).then(|| format!("older events not kept: {}", job.history_dropped));
-    // The log of a program that has failed is also the end of its error.
+    // When a program fails, its error ends with its log. Avoid printing the log twice.
     let output = job.error.split_once('\n').filter(|_| job.token.is_none() && job_output(job).is_none());
     let is_log_in_error =
         output.is_some_and(|(_, output)| progress.log.iter().all(|line| output.contains(plain(line).trim())));
@@ -75,7 +75,7 @@ pub fn job_details(job: &wire::Job) -> Vec<(&'static str, String)> {
     lines
 }
 
-/// A line in the tree of dependencies.
+/// Formats one line of the dependency tree.
 fn dependency(wire::Dependency { depth, name, handler, state, finished, total }: &wire::Dependency) -> String {
     let branch = depth.checked_sub(1).map(|depth| "   ".repeat(depth.min(50) as usize) + "`- ").unwrap_or_default();
     let status =

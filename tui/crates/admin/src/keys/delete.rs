@@ -116,10 +116,11 @@ impl Delete {
         Ok(keys.range(pb::RangeRequest { limit: 1, ..self.range.keys().read() }).await?)
     }
 
-    /// Deletes the keys in one transaction, unless the question at `revision` has not shown one of them.
+    /// Deletes the keys in one transaction. Fails if they differ from what the user confirmed at `revision`.
     async fn delete_counted(&self, keys: &Keys, revision: i64) -> Result<i64, Failure> {
         let KeyRange { key, end } = self.range.keys();
-        // The question shows the value of a single key, but only the count of a prefix. So a new value below a prefix is no obstacle.
+        // For a single key the prompt showed the value, so any write is a conflict. For a prefix it showed a count, so
+        // only new keys are.
         let (target, limit) = if self.range.prefix {
             (CompareTarget::Create, TargetUnion::CreateRevision(revision + 1))
         } else {

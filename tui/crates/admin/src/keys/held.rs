@@ -1,7 +1,7 @@
-//! Runs a command while it holds something: a lock, an election, or a key that says that a service is there.
+//! Runs a command while holding a lock, an election, or a key that announces a service.
 //!
-//! What it holds ends with a lease, which is renewed as long as the command runs. If that fails for the whole time of the lease,
-//! others may hold it by now, and the command is killed with all its child processes. The same happens if its key is deleted.
+//! The key is attached to a lease, which we renew while the command runs. If renewal fails for a whole TTL, someone
+//! else may have taken over, so we kill the command and all its descendants. We do the same if the key is deleted.
 
 use std::{ffi::OsString, time::Duration};
 
@@ -30,15 +30,16 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 pub struct Hold<'a> {
     /// The key to hold. With a limit, the prefix of the keys of all holders and waiters.
     pub key: &'a str,
-    /// How many commands may hold it at the same time; the others wait. Without a limit, none waits: a key that exists is an error.
+    /// Maximum number of concurrent holders; further commands wait. With `None`, we fail instead of waiting if the key
+    /// exists.
     pub limit: Option<u32>,
     pub value: String,
     pub ttl: Duration,
-    /// Its name in messages to the user.
+    /// How messages to the user refer to it, such as `lock nightly`.
     pub what: String,
 }
 
-/// Waits until the command may run, runs it, and gives back what it held.
+/// Acquires the lock or key, runs the command, and releases it again.
 pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     let mut lock = Lock::new(&target.keys()?, hold.ttl).await?;
@@ -49,7 +50,7 @@ pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Resu
             ended = running.child.wait() => ended?,
             why = lock.lost() => return Err(format!("{} was lost: {why}", hold.what).into()),
             why = signals.next() => {
-                // It is killed at once if the lock is lost meanwhile.
+                // Stop the command gracefully, but kill it immediately if we lose the lock in the meantime.
                 tokio::select! { () = running.stop() => {}, _ = lock.lost() => {} }
                 return Err(format!("{}: {why}", hold.what).into());
             }
@@ -61,7 +62,7 @@ pub async fn run(target: &Target, hold: &Hold<'_>, command: &[OsString]) -> Resu
     done
 }
 
-/// Returns the fencing token.
+/// Acquires the lock or key, and returns the fencing token.
 async fn take(lock: &mut Lock, Hold { key, limit, value, what, .. }: &Hold<'_>) -> Result<i64, Failure> {
     let on_wait = |keys: &[KeyValue]| print_to_stderr(&format!("waiting, {what} is held by {}", holders(keys)));
     let taken = match limit {
@@ -88,11 +89,12 @@ fn holders(keys: &[KeyValue]) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// A command that is killed, with all its descendants, when this is dropped. It has no process group of its own, because it
-/// could not read from the terminal then.
+/// A running command. Dropping this kills the command and all its descendants. We do not give the command its own
+/// process group, because it could then not read from the terminal.
 struct Running {
     child: Child,
-    /// The processes that got SIGTERM. Once the command has ended, its descendants cannot be found again.
+    /// The processes that we sent SIGTERM. We remember them because descendants cannot be found once the command has
+    /// exited.
     terminated: Vec<Process>,
 }
 
@@ -103,13 +105,13 @@ impl Running {
         Ok(Running { child, terminated: Vec::new() })
     }
 
-    /// Asks the command to end, and gives it some time.
+    /// Sends SIGTERM to the command and its descendants, and waits up to [`GRACE`] for them to exit.
     async fn stop(&mut self) {
         self.terminated = with_descendants(self.child.id());
         self.terminated.iter().for_each(Process::terminate);
         let all_ended = async {
             let _ = self.child.wait().await;
-            // A shell ends at once, while the program that it has started cleans up.
+            // A shell exits immediately, while the program that it started may still be cleaning up.
             while self.terminated.iter().any(Process::is_alive) {
                 sleep(POLL_EVERY).await;
             }

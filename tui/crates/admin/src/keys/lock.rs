@@ -1,4 +1,4 @@
-//! `raftdeck lock` and `elect`: a command that runs while it holds a lock, or leads.
+//! `raftdeck lock` and `elect`: run a command while holding a lock, or while being the elected leader.
 
 use std::{ffi::OsString, time::Duration};
 
@@ -108,7 +108,7 @@ impl Change for Elect {
     }
 }
 
-/// This process, as others see it: `HOST:PID`.
+/// Returns `HOST:PID`, which identifies this process to other contenders.
 fn own_name() -> String {
     format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
 }

@@ -39,7 +39,7 @@ impl Resource for Locks {
     }
 }
 
-/// A client's place in the queue of a lock.
+/// A client that holds a lock or is queued for it.
 #[derive(Debug, Serialize)]
 pub struct Claim {
     lock: String,

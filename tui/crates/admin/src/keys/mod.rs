@@ -1,4 +1,5 @@
-//! `raftdeck keys`: reads and watches coordination keys. Each list, and each command that writes, has a file of its own.
+//! `raftdeck keys`: commands for the key-value store. `get` and `watch` are here; the lists and writes have their own
+//! modules.
 
 pub mod delete;
 pub mod held;
@@ -130,7 +131,7 @@ async fn get(keys: &Keys, range: &Range, out: &Out) -> Result<Outcome, Failure> 
     Ok(Outcome::new(&Found { keys: found.iter().map(Key::of).collect(), revision }, lines))
 }
 
-/// Prints changes until it is interrupted. If a node fails, another one continues where it was.
+/// Prints changes until interrupted. If the node fails, resumes on another node from the same revision.
 async fn watch(keys: &Keys, range: &Range, mut from: i64, out: &Out) -> Result<(), Failure> {
     loop {
         let mut changes = keys.watch(range.keys().watch(from)).await?;
@@ -142,7 +143,8 @@ async fn watch(keys: &Keys, range: &Range, mut from: i64, out: &Out) -> Result<(
             if response.canceled {
                 return Err(response.cancel_reason.into());
             }
-            // The first response has the newest revision, and changes before that may be still to come.
+            // Advance the revision to resume from. The first response carries the current revision, but earlier changes
+            // may still follow it, so we only use it if no start revision was given.
             if from == 0 || !response.created {
                 from = from.max(response.header.unwrap_or_default().revision + 1);
             }

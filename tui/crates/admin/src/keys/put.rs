@@ -1,4 +1,4 @@
-//! `keys put`: gives a key a value, for good or while a command runs.
+//! `keys put`: writes a key, either permanently or for as long as a command runs.
 
 use std::{ffi::OsString, time::Duration};
 
@@ -36,7 +36,7 @@ pub struct Put {
 }
 
 impl Put {
-    /// Reads the key. As in etcd, one that does not exist is at revision 0.
+    /// Reads the key. As in etcd, a missing key has revision 0.
     async fn stored(&self, context: &Context) -> Result<KeyValue, Failure> {
         let keys = self.group.select(context.target()?).await?.keys()?;
         Ok(keys.get(self.key.clone()).await?.unwrap_or_default())

@@ -1,6 +1,7 @@
-//! The key `x` of the slow demo, which a presenter writes and reads on a chosen node.
+//! Reads and writes the key `x` on a chosen node, for the slow-motion demo.
 //!
-//! Each call goes to one node, once, and waits in the cluster's time. The client for keys does neither.
+//! We bypass the normal key-value client, because each call must go to exactly one node, without retries, and must time
+//! out by the cluster's clock.
 
 use std::time::Duration;
 
@@ -15,16 +16,16 @@ use crate::connect::{Target, time};
 
 pub const KEY: &str = "x";
 
-/// A node answers much sooner, unless it is frozen.
+/// Timeout for a call. Only a frozen node takes this long.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The node's text for a refusal because no majority confirms a leader.
+/// The error message that a node returns when it has no leader confirmed by a majority.
 const NO_LEADER: &str = "etcdserver: no leader";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
     Write(u64),
-    /// Returns what the node has applied, without asking any other.
+    /// Returns the value that the node has applied, without contacting other nodes.
     LocalRead,
     /// Returns a value only after a majority has confirmed that it is the newest.
     LinearizableRead,
@@ -59,7 +60,8 @@ async fn send(mut node: KvClient<Channel>, call: Call) -> Result<Option<String>,
     Ok(reply.map(Response::into_inner)?.kvs.pop().map(|found| plain(&String::from_utf8_lossy(&found.value))))
 }
 
-/// A node that knows no leader refuses such a request. Otherwise it would look for one through the API ports, which no cut affects.
+/// Marks a request so that a node without a leader refuses it. Otherwise the node would look for a leader through the
+/// API ports, bypassing any injected cut.
 fn needing_leader<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));

@@ -37,7 +37,7 @@ pub enum Attached {
         keys: usize,
         first: String,
     },
-    /// The leader searches only its first leases, and this one is not among them.
+    /// The leader searches a limited number of leases, and did not get to this one.
     Unknown,
 }
 

@@ -1,4 +1,4 @@
-//! The search for keys, locks and leases, and the row of a key.
+//! Searches for keys, locks and leases, and builds a key's row.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD as BASE64};
 use raftdeck_shared::{
@@ -13,7 +13,7 @@ use crate::{
     list::{Missing, ObjectId, Reader, Row},
 };
 
-/// Lets a node search the keys, locks and leases of a group.
+/// Asks a node to search a group's keys, locks and leases.
 pub async fn find(reader: &Reader, group: Option<GroupId>, message: FindKeysRequest) -> Result<KeysSummary, Failure> {
     let node = reader.snapshot().await?.server(group.unwrap_or(GroupId::FIRST))?;
     Ok(reader
@@ -21,7 +21,7 @@ pub async fn find(reader: &Reader, group: Option<GroupId>, message: FindKeysRequ
         .await?)
 }
 
-/// A summary may have only the beginning of a key, which names nothing.
+/// Returns a key's id, or `None` if the summary holds only a truncated key, which cannot identify it.
 pub(super) fn key_id(whole: &[u8]) -> Option<ObjectId> {
     (!whole.is_empty()).then(|| ObjectId::Key(whole.to_vec()))
 }
@@ -47,7 +47,7 @@ pub fn key_row(key: &KeyRow) -> Row {
         .argument("not editable", refusal)
 }
 
-/// Bytes as a field of a form, if they can be one.
+/// Returns the bytes as text for a form field, or `None` if they are empty or binary.
 fn word(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|text| !text.is_empty() && !text.contains('\0'))
 }

@@ -51,7 +51,7 @@ impl Resource for Watches {
     }
 }
 
-/// A range of keys that clients watch. Each node has watches of its own.
+/// A key range that clients watch. Watches are local to each node, so we also count them per node.
 #[derive(Debug, Serialize)]
 pub struct Watched {
     watched: String,
@@ -60,7 +60,7 @@ pub struct Watched {
 }
 
 impl Watched {
-    /// Takes the summary of each node, with its name.
+    /// Merges the watches from pairs of node name and summary.
     pub fn of_all<'a>(summaries: impl IntoIterator<Item = (&'a str, &'a KeysSummary)>) -> Vec<Watched> {
         let mut spans: BTreeMap<&str, BTreeMap<String, u64>> = BTreeMap::new();
         for (node, summary) in summaries {

@@ -1,7 +1,7 @@
 //! How a list is declared, read and printed. Each list implements [`Resource`] in the directory of its noun.
 //!
-//! The console and the command line share these declarations. A read of several groups or nodes returns what it got, and names
-//! the rest.
+//! The console and the command line share these declarations. If some groups or nodes do not answer, a read returns the
+//! rows of the others and reports which are missing.
 
 pub mod object;
 mod reader;

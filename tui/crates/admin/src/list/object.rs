@@ -1,11 +1,11 @@
-//! The identity of what a row stands for. Actions are built from it, and never from the text that is shown.
+//! Identifies the object behind a row. Actions are built from this id, never from the displayed text.
 
 use raftdeck_shared::{ids::NodeId, query::Query};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ObjectId {
     Node(NodeId),
-    /// A node numbers its own faults.
+    /// Fault numbers are only unique within a node.
     Fault {
         node: NodeId,
         number: u64,

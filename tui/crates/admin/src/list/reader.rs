@@ -1,4 +1,4 @@
-//! The connections through which objects are read.
+//! The connections that lists use to read from the cluster.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ use crate::{
 /// Returns the name of a node.
 pub type NameOf<'a> = &'a dyn Fn(NodeId) -> String;
 
-/// What a read has found, and whose part of it is missing.
+/// The result of a read that some groups or nodes may not have answered.
 #[derive(Debug)]
 pub struct Partial<T> {
     pub found: T,
@@ -69,7 +69,7 @@ pub struct Reader {
     /// The timeout of one call.
     pub timeout: Duration,
     channels: Arc<Mutex<BTreeMap<String, Channel>>>,
-    /// The console already has a snapshot. A command asks all nodes when it first needs one.
+    /// Fetched from all nodes on first use, unless the caller supplies a snapshot, as the console does.
     snapshot: OnceCell<Arc<Snapshot>>,
 }
 
@@ -84,12 +84,12 @@ impl Reader {
         }
     }
 
-    /// Returns the reader for a command that an operator waits for.
+    /// Creates a reader for an interactive command.
     pub fn of(target: &Target) -> Result<Reader, Failure> {
         Ok(Reader::new(target.clone(), target.client_of_caller()?, CALL_TIMEOUT))
     }
 
-    /// Returns a reader with the same connections.
+    /// Returns a reader that shares these connections but uses the given snapshot.
     pub fn with_snapshot(&self, snapshot: Arc<Snapshot>) -> Reader {
         Reader { snapshot: snapshot.into(), ..self.clone() }
     }
@@ -128,7 +128,8 @@ impl Reader {
         Ok(channels[address].clone())
     }
 
-    /// Lets one node read all groups. If a group has no leader, reads each of the others instead.
+    /// Reads all groups through a single node. If some group has no leader, falls back to reading the other groups
+    /// separately.
     pub(crate) async fn of_all_groups<T: Default, F: Future<Output = Result<T, ClientError>>>(
         &self,
         read: impl Fn(Arc<Client>, Duration) -> F,
@@ -148,7 +149,7 @@ impl Reader {
         self.of_each_group(read, append).await
     }
 
-    /// Asks each group by itself.
+    /// Reads each group separately, and reports the groups that fail as missing.
     pub(crate) async fn of_each_group<T: Default, F: Future<Output = Result<T, ClientError>>>(
         &self,
         read: impl Fn(Arc<Client>, Duration) -> F,
@@ -170,7 +171,8 @@ impl Reader {
     }
 }
 
-/// The groups that a read leaves out. With one group there is nothing else to show, so a read waits for the election.
+/// Returns the leaderless groups, which a read skips. If the cluster has only one group there is nothing else to show,
+/// so we wait for the election instead.
 fn leaderless(snapshot: &Snapshot) -> Vec<GroupId> {
     if snapshot.group_count() == 1 {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! The declaration of a list, and the command that follows from it.
+//! The [`Resource`] trait, which declares a list, and the generic command that prints any such list.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,14 @@ use crate::{
     failure::Failure,
 };
 
-/// A list, implemented on the arguments of its command. The table, `--json` and the console's rows all come from its report.
+/// A list, implemented on its command's argument type. The table, the `--json` output and the console's rows are all
+/// derived from its report.
 pub trait Resource: Args + Send + Sync + 'static {
     const ROLES: Roles;
 
     const COLUMNS: Columns;
 
-    /// If this is set, `--json` prints an object that has the report in this field.
+    /// If set, `--json` wraps the report in an object, under this field name.
     const JSON_FIELD: Option<&str> = None;
 
     type Report: Serialize;
@@ -81,7 +82,8 @@ struct Incomplete<'a, T> {
     unavailable: Vec<&'a str>,
 }
 
-/// If a part is missing, the command prints the rest and then fails, so that no script mistakes the rest for the whole list.
+/// Builds the command's outcome. If some rows are missing, the command prints the rest and then fails, so that scripts
+/// cannot mistake a partial list for a complete one.
 fn outcome(report: &impl Serialize, missing: &[Missing], text: String) -> Outcome {
     if missing.is_empty() {
         return Outcome::new(report, text);

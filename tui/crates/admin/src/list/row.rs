@@ -1,4 +1,4 @@
-//! A row and its values. The tables of the command line and the lists of the console both draw these.
+//! Rows and their values, shared by the command line's tables and the console's lists.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -17,16 +17,17 @@ use super::object::ObjectId;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Row {
-    /// The cursor and the marks stay with it. A page may begin with it.
+    /// A stable id that the cursor and marks follow across refreshes. It can also serve as the start of a page.
     pub id: String,
-    /// What an action on it changes. A cut link is a fault at each of its ends.
+    /// The objects that an action on this row changes. There can be several: a cut link has a fault at each end.
     pub objects: Vec<ObjectId>,
-    /// The jobs that a jump from it shows.
+    /// The jobs to show when the user jumps from this row.
     pub jobs: Option<Query>,
-    /// Its object is paused, suspended, quiet or draining, so an action that toggles this undoes it.
+    /// Whether the object is paused, suspended, quiet or draining. Decides the direction of a toggle action.
     pub is_paused: bool,
     pub fields: Vec<(&'static str, Value, Tone)>,
-    /// Texts for forms and filters, unchanged. `y` copies `copy` or `command` in the list, and `content` on the page.
+    /// Raw values for forms and filters. The `y` key copies `copy` or `command` in a list, and `content` on a detail
+    /// page.
     arguments: Vec<(&'static str, String)>,
 }
 
@@ -57,7 +58,7 @@ impl Row {
         self.toned(name, value, Tone::Plain)
     }
 
-    /// A field that names the row, and an argument of the same name.
+    /// Adds a title field, and an argument with the same name and text.
     pub fn name(self, name: &'static str, text: &str) -> Row {
         self.toned(name, text, Tone::Title).argument(name, Some(text))
     }
@@ -92,7 +93,7 @@ impl Row {
     }
 }
 
-/// The settings of an object, each with its name.
+/// An object's settings, as pairs of name and value.
 pub type Values<const N: usize> = [(&'static str, Option<String>); N];
 
 /// Describes values in one line: `running 5, rate 100/1m`.
@@ -101,30 +102,30 @@ pub fn describe_values<const N: usize>(values: Values<N>, if_none: &str) -> Stri
     if set.is_empty() { if_none.to_owned() } else { set.join(", ") }
 }
 
-/// Texts are as they came, and are made safe when they are drawn.
+/// The value of a field. Text is stored raw, and sanitised when it is drawn.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     None,
     Text(String),
     Number(u64),
-    /// Milliseconds.
+    /// A duration in milliseconds.
     Span(u64),
-    /// A unix time.
+    /// A Unix time in milliseconds.
     Time(u64),
-    /// The same, shown by its distance from now.
+    /// A Unix time in milliseconds, displayed relative to now.
     Age(u64),
-    /// Only for a page. They are safe to draw.
+    /// Multi-line text for a detail page, already sanitised.
     Lines(Arc<Vec<String>>),
 }
 
 impl Value {
-    /// Keeps all lines of a text, and indents JSON.
+    /// Creates a multi-line value, pretty-printing the bytes if they are JSON.
     pub fn block(bytes: &[u8]) -> Value {
         let lines = lines(indented(bytes).as_ref().map_or(bytes, String::as_bytes));
         if lines.is_empty() { Value::None } else { Value::Lines(Arc::new(lines)) }
     }
 
-    /// Its text in a column, safe to draw.
+    /// Returns the sanitised text for a table cell.
     pub fn brief(&self, zone: Zone, now_ms: u64) -> String {
         match self {
             Value::None => String::new(),
@@ -137,7 +138,7 @@ impl Value {
         }
     }
 
-    /// Its lines on a page, safe to draw.
+    /// Returns the sanitised lines for a detail page.
     pub fn whole(&self, zone: Zone, now_ms: u64) -> Arc<Vec<String>> {
         match self {
             Value::Lines(lines) => Arc::clone(lines),
@@ -147,7 +148,7 @@ impl Value {
         }
     }
 
-    /// Returns the text in which a filter searches.
+    /// Returns the text that filters match against.
     pub fn searched(&self) -> Option<String> {
         match self {
             Value::Text(text) => Some(text.clone()),
@@ -160,7 +161,7 @@ impl Value {
         matches!(self, Value::Number(_) | Value::Span(_) | Value::Age(_))
     }
 
-    /// Names ascend, numbers descend, the oldest is first, and what is missing is last.
+    /// Compares values for sorting: text ascending, numbers descending, times oldest first, and missing values last.
     pub fn order(a: Option<&Value>, b: Option<&Value>) -> Ordering {
         match (a, b) {
             (Some(Value::Text(a)), Some(Value::Text(b))) => natural(a).cmp(&natural(b)),
@@ -171,7 +172,7 @@ impl Value {
     }
 }
 
-/// Splits bytes into lines that are safe to draw. A long line becomes several.
+/// Splits bytes into sanitised lines, wrapping long ones.
 pub fn lines(bytes: &[u8]) -> Vec<String> {
     let mut all = Vec::new();
     for line in without_colours(bytes).split_inclusive(|byte| *byte == b'\n') {
@@ -184,7 +185,7 @@ pub fn lines(bytes: &[u8]) -> Vec<String> {
     all
 }
 
-/// Indents an object or an array of JSON. Its numbers and the order of its fields stay as they are.
+/// Pretty-prints a JSON object or array. Works on the text, to preserve number formats and field order.
 fn indented(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(bytes).ok().filter(|text| text.trim_start().starts_with(['{', '[']))?;
     serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;

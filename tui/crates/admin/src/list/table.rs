@@ -1,5 +1,5 @@
-//! The layout of rows on the command line. Each cell shows a field of a [`Row`]; numbers are aligned to the right, and no line is
-//! wider than the terminal.
+//! Lays out [`Row`]s as a table for the command line. Numbers are right-aligned, and the table is fitted to the
+//! terminal's width.
 
 use raftdeck_text::{abbreviation::abbreviate, cells};
 
@@ -42,8 +42,8 @@ impl Column {
     }
 }
 
-/// Formats rows under their headings. To fit into `width`, it shortens the headings, then drops columns, and then cuts the
-/// widest texts. A last line names the dropped columns.
+/// Formats rows as a table. If the table is wider than `width`, shortens the headings, then drops columns, and finally
+/// truncates the widest text columns. A footer names the dropped columns.
 pub fn table(columns: &[Column], width: Option<usize>, rows: &[Row]) -> String {
     let rows: &Vec<Vec<String>> =
         &rows.iter().map(|row| columns.iter().map(|column| row.cell(column.field)).collect()).collect();
@@ -66,6 +66,7 @@ pub fn table(columns: &[Column], width: Option<usize>, rows: &[Row]) -> String {
         kept.retain(|one| *one != column);
         hidden.push(heads[column].as_str());
     }
+    // If the table is still too wide, shrink the widest text column one cell at a time.
     for _ in room..total(&widths, &kept) {
         let texts = kept.iter().copied().filter(|column| !is_numeric(rows, *column));
         if let Some(widest) = texts.max_by_key(|column| widths[*column]) {

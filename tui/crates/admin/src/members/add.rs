@@ -1,11 +1,12 @@
 //! `add`: adds a node to the cluster.
 //!
-//! A new local node is written into the cluster file, started, and added; one that runs elsewhere is only added. It joins as
-//! a learner, and the leader makes it a voter when it has caught up: the command waits for that. With several groups, it stays a
-//! learner of group 1, and the command waits until the controller has moved replicas to it.
+//! For a new local node, we add it to the cluster file, start it, and add it to the cluster. A remote node must already
+//! be running. The node joins as a learner, and we wait until it has caught up and the leader has promoted it to voter.
+//! In a cluster with several groups it stays a learner of group 1, and we wait until the controller has moved replicas
+//! to it.
 //!
-//! Invariants: a failure before the node was added leaves nothing behind; a later one leaves it running, and the same command
-//! continues from there.
+//! Invariant: a failure before the node is added leaves nothing behind. A later failure leaves the node running, and
+//! repeating the command resumes from there.
 
 use std::time::{Duration, Instant};
 
@@ -42,7 +43,7 @@ use crate::{
     launch::{ClusterDirectory, Started, ports},
 };
 
-/// A new node that gets no replica within this time is a spare one.
+/// How long we wait for a new node's first replica before we conclude that the node is a spare.
 const FIRST_MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
@@ -71,19 +72,19 @@ fn node_name(text: &str) -> Result<String, String> {
     check_name("node name", text).map(|()| text.to_owned())
 }
 
-/// A node that the leader would add.
+/// A node whose addition has passed the leader's check.
 #[derive(Clone, Debug)]
 pub struct Addition {
     pub id: NodeId,
     pub newcomer: Newcomer,
-    /// An earlier call has asked the leader already, so this one only waits.
+    /// An earlier command already sent the request to the leader, so we only need to wait.
     pub is_begun: bool,
     pub has_groups: bool,
 }
 
 #[derive(Clone, Debug)]
 pub enum Newcomer {
-    /// It runs in the directory of the cluster, or will.
+    /// The node runs, or will run, in the local cluster directory.
     Local,
     Remote(Box<AddMemberRequest>),
 }
@@ -127,7 +128,7 @@ impl Change for Add {
         let (id, newcomer, request) = match &target.directory {
             Some(directory) if self.api.is_none() => {
                 let id = local_id(directory, &self.node, &members, &snapshot)?;
-                // A node that the file lacks has no addresses yet.
+                // If the node is not in the cluster file yet, it has no addresses, so there is no request to check.
                 (id, Newcomer::Local, directory.file.node(&self.node).map(|node| request_for(node, learner_only)))
             }
             Some(_) | None => {
@@ -216,7 +217,7 @@ impl Change for Add {
 const NOT_LOCAL: &str = "this cluster was not started by `up`: start the new node on its host, and name its --api";
 
 impl Add {
-    /// Checks the node that answers at `--api`.
+    /// Checks the node that answers at `--api`, and builds the request to add it.
     async fn request_for_running_node(
         &self,
         target: &Target,
@@ -240,7 +241,7 @@ impl Add {
             let how = "its cluster file must say `joins = true` for it";
             return Err(format!("{name} leads a cluster of its own: {how}").into());
         }
-        // Its other addresses are those of its own file.
+        // The node reports its other addresses from its own cluster file.
         let own = status.known.iter().find(|known| known.node == status.node);
         let wire::MemberAddress { peer: own_peer, etcd, http, .. } = own.cloned().unwrap_or_default();
         let working_peer = member.filter(|member| !is_unreached(member)).map(|member| member.peer.clone());
@@ -248,7 +249,7 @@ impl Add {
         if peer.is_empty() {
             return Err(format!("{name} does not report its peer address: name it with --peer").into());
         }
-        // Another address is right if it leads through a proxy or NAT.
+        // Only warn about a different address, since it may go through a proxy or NAT.
         if self.peer.is_some() && !own_peer.is_empty() && peer != own_peer {
             target
                 .caller
@@ -258,18 +259,19 @@ impl Add {
     }
 }
 
-/// A node that runs in the folder of the cluster.
+/// A node in the local cluster directory.
 struct OwnNode {
     directory: ClusterDirectory,
     node: NodeEntry,
-    /// It was not in the cluster file before.
+    /// Whether this command added the node to the cluster file.
     is_new: bool,
-    /// None if it was running already.
+    /// `None` if the node was already running.
     started: Option<Started>,
 }
 
 impl OwnNode {
-    /// Writes the node into the cluster file unless it is there, starts it unless it runs, and waits until it answers.
+    /// Adds the node to the cluster file and starts it, skipping any step that is already done. Waits until a newly
+    /// started node answers.
     async fn start(directory: &ClusterDirectory, add: &Add, id: NodeId) -> Result<OwnNode, Failure> {
         let known = directory.file.node(&add.node);
         let (directory, node) = match known {
@@ -307,7 +309,8 @@ fn request_for(node: &NodeEntry, learner_only: bool) -> AddMemberRequest {
     AddMemberRequest { node, name, peer, api, learner_only, etcd, http }
 }
 
-/// Returns the id that a local node has in the cluster file, or else a free one. Refuses the name of a former member.
+/// Returns a local node's id from the cluster file, or picks a free id for a new node. Refuses the name of a former
+/// member.
 fn local_id(
     directory: &ClusterDirectory,
     name: &str,
@@ -329,7 +332,7 @@ fn local_id(
         return Err(format!("{name} is a member already, {}", role(member)).into());
     }
     ids.extend(directory.file.nodes.iter().map(|node| node.id.0));
-    // A removed node may still be in the placement table, and the others may still have its address.
+    // Avoid the ids of removed nodes too: they may still be in the placement table, or in other nodes' address lists.
     ids.extend(snapshot.draining());
     let known = snapshot.statuses().flat_map(|status| &status.known);
     ids.extend(known.filter(|known| known.name != name).map(|known| known.node));
@@ -372,14 +375,15 @@ fn is_unreached(member: &wire::Member) -> bool {
     member.role() == MemberRole::Learner && member.storage_id.is_empty()
 }
 
-/// Whether the leader has the node with the requested addresses and role, or will give it that role by itself.
+/// Returns true if the node is a member with the requested role or awaiting promotion. A learner that never answered at
+/// other addresses does not count, so that a typo can be corrected.
 fn is_begun(members: &MembersReply, request: &AddMemberRequest) -> bool {
     let Some(member) = members.members.iter().find(|member| member.node == request.node) else { return false };
     let is_mistyped = is_unreached(member) && (member.peer != request.peer || member.api != request.api);
     !is_mistyped && (request.learner_only || member.promote || member.role() != MemberRole::Learner)
 }
 
-/// Refuses a member that is beyond the requested role, because there is nothing to wait for.
+/// Fails if the node is already a voter, or if a learner is requested and the node awaits promotion.
 fn check_role(members: &MembersReply, request: &AddMemberRequest) -> Result<(), Failure> {
     match members.members.iter().find(|member| member.node == request.node) {
         Some(voter) if voter.role() != MemberRole::Learner => {

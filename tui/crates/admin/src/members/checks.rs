@@ -1,6 +1,7 @@
-//! Asks the leader whether it would make a change of members.
+//! Asks the leader whether it would accept a membership change.
 //!
-//! The checks are RPCs of their own. An older leader would ignore a flag for a dry run, and make the change.
+//! The checks are separate RPCs rather than a dry-run flag, because an older leader would ignore the flag and make the
+//! change.
 
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
@@ -15,7 +16,8 @@ use tonic::Code;
 use super::older_leader;
 use crate::{connect::CALL_TIMEOUT, failure::Failure};
 
-/// Fails if the change would be refused even with force. Describes the voters that it leaves, if those are no quorum.
+/// Fails if the leader would refuse the change even with force. If the remaining voters would have no quorum, returns a
+/// description of them.
 pub(super) async fn member_change(
     client: &Client,
     snapshot: &Snapshot,
@@ -38,7 +40,7 @@ pub(super) async fn member_change(
     Ok(verdict.no_quorum)
 }
 
-/// Fails if a change of the placement table would be refused.
+/// Fails if the leader would refuse a change to the placement table.
 pub(super) async fn placing(client: &Client, snapshot: &Snapshot, change: Placing) -> Result<CheckPlaceReply, Failure> {
     match client.check_place(change, CALL_TIMEOUT).await {
         Err(ClientError::Refused { code: Code::Unimplemented, .. }) => older_leader::placing(snapshot, change),

@@ -36,7 +36,7 @@ pub struct Drain {
     within: Duration,
 }
 
-/// A node that the leader would drain, or use again.
+/// A node whose drain (or undrain) has passed the leader's check.
 #[derive(Clone, Debug)]
 pub struct CheckedNode {
     id: NodeId,
@@ -127,7 +127,7 @@ impl ForRows for Drain {
     }
 }
 
-/// Counts the replicas that a node has or is getting.
+/// Counts the replicas that are on a node or moving to it.
 pub(super) fn replicas(snapshot: &Snapshot, node: NodeId) -> usize {
     snapshot.health.groups().iter().filter(|group| group.uses(node)).count()
 }

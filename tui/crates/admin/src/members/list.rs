@@ -1,7 +1,7 @@
-//! `raftdeck members`.
+//! `raftdeck members`: lists the cluster's members.
 //!
-//! The leader's list is linearizable: it has every change that was reported as done. Without a leader, the members are printed as
-//! the node with the newest log knows them, and a line says so.
+//! The leader's list is linearizable, so it includes every change that was reported as done. If there is no leader, we
+//! print the members known to the node with the newest log, and say so.
 
 use std::time::Duration;
 
@@ -22,10 +22,10 @@ use crate::{
     list::{Columns, Partial, Reader, Resource, Row, Value, column, table},
 };
 
-/// Letters of a storage id that are printed.
+/// How many characters of a storage id to print.
 const STORAGE_SHORT: usize = 8;
 
-/// Without a leader, an election gets this long before the members are printed as they were last known.
+/// How long to wait for an election before falling back to the last known members.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Args)]
@@ -41,7 +41,7 @@ pub struct Report {
 
 impl Resource for Members {
     const ROLES: Roles = ANYBODY;
-    /// The addresses are left out first: `status` has them too.
+    /// A narrow terminal drops the addresses first, since `status` shows them too.
     const COLUMNS: Columns = &[
         column("node", 0),
         column("id", 1),
@@ -132,7 +132,7 @@ impl Member {
     }
 }
 
-/// The members as the node with the newest log knows them.
+/// Returns the members according to `status`, which comes from the node with the newest log.
 fn last_known(snapshot: &Snapshot, status: &Status) -> MembersReply {
     let wire::Membership { voters, outgoing, learners, .. } = status.membership.clone().unwrap_or_default();
     let leaving = outgoing.iter().filter(|node| !voters.contains(node)).map(|node| (*node, MemberRole::Outgoing));
@@ -160,7 +160,7 @@ fn last_known(snapshot: &Snapshot, status: &Status) -> MembersReply {
     }
 }
 
-/// A member that the leader has not heard for longer is probably down: it answers every heartbeat.
+/// Members answer every heartbeat, so one that has been silent for longer than this is probably down.
 const SILENT_MS: u64 = 1_500;
 
 fn notes(member: &wire::Member, leader: u64) -> String {

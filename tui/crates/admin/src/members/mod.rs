@@ -1,4 +1,4 @@
-//! The members of a cluster: their list, and the commands that change them or move their replicas.
+//! Cluster membership: the list of members, and the commands that change members or move their replicas.
 
 pub mod add;
 mod checks;

@@ -36,7 +36,7 @@ pub struct Move {
     within: Duration,
 }
 
-/// A move that the leader would accept, with the names of its nodes.
+/// A move that has passed the leader's check, with the names of both nodes.
 #[derive(Clone, Debug)]
 pub struct CheckedMove {
     request: ReplicaMove,

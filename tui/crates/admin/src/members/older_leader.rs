@@ -1,5 +1,5 @@
-//! Stands in for a leader of release 0.5.0 or earlier, which checks no change of members. The rules for quorums and spare nodes are
-//! the node's own, applied to the statuses that this program has gathered.
+//! Client-side membership checks for leaders of release 0.5.0 or earlier, which lack the check RPCs. We apply the
+//! node's own rules for quorums and spare nodes to the statuses that we have gathered.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ pub(super) fn member_change(
     leaving: Option<u64>,
 ) -> Result<CheckMemberChangeReply, Failure> {
     let health = snapshot.health.after(&[]);
-    // The leader's own list is newer than what the nodes say.
+    // Take the voters from the leader's list, which is more recent than the nodes' statuses.
     let voters = members.members.iter().filter(|member| member.role() == MemberRole::Voter);
     let mut voters = voters.map(|member| NodeId(member.node)).collect::<BTreeSet<_>>();
     let removes_voter = leaving.is_some_and(|node| voters.remove(&NodeId(node)));
@@ -84,12 +84,12 @@ fn healthy_nodes(group: &Group) -> Nodes {
     &network.strongest() - &unable
 }
 
-/// Refuses while a member that stays has other rules for finished jobs in its file. Until all nodes are upgraded, a change of
-/// members could give that file the majority, and delete jobs.
+/// Fails if a remaining member's cluster file has different retention settings than the cluster. Until all nodes are
+/// upgraded, a membership change could give those settings a majority, which could delete finished jobs.
 pub(super) async fn check_files(client: &Client, leaving: Option<u64>) -> Result<(), Failure> {
     let config = match client.config(CALL_TIMEOUT).await {
         Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Ok(()),
-        // After a `config apply`, files change nothing.
+        // After the first `config apply`, the files no longer affect the settings.
         Ok(config) if config.version > 0 => return Ok(()),
         config => config?,
     };

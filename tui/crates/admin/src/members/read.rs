@@ -1,4 +1,4 @@
-//! The members of the cluster, as the leader lists them, and changes of them.
+//! Reads the membership from the leader, begins membership changes, and waits for them to finish.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,8 @@ pub fn name(member: &wire::Member) -> String {
     plain(&member.name)
 }
 
-/// Asks the leader for the members. While there is no leader, a name that no node knows is refused at once.
+/// Asks the leader for the members. If there is no leader, first checks the name `wanted`, so that an unknown name
+/// fails without waiting.
 pub async fn ask(
     snapshot: &Snapshot,
     client: &Client,
@@ -48,11 +49,11 @@ pub fn find<'a>(members: &'a MembersReply, wanted: &str) -> Result<&'a wire::Mem
     find_node(&members.members, wanted, name, |member| Some(member.node))
 }
 
-/// Begins a change. If the outcome is unknown and the members show that the change has not begun, asks again: a change that is
-/// requested twice begins once.
+/// Begins a membership change. If the outcome is unknown and the membership shows no sign of the change, retries. This
+/// is safe because the request is idempotent.
 ///
-/// An earlier attempt with an unknown outcome may have begun the change. So its error is returned, even if a later attempt is
-/// refused: a refusal would mean that nothing was done.
+/// If a retry is refused after an attempt with an unknown outcome, we return the earlier error. That attempt may have
+/// begun the change, and a refusal would tell the caller that nothing happened.
 pub async fn begin(
     client: &Client,
     timeout: Duration,
@@ -76,7 +77,7 @@ pub async fn begin(
     }
 }
 
-/// Reads the members until `look` has seen what it waits for.
+/// Polls the membership until `look` returns [`Seen::Done`].
 pub async fn until<T>(
     client: &Client,
     timeout: Duration,
@@ -88,7 +89,7 @@ pub async fn until<T>(
         let seen = match client.members(left.min(CALL_TIMEOUT)).await {
             Ok(members) => look(&members)?,
             Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),
-            // During an election the members cannot be read; what was seen before says more than that.
+            // The members cannot be read during an election. The last state that we saw is more useful than that error.
             Err(error) => Seen::NotYet(last.clone().unwrap_or_else(|| error.to_string())),
         };
         if let Seen::NotYet(why) = &seen {

@@ -1,12 +1,13 @@
 //! `remove`: removes a node from the cluster.
 //!
-//! A leader that removes itself hands over when its removal is committed. If the node runs in a folder of this machine, its
-//! process is then stopped and it leaves the cluster file. Its data stays. With several groups, the node is drained first.
+//! In a cluster with several groups, the node is drained first. A leader that removes itself hands over once its
+//! removal is committed. For a local node, we then stop the process and delete its entry in the cluster file, but keep
+//! its data.
 //!
 //! Invariants:
-//! - the leader begins nothing that would leave the cluster without a quorum, unless forced;
-//! - a node is stopped only when it is removed: until then the others may need its vote;
-//! - the last voter cannot be removed.
+//! - Unless forced, the leader does not begin a change that would leave the cluster without a quorum.
+//! - We stop a node only after it has been removed, because the others may need its vote until then.
+//! - The last voter cannot be removed.
 
 use std::{
     path::PathBuf,
@@ -58,7 +59,7 @@ pub struct Remove {
     within: Duration,
 }
 
-/// A node, and how it would leave.
+/// The node to remove, and how it would leave.
 #[derive(Clone, Debug)]
 pub struct Removal {
     pub id: NodeId,
@@ -67,17 +68,17 @@ pub struct Removal {
     pub departure: Departure,
 }
 
-/// What the leader's check has found.
+/// How the node would leave, according to the leader's check.
 #[derive(Clone, Debug)]
 pub enum Departure {
-    /// An earlier call ended between the removal and the end of the process.
+    /// An earlier command removed the node, but ended before cleaning up its process and its entry in the cluster file.
     AlreadyRemoved,
     KeepsQuorum,
     /// The text describes the voters that would be left.
     LosesQuorum(String),
     /// Its replicas move to other nodes first.
     AfterDrain,
-    /// It does not respond, and no node can take its replicas.
+    /// The node does not respond, and no other node can take its replicas.
     Unreplaced {
         why: String,
         replicas: usize,
@@ -212,7 +213,7 @@ impl ForRows for Remove {
     }
 }
 
-/// Asks the leader how a member could leave. Fails if not even force would remove it.
+/// Asks the leader how a member could leave. Fails if it cannot be removed even with `--force`.
 async fn departure(
     client: &Client,
     snapshot: &Snapshot,
@@ -245,7 +246,8 @@ impl Remove {
         let name = &removal.name;
         let is_drained = matches!(removal.departure, Departure::AfterDrain | Departure::Unreplaced { .. });
         let request = async |left| {
-            // For a drained node, `--force` accepts only that groups lack a replica.
+            // For a drained node, `--force` only allows groups to end up a replica short. It does not skip the quorum
+            // check.
             if self.force && !is_drained {
                 client.force_remove_member(id, left).await
             } else {
@@ -286,7 +288,8 @@ async fn clean_up(directory: &ClusterDirectory, node: &NodeEntry) -> Result<Opti
     directory.close_tab(node);
     directory.change(|file| {
         file.nodes.retain(|n| n.id != node.id);
-        // A node that missed the change must not take the rest of the file for the first members.
+        // Mark all remaining nodes as joining, so that a node that missed the change cannot mistake them for the
+        // initial membership.
         file.nodes.iter_mut().for_each(|n| n.joins = true);
     })?;
     Ok(stopped)

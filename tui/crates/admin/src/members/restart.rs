@@ -1,6 +1,7 @@
-//! `restart`: stops a local node if it runs, and starts it in the same place; or all nodes, one after the other.
+//! `restart`: restarts one local node in place, or all nodes one at a time.
 //!
-//! Invariant: a rolling restart takes no quorum away from a group of three or more voters. [`next_restart`] decides its order.
+//! Invariant: a rolling restart never costs a group of three or more voters its quorum. [`next_restart`] decides the
+//! order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,7 +44,7 @@ use crate::{
     launch::{ClusterDirectory, binary},
 };
 
-/// The smallest number of voters of which one can be spared.
+/// The minimum number of voters at which a group keeps its quorum with one voter down.
 const VOTERS_WITH_SPARE: usize = 3;
 
 const WITHIN_DEFAULT: &str = "30s";
@@ -67,7 +68,7 @@ pub struct Restart {
 pub enum Plan {
     One(String),
     Rolling {
-        /// The groups that have too few voters to serve during a restart, as the preview has warned.
+        /// The groups that have too few voters to stay available during a restart. The preview warns about them.
         pausing: Vec<GroupId>,
     },
 }
@@ -97,7 +98,8 @@ impl Change for Restart {
         if self.rolling { Risk::Ordinary } else { Risk::Harmless }
     }
 
-    /// The console restarts a single node only if that is down: a running one would be stopped without a question.
+    /// The console only restarts a single node if it is down. It asks for no confirmation here, so it must not stop a
+    /// running node.
     fn check_in_console(&self, cluster: &Snapshot) -> Result<(), Failure> {
         match &self.node {
             Some(name) if cluster.is_local && is_in_use(cluster, name)? => {
@@ -164,7 +166,7 @@ impl ForRows for Restart {
     }
 }
 
-/// The order is no part of the plan, because each restart changes which node can be spared.
+/// Plans a rolling restart. The order is decided later, because each restart changes which node can safely stop next.
 fn plan_rolling(cluster: &Snapshot, timeout: Duration) -> (Plan, Preview) {
     let health = &cluster.health;
     let mut preview =
@@ -180,7 +182,7 @@ fn plan_rolling(cluster: &Snapshot, timeout: Duration) -> (Plan, Preview) {
             "with fewer than {VOTERS_WITH_SPARE} voters, each restart leaves {affected} without a quorum"
         ));
     }
-    // Starting a node may bring the missing vote. Otherwise, only time can.
+    // If a node is down, starting it may provide the spare vote. If all nodes run, we can only wait.
     let all_run = health.groups().iter().all(|group| group.network.down().is_empty());
     if all_run && health.after(&[]).groups().iter().any(|group| !pauses(group) && !group.network.has_spare_vote()) {
         preview.hints.push(format!(
@@ -192,13 +194,13 @@ fn plan_rolling(cluster: &Snapshot, timeout: Duration) -> (Plan, Preview) {
     (Plan::Rolling { pausing }, preview)
 }
 
-/// Whether a node answers, or is part of a quorum that needs it although only the other nodes reach it.
+/// Returns true if the node answers us, or if a quorum depends on it even though only its peers can reach it.
 fn is_in_use(cluster: &Snapshot, name: &str) -> Result<bool, String> {
     let node = cluster.node(name)?;
     Ok(node.check_reachable().is_ok() || node.id.is_some_and(|id| cluster.health.needs(id)))
 }
 
-/// Returns the new pid.
+/// Restarts a node, waits until it answers, and returns its new pid.
 async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry) -> Result<u32, Failure> {
     ready::adopt(directory, node).await;
     let _notice = directory.tell_if_jobs_take_long(target.caller.clone());
@@ -241,7 +243,7 @@ async fn rolling(
     Ok(Outcome { failed, ..Outcome::of_nodes(&nodes, text) })
 }
 
-/// Waits until a node can be restarted. Returns none when all were restarted and have caught up.
+/// Waits until some node can be restarted, and returns it. Returns `None` once all nodes have restarted and caught up.
 async fn next<'a>(
     target: &Target,
     directory: &'a ClusterDirectory,
@@ -262,7 +264,7 @@ async fn next<'a>(
             return Ok(Seen::NotYet("no node answers, so none is known to be spare".into()));
         }
         match next_restart(&left, restarted, &down, &groups) {
-            // Followers that are ready reach their leader, but may not reach each other.
+            // Ready followers can reach their leader, but they may not reach each other once this node is down.
             RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => Ok(Seen::NotYet(format!(
                 "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
                 snapshot.name(node)
@@ -272,7 +274,7 @@ async fn next<'a>(
             RestartStep::Interrupt(obstacle) if pausing.contains(&obstacle.group) => {
                 Ok(Seen::Done(directory.file.by_id(obstacle.node)))
             }
-            // The plan did not know of this pause, so the user of the console has not agreed to it.
+            // The preview did not mention this outage, so the console's user has not agreed to it.
             RestartStep::Interrupt(obstacle) if !target.caller.is_command_line() => {
                 Err(format!("{}; `raftdeck restart --rolling` restarts it anyway", describe(&snapshot, obstacle))
                     .into())
@@ -289,7 +291,8 @@ async fn next<'a>(
     .await
 }
 
-/// `commits` keeps what each group had committed when it was first seen with a leader. A replica that has so much has caught up.
+/// Determines which replicas of a group are ready. `commits` records each group's commit index from when we first saw
+/// it with a leader. A replica has caught up once it reaches that index.
 fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId, u64>) -> Readiness {
     let commit = group.leader.map(|_| *commits.entry(group.id).or_insert(group.commit));
     let ready = snapshot.statuses().filter(|status| {
@@ -304,7 +307,8 @@ fn readiness(snapshot: &Snapshot, group: &Group, commits: &mut BTreeMap<GroupId,
         wanted.remove(&from);
         wanted.insert(to);
     }
-    // With one group there is no table, and a voter that has lost its disk is a learner for a while.
+    // A voter that lost its disk is temporarily a learner. A single-group cluster has no placement table to say so, so
+    // add the learners that await promotion.
     let learners =
         snapshot.newest().and_then(|status| status.membership.as_ref()).filter(|_| group.id == GroupId::FIRST);
     let promoted = learners.iter().flat_map(|all| &all.learners).filter(|learner| learner.promote);

@@ -1,4 +1,4 @@
-//! `snapshot`: a node saves its state and drops the log entries that it no longer needs.
+//! `snapshot`: makes a node snapshot its state and compact its log.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::{Node, Snapshot};

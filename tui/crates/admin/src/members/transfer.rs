@@ -1,4 +1,4 @@
-//! `transfer`: another node becomes the leader.
+//! `transfer`: transfers leadership to another node.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,8 @@ use crate::{
     groups::placing,
 };
 
-/// The leader of one of several groups pauses for some seconds between two transfers.
+/// Timeout for a transfer through the placement table. It is long because a group's leader pauses for a few seconds
+/// between transfers.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const NOTE: &str = "Submits wait for a moment, until the new leader is elected. Nothing is lost.";
@@ -41,9 +42,10 @@ pub struct Transfer {
 pub struct Handover {
     to: NodeId,
     name: String,
-    /// The name of the present leader.
+    /// The name of the current leader.
     from: Option<String>,
-    /// The cluster has a placement table. After a plain transfer, the group would return to the leader that the table names.
+    /// Whether we must change the placement table. If the cluster has one, a plain transfer would be reverted to the
+    /// leader in the table.
     changes_table: bool,
 }
 
@@ -81,11 +83,12 @@ impl Change for Transfer {
         if !group.network.voters.current.contains(&to) {
             return Err(format!("{name} is not a voter{of_group}: only a voter can lead").into());
         }
-        // The table is in the first group, so that has to commit too.
+        // The placement table is stored in the first group, so that group needs a quorum too.
         if !group.has_quorum() || !health.first().has_quorum() {
             return Err(format!("{name} cannot lead: {}", cluster.quorum()).into());
         }
-        // Without a fault, a node that runs and has no links may have just started. The leader then waits for it.
+        // If no fault is active, a running node without links may simply have just started. Allow it: the leader waits
+        // for it.
         let may_be_connecting = health.is_up(to) && !health.has_faults() && !group.network.resyncing.contains(&to);
         let is_unfit = !group.network.can_lead(to) && !may_be_connecting;
         if is_unfit || (changes_table && group.missing.contains(&to)) {
@@ -98,7 +101,8 @@ impl Change for Transfer {
         let mut preview =
             Preview { note: NOTE.into(), hits_leader: true, ..Preview::new(question, now, format!("{name} leads")) };
         if changes_table {
-            // The leaders of other groups move as well, and no transfer brings them all back.
+            // Offer no undo: rebalancing also moves the leaders of other groups, and one transfer cannot restore them
+            // all.
             preview.after += ", if other groups can restore the balance";
         } else if let Some(from) = &from {
             preview = preview.with_undo(&["transfer", from]);
@@ -142,7 +146,7 @@ impl Transfer {
     }
 }
 
-/// Changes the leader in the placement table, waits until the group has followed, and returns the new term.
+/// Sets the group's leader in the placement table, waits until that node leads, and returns the new term.
 async fn place_leader(target: &Target, id: GroupId, to: NodeId, name: &str) -> Result<u64, Failure> {
     let group = id.0;
     let index = placing::change(target, place_request::Change::Leader(LeaderMove { group, to: to.0 })).await?;

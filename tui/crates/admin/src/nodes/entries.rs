@@ -1,4 +1,4 @@
-//! `entries`: the Raft log of one node. The node decides how much of it a user may see.
+//! `entries`: lists one node's Raft log. The node decides how much of it the user may see.
 
 use clap::Args;
 use raftdeck_shared::{

@@ -1,4 +1,4 @@
-//! `nodes`: the nodes, as processes on machines and in their part in Raft.
+//! `nodes`: lists the nodes, with their process details and their Raft state.
 
 use clap::Args;
 use raftdeck_cluster::{
@@ -63,7 +63,7 @@ impl Resource for Nodes {
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Listed {
-    /// The same as `name`, which early releases did not have.
+    /// Same as `name`. Kept for early releases, which had no `name` field.
     id: String,
     name: String,
     api: String,
@@ -172,7 +172,7 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
         .paused(is_draining)
 }
 
-/// Milliseconds with one digit behind the point.
+/// Converts microseconds to milliseconds, rounded up to one decimal place.
 pub fn ms_of(us: u64) -> f64 {
     us.div_ceil(100) as f64 / 10.0
 }

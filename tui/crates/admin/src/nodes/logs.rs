@@ -1,8 +1,8 @@
 //! `raftdeck logs`: the logs of the nodes, merged by time.
 //!
-//! A line of a log starts with its time (RFC 3339, UTC), so lines are merged by comparing the first word. A line without a
-//! time (a backtrace) stays behind the line before it. The nodes of one machine share a clock, so the merged order is the order
-//! of events, up to the precision of the clock.
+//! Each log line starts with a timestamp (RFC 3339, UTC), so we merge by comparing the first word. A line without a
+//! timestamp, such as part of a backtrace, stays with the line before it. Local nodes share a clock, so the merged
+//! order is the true order of events, up to the clock's precision.
 
 use std::{io, path::PathBuf, time::Duration};
 
@@ -41,20 +41,20 @@ impl Execute for Logs {
     }
 }
 
-/// At most this much of the end of each log is read.
+/// Maximum number of bytes to read from the end of each log.
 const TAIL_BYTES: u64 = 4 << 20;
 
-/// Interval of `--follow`.
+/// How often `--follow` polls the logs.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The colours of n1, n2, .., in turn; readable on dark and light.
+/// ANSI colours, assigned to the nodes in turn. They are readable on dark and light backgrounds.
 const COLORS: [&str; 6] = ["36", "33", "35", "32", "34", "31"];
 
 /// Reads the log of one node as it grows.
 struct Tail {
     node: String,
     log: Log,
-    /// The time of the last line that had one.
+    /// The most recent timestamp in the log.
     time: String,
 }
 
@@ -94,7 +94,7 @@ fn is_time(word: &str) -> bool {
     word.len() >= 19 && word.bytes().take(19).enumerate().all(shape)
 }
 
-/// Sorts lines of several logs by time; those of one log keep their order.
+/// Sorts lines from several logs by time. The sort is stable, so lines with equal times keep their order.
 fn merge(mut lines: Vec<Line>) -> Vec<Line> {
     lines.sort_by(|a, b| a.time.cmp(&b.time));
     lines

@@ -1,4 +1,4 @@
-//! Single nodes: their list, their Raft entries and log files, and `reload`.
+//! Commands on individual nodes: `nodes`, `entries`, `logs` and `reload`.
 
 pub mod entries;
 pub mod list;

@@ -1,4 +1,4 @@
-//! `reload`: nodes read their own cluster files and certificates again.
+//! `reload`: makes nodes reread their cluster files and certificates.
 
 use clap::Args;
 use futures_util::future::join_all;

@@ -1,7 +1,7 @@
-//! `doctor`: names the problems of a cluster, and collects in a folder what a bug report needs.
+//! `doctor`: lists a cluster's problems, and collects the files for a bug report in a directory.
 //!
-//! Invariant: no file has a payload or a result of a job, a private key, or an argument, variable, header or path of a
-//! handler, which may be a password.
+//! Invariant: the files contain no job payloads, job results or private keys. They also omit the arguments, environment
+//! values, headers and URL paths of handlers, which may contain passwords.
 
 use std::{collections::BTreeMap, fmt, fs, path::PathBuf, sync::Arc};
 
@@ -123,7 +123,7 @@ enum Format {
     Json,
 }
 
-/// Returns what another command prints. The error of a failed command belongs in the report, too.
+/// Runs another command and returns its output, including the error if it fails.
 async fn output_of(command: impl Execute, target: &Target, format: Format) -> String {
     let buffer = Arc::new(Buffer::default());
     let target = Target { caller: Caller::Capturing(buffer.clone()), ..target.clone() };
@@ -148,7 +148,7 @@ impl fmt::Display for SqliteBuild {
     }
 }
 
-/// Leaves out the nodes that do not answer, and those of releases that do not report their build.
+/// Groups the nodes by SQLite build. Skips nodes that do not answer or are too old to report their build.
 fn sqlite_builds(snapshot: &Snapshot) -> Vec<SqliteBuild> {
     let mut builds: Vec<SqliteBuild> = Vec::new();
     for status in snapshot.statuses() {
@@ -173,7 +173,7 @@ fn without_secrets(mut file: ClusterFile) -> ClusterFile {
         handler.command.iter_mut().skip(1).for_each(|argument| REMOVED.clone_into(argument));
         let values = handler.env.values_mut().chain(handler.headers.values_mut());
         values.filter(|value| matches!(value, Text::Given(_))).for_each(|value| *value = Text::Given(REMOVED.into()));
-        // The path of a webhook is often its password.
+        // A webhook's path often contains its secret.
         for url in handler.url.iter_mut().chain(&mut handler.proxy) {
             let Some((scheme, rest)) = url.split_once("://") else { continue };
             let place =

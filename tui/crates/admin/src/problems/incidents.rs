@@ -1,4 +1,4 @@
-//! The problems of the past and the present, from the journals of the nodes.
+//! Lists past and ongoing problems, reconstructed from the nodes' journals.
 
 use clap::Args;
 use raftdeck_cluster::diagnosis::{
@@ -31,7 +31,7 @@ impl Resource for Incidents {
     const JSON_FIELD: Option<&str> = Some("incidents");
     type Report = Vec<Incident>;
 
-    /// A node that is down does not count as missing, because the journals of the other nodes report it.
+    /// We do not report a down node as missing, because the other nodes' journals record its outage.
     async fn read(&self, reader: &Reader) -> Result<Partial<Vec<Incident>>, Failure> {
         let snapshot = reader.snapshot().await?;
         let mut history = History::default();

@@ -1,4 +1,4 @@
-//! `problems`: what the diagnosis has found.
+//! `problems`: lists the findings of the cluster diagnosis.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `limit`: how many jobs of a queue run, start or wait.
+//! `limit`: limits how many jobs of a queue may run, start or wait.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
@@ -61,7 +61,7 @@ pub struct Limit {
 }
 
 impl Limit {
-    /// Returns the limits that the queue has afterwards.
+    /// Returns the queue's limits as they will be after this command.
     fn applied_to(&self, old: &QueueLimits) -> Result<QueueLimits, Failure> {
         let named = self.named()?;
         if !self.merge.is_set {
@@ -102,7 +102,7 @@ impl Limit {
     }
 }
 
-/// Runs the checks of the node, so that a dry run fails as the change would.
+/// Runs the same validation as the node, so that a dry run fails whenever the limits are invalid.
 fn validate(limits: &QueueLimits) -> Result<(), raftdeck_jobs::Invalid> {
     queue_name(Subject::QueueName, &limits.queue)?;
     let rate = |Rate { jobs, period_ms }| raftdeck_jobs::Rate { jobs, period_ms };
@@ -133,7 +133,7 @@ fn max_wait_ms(text: &str) -> Result<u64, String> {
     }
 }
 
-/// The sign is required, because 0.5 could also mean a half.
+/// Parses a percentage into parts per million. The `%` sign is required, because 0.5 could also mean 50%.
 #[allow(clippy::cast_sign_loss, reason = "the range is checked")]
 fn max_discarded_ppm(text: &str) -> Result<u32, String> {
     let number = if text == "0" { Some(text) } else { text.strip_suffix('%') };
@@ -172,7 +172,7 @@ impl Change for Limit {
     type Plan = Plan;
 
     async fn read(&self, context: &Context) -> Result<Facts, Failure> {
-        // Wrong arguments are refused whether or not the cluster answers.
+        // Validate the arguments first, so that they are rejected even if the cluster is down.
         let named = self.named()?;
         if named.max_wait_ms.is_some() || named.max_discarded_ppm.is_some() {
             let request = call::Request::SetLimits(SetLimitsRequest { limits: Some(named), session: None });
@@ -227,7 +227,7 @@ impl Change for Limit {
 
 impl ForRows for Limit {
     fn for_rows(chosen: &Chosen<'_>) -> Result<Self, Failure> {
-        // Limits are set in a form, so the one action on rows removes them.
+        // The console sets limits through a form, so the only row action is to remove them.
         Ok(Limit { queue: chosen.queue()?, none: true, ..Limit::default() })
     }
 
@@ -249,7 +249,8 @@ fn options_for(limits: &QueueLimits) -> Vec<String> {
     options.flatten().collect()
 }
 
-/// Describes the limits that the partitions have after a change. Fails if a node has dropped one that it does not know.
+/// Describes the limits that the partitions stored after a change. Fails if an older node dropped a limit that it does
+/// not support.
 fn describe_stored(sent: &QueueLimits, stored: &[QueueLimits], has_changed: bool) -> Result<String, Failure> {
     let queue = &sent.queue;
     let Some(other) = stored.iter().find(|stored| *stored != sent) else {
@@ -262,7 +263,7 @@ fn describe_stored(sent: &QueueLimits, stored: &[QueueLimits], has_changed: bool
         });
     };
     let limits = describe_limits(other);
-    // Every release knows the other limits, so any other difference comes from a later change.
+    // Older releases drop only these two limits. Any other difference means that someone changed the limits after us.
     let as_of_0_5 = QueueLimits { max_discarded_ppm: None, ..sent.clone() };
     let as_of_0_4 = QueueLimits { max_wait_ms: None, ..as_of_0_5.clone() };
     for (option, without) in [("--max-discarded", as_of_0_5), ("--max-wait", as_of_0_4)] {

@@ -81,7 +81,8 @@ pub async fn read(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
     }
 }
 
-/// A `limit` that has failed may have reached only some partitions of its queue.
+/// Reads each group separately, and reports partitions whose limits differ. A failed `limit` command may have reached
+/// only some of a queue's partitions.
 async fn compare_partitions(reader: &Reader) -> Result<Partial<LimitsReply>, Failure> {
     let gather = |all: &mut LimitsReply, next: LimitsReply| {
         all.queues.extend(next.queues);

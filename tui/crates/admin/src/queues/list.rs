@@ -1,4 +1,4 @@
-//! `queues`: the queues of all groups: their jobs in each state, and what their handlers did lately.
+//! `queues`: lists the queues of all groups, with job counts by state and recent handler statistics.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::{
     list::{Columns, Missing, ObjectId, Partial, Reader, Resource, Row, Value, column, table},
 };
 
-/// What happened lately, for each queue and handler.
+/// The columns of the second table, which shows recent statistics per queue and handler.
 const HANDLERS: Columns = &[
     column("queue", 0),
     column("handler", 0),
@@ -77,17 +77,17 @@ impl Resource for Queues {
 #[derive(Clone, Debug, Default)]
 pub struct Queue {
     pub name: String,
-    /// Its status in each group that has a part of it.
+    /// The queue's status in each group that holds one of its partitions.
     parts: BTreeMap<GroupId, QueueStatus>,
-    /// Whether the cluster has several groups, so that they are named.
+    /// Whether the cluster has several groups. If so, the output names them.
     has_groups: bool,
-    /// A group does not list its partition, which is therefore neither used nor paused.
+    /// Whether some partition is missing from its group's list, which means that it is unused and not paused.
     has_unused_part: bool,
-    /// The time of the status, by the clock of its node.
+    /// When the status was taken, by the reporting node's clock.
     at_ms: u64,
 }
 
-/// Reads at most `pages_max` pages of each group, beside its busiest queues.
+/// Reads the queues of all groups: each group's busiest queues, plus at most `pages_max` pages of its full list.
 pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue>>, Failure> {
     let count = reader.snapshot().await?.group_count();
     let groups = Vec::from_iter(GroupSet::all(count).iter());
@@ -122,7 +122,7 @@ pub async fn read(reader: &Reader, pages_max: usize) -> Result<Partial<Vec<Queue
     Ok(Partial { found: queues.into_values().collect(), missing })
 }
 
-/// Returns a status to which the further pages of queues are added. It may list a queue twice.
+/// Returns a group's status with further pages of queues appended. A queue may appear twice.
 async fn of_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<NodeStatus, Failure> {
     let to = (&*reader.snapshot().await?.server(group)?.api, Some(group));
     let ask = |queues_after| {
@@ -132,7 +132,7 @@ async fn of_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<N
             |mut admin, request| async move { admin.status(request).await },
         )
     };
-    // Only a plain status has the paused queues that never had a job.
+    // Start with an unpaged status, since only that includes paused queues that never had a job.
     let mut status = ask(None).await?;
     let mut after = String::new();
     let mut pages = 0;
@@ -149,7 +149,7 @@ async fn of_group(reader: &Reader, group: GroupId, pages_max: usize) -> Result<N
 }
 
 impl Queue {
-    /// Takes a queue from the status of a node. `group` is that of the status, if it is to be named.
+    /// Builds a queue from one node's status. Pass the status's `group` if the output should name it.
     pub fn of_status(status: &QueueStatus, group: Option<GroupId>, at_ms: u64) -> Queue {
         let parts = [(group.unwrap_or(GroupId::FIRST), status.clone())].into();
         Queue { name: status.name.clone(), parts, has_groups: group.is_some(), has_unused_part: false, at_ms }
@@ -162,12 +162,12 @@ impl Queue {
         QueueStatus::new(self.name.clone(), self.has_paused_part() && !is_running, count)
     }
 
-    /// A `pause` or `resume` that has failed may have reached only some groups.
+    /// Returns true if any partition is paused. A failed `pause` or `resume` may have reached only some groups.
     pub(crate) fn has_paused_part(&self) -> bool {
         self.parts.values().any(|part| part.paused)
     }
 
-    /// Percentiles do not add up, so each partition keeps its handlers.
+    /// Returns the handler statistics of each partition separately, because percentiles cannot be summed.
     pub fn handlers(&self) -> impl Iterator<Item = (GroupId, &HandlerFigures)> {
         self.parts.iter().flat_map(|(group, part)| part.handlers.iter().map(|figures| (*group, figures)))
     }
@@ -217,7 +217,8 @@ impl Queue {
         )
     }
 
-    /// Returns its name with some groups: `mail (g2,g3)`. Many groups are only counted.
+    /// Returns the queue's name with the given groups, such as `mail (g2,g3)`. More than four groups are shown as a
+    /// count.
     fn label(&self, groups: &[GroupId]) -> String {
         match groups.len() {
             _ if !self.has_groups => self.name.clone(),
@@ -226,7 +227,7 @@ impl Queue {
         }
     }
 
-    /// The command line has no column for the groups, so it adds them to the name.
+    /// Returns the row for the command line, which has no group column and appends the groups to the name instead.
     fn table_row(&self) -> Row {
         let mut row = self.row();
         row.set("queue", self.label(&Vec::from_iter(self.parts.keys().copied())));
@@ -331,7 +332,7 @@ impl Counts {
     }
 }
 
-/// The table, and below it the blocked and suspended jobs, which most queues do not have.
+/// Formats the table of job counts. Most queues have no blocked or suspended jobs, so those go below the table.
 pub(crate) fn counts_table(queues: &[Queue], width: Option<usize>) -> String {
     let mut text = table(Queues::COLUMNS, width, &Vec::from_iter(queues.iter().map(Queue::table_row)));
     for queue in queues.iter().map(Queue::sum) {

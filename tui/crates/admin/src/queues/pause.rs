@@ -1,4 +1,4 @@
-//! `pause` and `resume`: whether workers get the jobs of a queue.
+//! `pause` and `resume`: stop and restart handing out a queue's jobs to workers.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
@@ -36,11 +36,11 @@ pub struct Resume {
     queue: String,
 }
 
-/// What is known of the queue that a command names.
+/// What we know about the queue named in the command.
 #[derive(Debug)]
 pub enum Named {
     Exists(Queue),
-    /// The warning has the nearest name. There is none for a queue that has limits already.
+    /// The queue has never had a job. The warning suggests a similar name, and is omitted if the queue has limits.
     Absent {
         warning: Option<String>,
     },
@@ -52,7 +52,8 @@ impl Named {
     async fn read(name: &str, reader: &Reader, context: &Context) -> Result<Named, Failure> {
         queue_name(Subject::QueueName, name)?;
         let with_leaders = async {
-            // Any replica has a status. Like the change, this read needs the leader of each group of the queue.
+            // Any replica can serve the list, but the change needs a leader in each of the queue's groups. Read the
+            // limits too, so that the preview fails if a leader is missing.
             limits::of_partitions(&reader.client, name, reader.snapshot().await?.group_count()).await?;
             list::read(reader, usize::MAX).await
         };
@@ -122,7 +123,7 @@ impl Change for Pause {
         let name = &self.queue;
         let reader = Reader::of(&context.target()?)?;
         let is_node = reader.snapshot().await?.present().any(|node| node.name == *name);
-        // Nearly always, the operator means the node.
+        // If the name belongs to a node and not to a queue, the operator almost certainly meant the node.
         if is_node && list::read(&reader, usize::MAX).await?.found.iter().all(|queue| queue.name != *name) {
             let freeze = format!("to freeze the node, use `raftdeck freeze {name}`");
             return Err(format!("{name} is a node, and no queue has this name; {freeze}").into());
@@ -180,7 +181,7 @@ impl Change for Resume {
         let mut preview =
             named.preview(format!("Resume queue {}?", self.queue), format!("{} can start", count_jobs(available)));
         preview.note = "They start by priority, then by time.".into();
-        // Another pause does not take back the jobs that have started.
+        // Only offer an undo if no job can start, since pausing again does not stop running jobs.
         if available == 0 && matches!(named, Named::Exists(queue) if queue.sum().paused) {
             preview = preview.with_undo(&undo::on_name("pause", &self.queue, &[]));
         }

@@ -1,8 +1,8 @@
-//! Writes the command that takes back a change to a queue or a worker.
+//! Builds the command that undoes a change to a queue or a worker.
 
 use crate::command::words;
 
-/// Returns the words of a command on one name, which must not be taken for an option.
+/// Returns the words of a command that takes one name, making sure that the name is not parsed as an option.
 pub(crate) fn on_name(verb: &str, name: &str, options: &[String]) -> Vec<String> {
     let options = Vec::from_iter(options.iter().map(String::as_str));
     [vec![verb.to_owned()], words::arguments(&[name], &options)].concat()

@@ -31,10 +31,11 @@ use crate::{
 };
 
 #[derive(Clone, Debug, Args)]
-// A schedule cannot wait for single jobs. The option still parses, so that the refusal can say why.
+// A schedule cannot depend on individual jobs. We hide `--after` but still parse it, so that the error can explain
+// this.
 #[command(mut_arg("after", |option| option.hide(true)))]
 pub struct Add {
-    // This field comes first, because each of the others takes its argument out of the matches.
+    // This field must come first, because parsing each of the other fields removes its argument from clap's matches.
     #[command(flatten)]
     named: Named,
     /// Name of the schedule
@@ -86,7 +87,7 @@ impl Add {
         self.replace || self.merge.is_set
     }
 
-    /// Returns the definition that the schedule has afterwards.
+    /// Returns the schedule's definition as it will be after this command.
     fn applied_to(&self, old: Option<wire::Schedule>, payload: Bytes) -> Result<wire::Schedule, Failure> {
         let job = self.job.job(self.handler.as_deref().unwrap_or_default(), None)?;
         let new = self.schedule(wire::NewJob { payload, ..job });
@@ -143,7 +144,7 @@ impl Add {
     }
 }
 
-/// Returns the old definition with the named settings of the new one.
+/// Takes the settings that the user gave from `new`, and all others from `old`.
 fn merge(named: &Named, new: wire::Schedule, old: wire::Schedule) -> Result<wire::Schedule, Failure> {
     let names_zone = named.has("time_zone") || Timing::parse(&new.cron).is_ok_and(|timing| timing.zone.is_some());
     Ok(wire::Schedule {
@@ -226,13 +227,15 @@ impl Change for Add {
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let client = checked_client(context, &self.name, plan.shown.clone()).await?;
-        // The list of changed settings follows this reply, whereas it would precede a returned one.
+        // Print the reply here so that it appears before the list of changed settings. A returned outcome would appear
+        // after it.
         add(&client, self, plan).await?.print(&context.out)?;
         Ok(Outcome::PRINTED)
     }
 }
 
-/// Compares two definitions, but leaves out the spellings that the node normalizes: only it can tell whether those are equal.
+/// Returns true if the definitions certainly differ. Ignores spellings that the node normalises, since only the node
+/// can tell whether those are equal.
 fn surely_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
     let times =
         |schedule: &wire::Schedule| Timing::parse(&schedule.cron).ok().map(|timing| (timing.cron, timing.every_s));
@@ -243,7 +246,7 @@ fn surely_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
         || Difference::between(settings(old), settings(new)).iter().any(is_verbatim)
 }
 
-/// Warns of a change that leaving out an option would make.
+/// Returns a warning if the change looks like the result of omitting an option.
 fn omission(change: &Difference) -> Option<String> {
     let name = &change.name;
     let Some(new) = &change.new else {
@@ -306,7 +309,7 @@ async fn add(client: &Client, args: &Add, plan: AddPlan) -> Result<Outcome, Fail
         (false, false) => "exists already",
     };
     let what = format!("{what}{}", if is_over { "; its end has passed" } else { "" });
-    // The schedule is there, whether this read succeeds or not.
+    // The schedule is already stored, so ignore a failure to read it back.
     let read = client.schedules(&args.name, CALL_TIMEOUT).await.map(|reply| reply.schedules).unwrap_or_default();
     let what = match read.first().filter(|status| status.last_superseded) {
         Some(status) => format!("{what}; the next run cancels job {} of the old definition", status.last_job()),

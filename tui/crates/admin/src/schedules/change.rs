@@ -267,7 +267,7 @@ impl Change for Backfill {
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let mut range = plan.range;
-        // Times that have come while the confirmation was open get no job.
+        // Stop at the time shown in the preview, so that runs that came due while the user was confirming get no job.
         if context.is_confirmed() {
             range.until_ms = plan.shown_until_ms;
         }
@@ -294,7 +294,7 @@ async fn send(
     let name = request.name.clone();
     let client = checked_client(context, &name, shown).await?;
     match client.call(request, CALL_TIMEOUT).await {
-        // A node drops a change that its release does not have.
+        // An older node ignores a kind of change that it does not know, and sees an empty request.
         Err(error) if error.to_string().ends_with("the request has no change") => {
             Err("the leader runs a release without this command; upgrade all nodes".into())
         }

@@ -73,7 +73,7 @@ pub struct Schedule {
     pub queue: String,
     next_ms: Option<u64>,
     paused: bool,
-    /// The note of the pause, which may be empty. `None` unless the schedule is paused.
+    /// The reason given for the pause, possibly empty. `None` if the schedule is not paused.
     note: Option<String>,
     last_job: Option<u64>,
     last_state: Option<&'static str>,
@@ -145,7 +145,7 @@ impl Schedule {
             .of(ObjectId::Schedule(self.name.clone()))
     }
 
-    /// The table on the command line has no column for the state, so other columns show it.
+    /// Returns the row for the command line. Its table has no state column, so the state goes into the other columns.
     fn table_row(&self) -> Row {
         let mut row = self.row();
         match (&self.note, self.next_ms) {
@@ -161,7 +161,7 @@ impl Schedule {
     }
 }
 
-/// Describes the last job of a schedule, if it fails or waits for more than a worker.
+/// Describes the schedule's last job if it has an error, is blocked or suspended, or belongs to a replaced definition.
 fn trouble(status: &ScheduleStatus) -> Option<String> {
     let (id, state) = (status.last_job?, states::from_number(status.last_state)?);
     let is_stuck = matches!(state, JobState::Blocked | JobState::Suspended);

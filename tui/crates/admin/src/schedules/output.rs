@@ -1,4 +1,4 @@
-//! How a schedule appears in the preview of a change, and in its reply.
+//! Formats a schedule for the preview and the result of a change.
 
 use raftdeck_shared::{
     plain::plain,

@@ -14,14 +14,15 @@ use crate::{
     failure::Failure,
 };
 
-/// What the cluster has under a name.
+/// The result of looking up a schedule by name.
 #[derive(Debug)]
 pub(super) enum Stored {
     Schedule(Box<wire::ScheduleStatus>),
     Nothing,
 }
 
-/// What a confirmation vouches for, or `None` for a name without a schedule. The history grows by itself, and is no part of it.
+/// The part of a schedule that must not change between confirmation and apply, or `None` if there is no such schedule.
+/// It excludes the history, which grows on its own.
 pub(super) type Definition = Option<wire::Schedule>;
 
 impl Stored {
@@ -43,7 +44,7 @@ pub(super) async fn find(client: &Client, name: &str) -> Result<Stored, Failure>
     Ok(found.map_or(Stored::Nothing, |status| Stored::Schedule(Box::new(status))))
 }
 
-/// Reads a schedule that has to exist.
+/// Reads a schedule, and fails if it does not exist.
 pub(super) async fn existing(context: &Context, name: &str) -> Result<wire::ScheduleStatus, Failure> {
     let client = context.target()?.client_of_caller()?;
     match find(&client, name).await? {
@@ -59,7 +60,7 @@ pub(super) async fn no_such_schedule(context: &Context, client: &Client, name: &
     format!("there is no schedule {}{hint}", shown(name)).into()
 }
 
-/// Returns a client, unless the schedule differs from the confirmed one.
+/// Returns a client for making the change. Fails if the schedule has changed since the user confirmed.
 pub(super) async fn checked_client(
     context: &Context,
     name: &str,

@@ -1,7 +1,7 @@
-//! The list of who has access: each name that is a user or has a certificate, with the rights in force.
+//! The access list: every name that has a user or a certificate, with its effective rights.
 //!
-//! The cluster records the certificates that were issued or presented while it ran. The local certificate directory adds those
-//! that were issued while it did not.
+//! The cluster records the certificates that were issued or presented while it was running. We add the certificates in
+//! the local directory, to cover those issued while it was down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,11 +32,12 @@ pub struct AccessList {
 pub struct Account {
     pub name: String,
     pub user: Option<User>,
-    /// By the role in the certificate. One for the etcd port has none.
+    /// The certificates, keyed by their role. A certificate for the etcd port has no role.
     certificates: BTreeMap<Option<Role>, Validity>,
 }
 
-/// Of two certificates with the same role, the greater one is listed.
+/// Field order matters: among certificates with the same role, we list the greatest, preferring trusted and then later
+/// expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Validity {
     is_trusted: bool,
@@ -58,7 +59,7 @@ impl AccessList {
         }
         for certificate in reply.certificates {
             let role = certificate.role.parse::<Role>().ok();
-            // If nothing is known about the CA, the list errs on the side of showing access.
+            // If we know nothing about the CA, assume that it is trusted rather than hide possible access.
             let is_unknown = role.is_none() || reply.trusted_issuers.is_empty();
             let is_trusted = is_unknown || reply.trusted_issuers.contains(&certificate.issuer);
             let validity = Validity { is_trusted, expires_ms: certificate.expires_ms };
@@ -88,7 +89,7 @@ impl AccessList {
         self.accounts.keys().map(String::as_str)
     }
 
-    /// Says why certificates that are in use may be missing, if they may.
+    /// Returns a warning if the list may lack certificates that are in use.
     pub fn warning(&self) -> Option<&'static str> {
         match self.recording {
             CertificateRecording::Active => None,
@@ -102,7 +103,8 @@ impl AccessList {
     }
 }
 
-/// Scripts pass the elements of `users` to commands that need a user, so certificates have an array of their own.
+/// The JSON output. Certificates have their own array, because scripts pass the entries of `users` to commands that
+/// require a user.
 #[derive(Default, Serialize)]
 struct Report<'a> {
     users: Vec<ListedUser<'a>>,
@@ -163,7 +165,7 @@ fn listed_user(user: &User) -> ListedUser<'_> {
 }
 
 impl Account {
-    /// Returns the roles in the certificates that the cluster trusts. They are in force unless there is a user.
+    /// Returns the roles in the trusted certificates. They apply unless a user of the same name overrides them.
     pub fn certified_roles(&self) -> BTreeSet<Role> {
         let mut roles = BTreeSet::new();
         for (role, validity) in &self.certificates {
@@ -174,7 +176,7 @@ impl Account {
         roles
     }
 
-    /// Describes the rights in force, and the credentials that have them.
+    /// Describes the account's effective rights and its credentials.
     pub fn summary(&self) -> String {
         let mut parts = Vec::new();
         match &self.user {
@@ -222,7 +224,7 @@ impl Account {
         }
     }
 
-    /// Such as `admin until 2030-01-31, viewer until 2030-06-30`.
+    /// Formats the certificates, such as `admin until 2030-01-31, viewer until 2030-06-30`.
     fn certificate_list(&self) -> Option<String> {
         if self.certificates.is_empty() {
             return None;

@@ -48,7 +48,7 @@ fn table_row(account: &Account) -> Row {
             row = row.field("disabled", "yes");
         }
     }
-    // The console counts the tokens, because it has a list of its own for them.
+    // List the tokens here. The console's row only counts them, because the console has a separate token list.
     row.set("tokens", if tokens.is_empty() { "-".into() } else { tokens.join(", ") });
     row
 }

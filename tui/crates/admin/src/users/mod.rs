@@ -58,7 +58,7 @@ pub struct Set {
 }
 
 impl Set {
-    /// Returns the rights that the user has afterwards.
+    /// Returns the user's rights as they will be after this command.
     fn applied_to(&self, list: Option<&AccessList>) -> Result<wire::Grant, Failure> {
         let kept = match list {
             Some(list) if self.merge.is_set => self.merged_with(list)?,
@@ -73,7 +73,8 @@ impl Set {
         };
         match &roles[..] {
             [role] if grant.key_prefixes.is_empty() => grant.role.clone_from(role),
-            // An older leader refuses a grant without `role`. With it, that leader would ignore the prefixes.
+            // Leave `role` empty so that an older leader refuses the grant. Otherwise it would accept it and silently
+            // ignore the prefixes.
             _ => grant.roles = roles,
         }
         Ok(grant)
@@ -93,19 +94,20 @@ impl Set {
     }
 }
 
-/// A new name is no mistake in itself, so it gets a warning only if it resembles a known one.
+/// Returns a warning if a new name resembles a known one, and so may be a typo.
 pub(crate) fn similar_name<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {
     let similar = nearest(name, known)?;
     (similar != name).then(|| format!("the name {name:?} is new; did you mean {similar:?}?"))
 }
 
-/// Names what a user loses despite `--merge`, under which an option still replaces its whole list.
+/// Returns warnings about rights that the user loses even with `--merge`, where each given option still replaces its
+/// whole list.
 fn dropped_by_merge(name: &str, old: &wire::Grant, new: &wire::Grant) -> Vec<String> {
     let mut lists = vec![
         ("--queue", &old.queues[..], &new.queues[..]),
         ("--key-prefix", &old.key_prefixes[..], &new.key_prefixes[..]),
     ];
-    // Replacing the only role is the usual way to change it.
+    // Do not warn about replacing a single role: that is the normal way to change it.
     if old.all_roles().len() > 1 {
         lists.push(("--role", old.all_roles(), new.all_roles()));
     }
@@ -129,7 +131,7 @@ fn dropped_by_merge(name: &str, old: &wire::Grant, new: &wire::Grant) -> Vec<Str
     warnings
 }
 
-/// Names the rights that a user gains because an option was left out.
+/// Returns warnings about rights that the user gains, by being re-enabled or because an option was omitted.
 fn widened(user: &wire::User, new: &wire::Grant) -> Vec<String> {
     let name = &user.name;
     if user.disabled {
@@ -150,7 +152,8 @@ fn widened(user: &wire::User, new: &wire::Grant) -> Vec<String> {
     warnings
 }
 
-/// A user with queues has Celery's keys of those only while it names no prefixes.
+/// Returns a warning if the user loses access to Celery's keys for its queues. That access is implicit, and ends once
+/// the user has explicit key prefixes.
 fn lost_celery_keys(name: &str, old: &wire::Grant, new: &wire::Grant) -> Option<String> {
     if !old.key_prefixes.is_empty() || new.key_prefixes.is_empty() {
         return None;
@@ -232,11 +235,12 @@ impl Change for Disable {
         let name = &self.name;
         let (plan, mut preview) =
             facts.plan(format!("Disable user {name}?"), "its tokens are revoked, and its certificates are refused")?;
-        // An unknown name is not refused, because a certificate from another CA may not have been presented yet.
+        // Only warn about an unknown name. It may belong to a certificate from another CA that the cluster has not seen
+        // yet.
         if let Some(list) = &facts.list {
             preview.hints.extend(unknown_name("user or certificate", name, list.names()));
         }
-        // The first attempt with a typo has made that name known.
+        // Disabling a misspelt name makes it known, so the hint above would not appear on a second attempt.
         if facts.user().is_some_and(|user| user.disabled) {
             preview.hints.push(format!("user {name} was disabled already"));
         }
@@ -298,14 +302,14 @@ impl ForRows for Remove {
     }
 }
 
-/// Names the rights that certificates get back when the user with their name is removed.
+/// Returns a warning about the rights that certificates regain when the user with their name is removed.
 fn gained_by_removal(account: &Account) -> Option<String> {
     let user = account.user.as_ref()?;
     let grant = user.grant.clone().unwrap_or_default();
     if !user.disabled && !is_limited(&grant) && grant.all_roles().contains(&Role::Admin.to_string()) {
         return None;
     }
-    // Even if none is listed, there may be a certificate that has not been presented yet.
+    // Warn even if no certificate is listed, since the cluster may not have seen it yet.
     let roles = Vec::from_iter(account.certified_roles());
     let role = if roles.is_empty() { "its own role".to_owned() } else { format!("the role {}", role_list(&roles)) };
     Some(format!(
@@ -379,7 +383,7 @@ impl Change for RevokeToken {
     type Plan = Plan;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        // The error does not repeat a wrong id, which may be the token itself.
+        // Do not echo an invalid id: the user may have passed the secret token by mistake.
         check_name("token", &self.id).map_err(|_| "expected the id of a token, as `user list` shows it")?;
         Facts::read(context, &self.user, Asked::RevokeToken(self.id.clone())).await
     }
@@ -397,7 +401,7 @@ impl Change for RevokeToken {
 
     async fn apply(&self, plan: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let RevokeToken { user, id } = self;
-        // A token never changes, so its id is all the condition that is needed.
+        // Tokens are immutable, so there is no need to check for changes since the confirmation.
         plan.send(context).await?;
         Ok(Outcome::new(self, format!("token {id} of user {user} is revoked")))
     }

@@ -1,4 +1,5 @@
-//! The steps that all changes of a user share: read the list, let the leader check the request, send it, and read the result.
+//! The steps shared by all commands that change a user: read the access list, have the leader check the request, send
+//! it, and read back the result.
 
 use raftdeck_shared::{
     client::ClientError,
@@ -25,7 +26,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Facts {
     request: wire::ChangeUserRequest,
-    /// A script goes on without the list if that cannot be read in time.
+    /// `None` if the list could not be read in time. A script then continues without it.
     pub(super) list: Option<AccessList>,
     /// Why the leader would refuse the request, if it was asked.
     refusal: Option<String>,
@@ -42,12 +43,12 @@ pub(super) async fn read_list(context: &Context) -> Result<AccessList, Failure> 
     AccessList::read(&Reader::of(&context.target()?)?).await
 }
 
-/// The error does not repeat a wrong name, which may be a token in the wrong place.
+/// Validates a user name. The error does not echo the name, which may be a misplaced secret token.
 pub(super) fn check_user_name(name: &str) -> Result<(), Failure> {
     Ok(check_name("user", name).map_err(|_| "expected a user name of 1 to 64 characters: a-z A-Z 0-9 . _ -")?)
 }
 
-/// Returns the refusal of a command that needs a user.
+/// Builds the error for a user that does not exist, with advice on what to do.
 pub(super) fn no_user(list: &AccessList, name: &str) -> Failure {
     let advice = match nearest(name, list.names()) {
         Some(known) if known == name => {
@@ -108,7 +109,7 @@ impl Facts {
 /// Returns why the leader would refuse a request.
 async fn ask_leader(context: &Context, request: &wire::ChangeUserRequest) -> Result<Option<String>, Failure> {
     match context.target()?.client_of_caller()?.check_user_change(request.clone(), CALL_TIMEOUT).await {
-        // An older node checks only the change itself.
+        // Older nodes lack this RPC, and only validate the request when it is really sent.
         Ok(()) | Err(ClientError::Refused { code: Code::Unimplemented, .. }) => Ok(None),
         Err(refusal @ ClientError::Refused { .. }) => Ok(Some(refusal.to_string())),
         Err(error) => Err(error.into()),
@@ -122,7 +123,7 @@ struct Changed<'a> {
 }
 
 impl Plan {
-    /// Changes the rights of the user, and replies with what the cluster has stored.
+    /// Changes the user's rights, and reports what the cluster has stored.
     pub(super) async fn change_rights(self, context: &Context) -> Result<Outcome, Failure> {
         let name = self.request.name.clone();
         if context.is_confirmed() {
@@ -167,7 +168,8 @@ fn describe_stored(account: Option<&Account>, typed: &wire::Grant) -> String {
     }
 }
 
-/// The cluster sorts the lists of a grant. Scripts expect them in the reply as they have named them.
+/// Restores the order in which the user typed the lists. The cluster sorts them, but scripts expect the original order
+/// in the reply.
 fn in_typed_order(mut stored: wire::Grant, typed: &wire::Grant) -> wire::Grant {
     let lists = [
         (&mut stored.roles, &typed.roles),

@@ -1,4 +1,4 @@
-//! How a user and its rights are shown.
+//! Formats users and their rights.
 
 use raftdeck_shared::wire::{Grant, User};
 use raftdeck_text::tone::Tone;

@@ -1,4 +1,4 @@
-//! `share`: limits what a user may hold, lists what each holds, and frees it.
+//! `share`: sets per-user limits on memory and jobs, lists each user's usage, and frees what a user holds.
 
 use clap::{ArgGroup, Args};
 use raftdeck_cluster::snapshot::Snapshot;
@@ -37,7 +37,7 @@ pub struct Set {
 }
 
 impl Set {
-    /// Returns the share that the user has afterwards.
+    /// Returns the user's share as it will be after this command.
     fn applied_to(&self, old: &Share) -> Share {
         let kept = if self.merge.is_set { old } else { &Share::default() };
         Share {
@@ -48,14 +48,15 @@ impl Set {
     }
 }
 
-/// Reads what a user holds in each group.
+/// Reads a user's usage in each group.
 async fn usage(context: &Context, user: &str) -> Result<Vec<ShareUsage>, Failure> {
     let mut all = context.target()?.client_of_caller()?.shares(CALL_TIMEOUT).await?;
     all.retain(|usage| usage.share.as_ref().is_some_and(|share| share.user == user));
     Ok(all)
 }
 
-/// Returns a warning if the cluster does not know the name. A certificate that nobody has presented yet may still have it.
+/// Returns a warning if the cluster does not know the name. This is not an error, since the name may belong to a
+/// certificate that the cluster has not seen yet.
 async fn unknown_user(context: &Context, name: &str) -> Option<String> {
     let names = async {
         let reader = Reader::of(&context.target()?)?;
@@ -67,7 +68,7 @@ async fn unknown_user(context: &Context, name: &str) -> Option<String> {
     unknown_name("user", name, context.for_hint(names).await?)
 }
 
-/// What was read of a user, and the warning if its name is unknown.
+/// The data that we read about a user, and a warning if the name is unknown.
 #[derive(Debug)]
 pub struct UserFacts<T> {
     read: Option<T>,
@@ -259,7 +260,7 @@ impl Resource for List {
     }
 }
 
-/// What a user holds in one group, and its limits.
+/// A user's usage and limits in one group.
 #[derive(Debug, Serialize)]
 pub struct Usage {
     user: String,

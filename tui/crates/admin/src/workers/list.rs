@@ -15,7 +15,7 @@ use crate::{
     list::{Columns, ObjectId, Partial, Reader, Resource, Row, Value, column, table},
 };
 
-/// A worker registers every 30 s. It counts as lost if it has been silent for this long.
+/// A worker counts as lost once it has been silent for this long. Workers re-register every 30 s.
 const LOST_AFTER_MS: u64 = 45_000;
 
 #[derive(Debug, Args)]
@@ -64,7 +64,7 @@ pub struct Worker {
     labels: Vec<Label>,
     pub handlers: Vec<String>,
     seen_at_ms: u64,
-    /// Released scripts know only three values of `state`, so this is a separate field.
+    /// A separate field, because existing scripts expect only three values in `state`.
     lost: bool,
     #[serde(skip)]
     is_quiet: bool,

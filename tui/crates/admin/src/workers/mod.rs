@@ -1,4 +1,4 @@
-//! Workers: their list, and the command that keeps new jobs from one.
+//! Workers: the `workers` list and the `quiet` command.
 
 pub mod list;
 pub mod quiet;

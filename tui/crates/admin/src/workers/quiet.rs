@@ -1,4 +1,4 @@
-//! `quiet`: a worker gets no new jobs.
+//! `quiet`: stops giving new jobs to a worker.
 
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
@@ -18,7 +18,7 @@ use crate::{
     queues::undo,
 };
 
-/// A list with this many workers may have left out others.
+/// A list of this many workers may be truncated, so an unlisted worker may still exist.
 const LISTED_MAX: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq, Args)]
@@ -96,7 +96,7 @@ impl Quiet {
     fn unregistered(&self, listed: &WorkersReply) -> Failure {
         let refusal = WorkerRefusal::Unknown(self.worker.as_str().into());
         let names = Vec::from_iter(listed.workers.iter().filter(|worker| !worker.stopping).map(|worker| &worker.name));
-        // With TLS, a worker is named `USER/WORKER`, and the user is easily left out.
+        // With TLS, worker names have the form `USER/WORKER`, and it is easy to forget the user.
         let suffix = format!("/{}", self.worker);
         let with_user = names.iter().copied().find(|name| name.ends_with(&suffix)).cloned();
         match with_user.or_else(|| nearest(&self.worker, names)) {

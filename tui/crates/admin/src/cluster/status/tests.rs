@@ -1,4 +1,4 @@
-//! The status report for given replies of the nodes: leader, quorum, JSON and tables.
+//! Tests the status report (leader, quorum, JSON and tables) against given node replies.
 
 use raftdeck_cluster::snapshot::Node;
 use raftdeck_shared::wire::{

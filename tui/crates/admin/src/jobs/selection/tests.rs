@@ -1,4 +1,4 @@
-//! A filter option selects what it says, whatever its value: it is applied, or it is refused.
+//! Whatever its value, a filter option is either applied or refused. It is never silently ignored.
 
 use clap::FromArgMatches as _;
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
@@ -69,7 +69,7 @@ fn parser() -> clap::Command {
     JobFilter::augment_args(clap::Command::new("filter")).no_binary_name(true)
 }
 
-/// The jobs that a node would take, unless the command line or the node refuses the filter.
+/// Returns the jobs that a node would select, unless the command line or the node refuses the filter.
 fn selected(action: BulkAction, options: &[(String, &str)]) -> Option<Vec<u64>> {
     let given = parser().try_get_matches_from(options.iter().map(|(name, value)| format!("--{name}={value}"))).ok()?;
     let selection = Selection { filter: JobFilter::from_arg_matches(&given).unwrap(), ..Selection::default() };
@@ -79,7 +79,7 @@ fn selected(action: BulkAction, options: &[(String, &str)]) -> Option<Vec<u64>> 
     Some(jobs().into_iter().filter(matches).map(|job| job.id).collect())
 }
 
-/// Whether the one who typed an option means this job. Nobody means a job by an empty value or by a slip.
+/// Returns true if a user who typed this option means this job. An empty or mistyped value means no job.
 fn is_meant(name: &str, value: &str, job: &JobFields<'_>) -> bool {
     let contains = |text: &str| !value.is_empty() && text.contains(&value.to_lowercase());
     let is_old = job.submitted_at_ms == 0;
