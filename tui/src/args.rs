@@ -1,4 +1,4 @@
-//! The list of all verbs. The arguments of each are in its own file.
+//! The list of all commands (verbs). Each command's arguments are declared in its own module.
 
 use clap::Parser;
 use raftdeck_admin::{

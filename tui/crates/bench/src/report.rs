@@ -1,4 +1,4 @@
-//! The results: one JSON object for programs, a block of lines for people.
+//! Benchmark results, formatted as a JSON object for programs or as text for people.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -61,7 +61,7 @@ pub struct Report {
     workload: Workload,
     clients: u16,
     payload: usize,
-    /// Length of the window.
+    /// The length of the measurement window.
     seconds: f64,
     /// Jobs per second.
     pub(crate) rate: f64,
@@ -77,10 +77,10 @@ pub struct Report {
     batch: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     depth: Option<u32>,
-    /// Open loop: requests per second.
+    /// The target requests per second, in an open-loop run.
     #[serde(skip_serializing_if = "Option::is_none")]
     open_loop_rate: Option<u32>,
-    /// Open loop: requests that were due and not sent within the window.
+    /// In an open-loop run, the requests that were due within the window but not sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     unsent: Option<u64>,
     repeat: u16,
@@ -103,7 +103,7 @@ pub struct Report {
     latency: Histogram<u64>,
 }
 
-/// w4: the longest time without an answer after each kill.
+/// For workload w4, the longest time without an answer after each leader kill.
 #[derive(Debug, Serialize)]
 struct Gaps {
     gap_ms: f64,
@@ -123,7 +123,8 @@ impl Gaps {
 }
 
 impl Report {
-    /// Summarizes the repetitions, of which there is at least one.
+    /// Summarises a case's repetitions. Rate and latencies come from the repetition with the median rate, while errors
+    /// and violations are summed. `outcomes` must not be empty.
     pub(crate) fn new(case: &Case, nodes: usize, limits: Option<Limits>, mut outcomes: Vec<Outcome>) -> Report {
         let seconds = match case.load {
             Load::Submit { .. } | Load::Life { .. } => case.window,
@@ -236,7 +237,7 @@ impl Report {
     }
 }
 
-/// Draws the latencies, each step twice as long as the one before.
+/// Draws a latency histogram in which each bucket is twice as wide as the previous one.
 fn bars(latency: &Histogram<u64>) -> Vec<String> {
     let steps = latency.iter_log(1, 2.0).map(|step| (step.value_iterated_to(), step.count_since_last_iteration()));
     let steps: Vec<(u64, u64)> = steps.skip_while(|(_, count)| *count == 0).collect();
@@ -249,7 +250,7 @@ fn bars(latency: &Histogram<u64>) -> Vec<String> {
     steps.iter().map(line).collect()
 }
 
-/// Returns the indexes of the values, smallest value first.
+/// Returns the indexes of the values, sorted by ascending value.
 fn ascending(values: &[f64]) -> Vec<usize> {
     let mut places: Vec<usize> = (0..values.len()).collect();
     places.sort_by(|a, b| values[*a].total_cmp(&values[*b]));

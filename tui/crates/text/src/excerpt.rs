@@ -1,8 +1,8 @@
-//! Shows the payload or the output of a job: the beginning as text, or all of it in JSON.
+//! Formats a job's payload or output: an excerpt for the terminal, or the whole value for JSON.
 //!
-//! A payload is up to 1 MiB of any bytes. The whole payload would push everything else off the screen, and its control
-//! characters could change the terminal. So the text form has the first lines, escaped, then how much is missing and how to get
-//! it. JSON has text only: bytes that are not UTF-8 are in base64, in a field with another name.
+//! A payload is up to 1 MiB of arbitrary bytes. Printing all of it would flood the screen, and its control characters
+//! could affect the terminal. We therefore print only the first lines, escaped, and say how to get the rest. JSON can
+//! only hold text, so a value that is not UTF-8 goes into a separate base64 field.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -11,14 +11,15 @@ use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 const LINES_MAX: usize = 10;
 
-/// Seven lines of a narrow terminal, or four times as many if each byte has to be escaped.
+/// Maximum size of an excerpt: about seven lines of a narrow terminal, or four times that if every byte is escaped.
 const BYTES_MAX: usize = 512;
 
-/// Returns the first lines. Each line after the first is indented by `indent` cells; `all` is the command that prints all bytes.
+/// Returns the first lines of `bytes`, indenting all but the first by `indent` cells. If anything is omitted, a footer
+/// suggests the command `all` for getting the whole value.
 pub fn excerpt(bytes: &[u8], indent: usize, all: &str) -> String {
     let mut end = bytes.len();
     if end > BYTES_MAX {
-        // Do not cut within a character, which has at most four bytes.
+        // Do not cut in the middle of a UTF-8 character, which is at most four bytes long.
         let begins = |at: &usize| bytes[*at] & 0b1100_0000 != 0b1000_0000;
         end = (BYTES_MAX - 3..=BYTES_MAX).rev().find(begins).unwrap_or(BYTES_MAX);
     }
@@ -35,7 +36,8 @@ pub fn excerpt(bytes: &[u8], indent: usize, all: &str) -> String {
     lines.join(&format!("\n{}", " ".repeat(indent)))
 }
 
-/// Bytes in a JSON object: as text in the field `NAME`, or else in base64 in `NAME_base64`. Use it with `#[serde(flatten)]`.
+/// Serialises bytes as text in the field `NAME` or, if they are not UTF-8, as base64 in `NAME_base64`. Use it with
+/// `#[serde(flatten)]`.
 #[derive(Debug)]
 pub struct BytesField {
     name: &'static str,
@@ -60,7 +62,7 @@ impl Serialize for BytesField {
     }
 }
 
-/// Returns the beginning of a value in one line, for a question.
+/// Returns the start of a value as one quoted line, for a confirmation prompt.
 pub fn one_line(bytes: &[u8]) -> String {
     const BYTES_MAX: usize = 60;
     match bytes.split_at_checked(BYTES_MAX) {

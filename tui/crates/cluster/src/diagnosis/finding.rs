@@ -1,4 +1,4 @@
-//! One problem of a cluster, as text and as JSON.
+//! A [`Finding`] is a single problem in a cluster. This module formats it as text and as JSON.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -7,7 +7,7 @@ use raftdeck_shared::wire::{Problem, ProblemCause};
 use raftdeck_text::{cells::clean, span_ms};
 use serde::{Serialize, Serializer};
 
-/// What has a problem.
+/// The object that a problem affects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Object {
     Cluster,
@@ -43,29 +43,29 @@ impl fmt::Display for Object {
     }
 }
 
-/// Its texts are safe to print.
+/// A problem found by the diagnosis. All its strings are sanitised and safe to print.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub kind: Kind,
     pub object: Object,
-    /// The node that it concerns or, for another object, one that reports it.
+    /// The affected node or, if the object is not a node, a node that reported the problem.
     pub node: String,
     pub queue: String,
     pub handler: String,
-    /// The worker that it names, if any.
+    /// The worker involved, if any.
     pub(super) worker: String,
-    /// The capacity that is near its limit, if any.
+    /// The resource that is near its limit, if any.
     pub(super) resource: String,
-    /// Empty if it concerns a whole node, or if there is only one group.
+    /// The affected groups. Empty if the problem affects a whole node, or if the cluster has only one group.
     pub groups: BTreeSet<u64>,
     pub detail: String,
     pub since_ms: Option<u64>,
-    /// Without its effects.
+    /// The severity of this problem alone, ignoring its effects.
     pub(super) own_severity: Severity,
     pub(super) remedy: Remedy,
-    /// Who has seen it, other than the node itself.
+    /// The nodes that reported the problem, other than the affected node itself.
     pub seen_from: Vec<String>,
-    /// The problems that follow from this one. They have no effects of their own.
+    /// The problems caused by this one. Effects are never nested further.
     pub effects: Vec<Finding>,
 }
 
@@ -74,12 +74,13 @@ impl Finding {
         self.remedy.to_string()
     }
 
-    /// The command of its remedy, if that has one.
+    /// Returns the command that the remedy suggests, if any.
     pub fn command(&self) -> Option<&Command> {
         self.remedy.command.as_ref()
     }
 
-    /// Whether the two are one problem, seen by other nodes or in other groups.
+    /// Returns true if both findings describe the same problem, possibly seen by different nodes or in different
+    /// groups.
     pub(super) fn is_same(&self, other: &Finding) -> bool {
         self.kind == other.kind
             && self.object == other.object
@@ -116,7 +117,7 @@ impl Finding {
             | Kind::FaultInjected => Object::Cluster,
             _ => Object::Node(node.clone()),
         };
-        // The leader only passes on what a member has said about its memory and its disk.
+        // Memory and disk problems count as self-reported, since the leader merely relays what the member told it.
         let is_own = reporter == node || matches!(kind, Kind::Cause(ProblemCause::Memory) | Kind::WritesRefused);
         Finding {
             kind,
@@ -140,12 +141,12 @@ impl Finding {
         std::iter::once(self).chain(&self.effects)
     }
 
-    /// A cause is as severe as its worst effect.
+    /// Returns the highest severity of this problem and its effects.
     pub fn severity(&self) -> Severity {
         self.effects.iter().map(Finding::severity).fold(self.own_severity, Severity::max)
     }
 
-    /// What is wrong, with the essential words first, for a line that may be cut.
+    /// Describes the problem with the essential words first, for a line that may be truncated.
     pub fn headline(&self) -> String {
         match self.kind {
             Kind::Cause(ProblemCause::ClosedPort) => "down: connection refused".to_owned(),
@@ -160,7 +161,8 @@ impl Finding {
         }
     }
 
-    /// The detail, for a place without room for the effects. Refused writes matter more than their cause.
+    /// Describes the problem without listing its effects. Refused writes are still mentioned, first, because they
+    /// matter more than their cause.
     pub fn summary(&self) -> String {
         if self.effects.iter().any(|effect| effect.kind == Kind::WritesRefused) {
             format!("writes are refused; {}", self.detail)
@@ -169,7 +171,7 @@ impl Finding {
         }
     }
 
-    /// The lines that `status` and `doctor` print.
+    /// Returns the lines that `status` and `doctor` print.
     pub fn text(&self, now_ms: u64) -> String {
         let age = self.since_ms.map(|since_ms| format!(", for {}", span_ms(now_ms.saturating_sub(since_ms))));
         let mut text =
@@ -221,11 +223,11 @@ pub(super) struct FindingJson<'a> {
     handler: Option<&'a str>,
     groups: &'a BTreeSet<u64>,
     since_ms: Option<u64>,
-    /// The position of its cause in the list.
+    /// For an effect, the index of its cause in the list.
     effect_of: Option<usize>,
 }
 
-/// Serializes a flat list, so that a script that looks for a cause also finds it among the effects.
+/// Serialises findings and their effects as one flat list, so that a script searching by `cause` also finds effects.
 pub fn serialize_findings<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
     let mut all = Vec::new();
     for finding in findings {

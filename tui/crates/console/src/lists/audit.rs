@@ -1,4 +1,4 @@
-//! The last requests of operators, from the audit logs of all nodes, newest first.
+//! The most recent operator requests from the audit logs of all nodes, newest first.
 
 use raftdeck_admin::audit::{
     self,

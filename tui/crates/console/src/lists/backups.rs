@@ -1,4 +1,4 @@
-//! The backups that were requested, as far as the audit logs have them.
+//! The backup requests that are still in the audit logs.
 
 use raftdeck_admin::audit::rows::BACKUP_TEXT;
 

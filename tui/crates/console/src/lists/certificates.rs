@@ -1,4 +1,4 @@
-//! The certificates in the folder that the cluster file names, on this machine.
+//! The certificates in the local directory that the cluster file names.
 
 use raftdeck_admin::certificates::rows::{Listed, listed};
 use raftdeck_shared::task;

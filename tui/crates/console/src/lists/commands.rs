@@ -1,4 +1,4 @@
-//! The commands that this console has run, newest first. The page of one has its whole output.
+//! The commands that this console has run, newest first. A command's detail page shows its output.
 
 use std::sync::Arc;
 
@@ -20,28 +20,28 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
-/// Of one command. Older ones are dropped, and counted.
+/// Maximum number of output lines to keep per command. Older lines are dropped and counted.
 const LINES_MAX: usize = 20_000;
 
 /// A command, and what it has printed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Output {
     pub(crate) act: u64,
-    /// Its words without payloads and values.
+    /// The command without payloads and values.
     pub(crate) title: String,
     pub(crate) is_change: bool,
-    /// As it is typed after `:`.
+    /// The command as typed after `:`.
     pub(crate) line: String,
-    /// As it is typed in a shell.
+    /// The equivalent shell command.
     pub(crate) same_as: Option<String>,
-    /// What its question has shown.
+    /// The preview shown in the confirmation prompt.
     pub(crate) preview: Vec<String>,
     pub(crate) at_ms: u64,
     pub(crate) lines: Arc<Vec<String>>,
     pub(crate) dropped: u64,
-    /// How far it is, while it runs.
+    /// The progress line, while the command runs.
     pub(crate) progress: String,
-    /// None while it runs.
+    /// The result, or `None` while the command runs.
     pub(crate) ended: Option<Result<(), String>>,
 }
 

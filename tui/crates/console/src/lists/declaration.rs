@@ -1,4 +1,4 @@
-//! What a list declares.
+//! The types that declare a console list: its columns, data sources and actions.
 
 use std::mem::discriminant;
 
@@ -16,35 +16,36 @@ use super::{
 
 #[derive(Debug)]
 pub(crate) struct List {
-    /// Opens it after `:`, and prints it in a shell.
+    /// The list's name. Typing it after `:` opens the list, and the shell command of that name prints it.
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
-    /// The name of the view that it is part of.
+    /// The name of the view that contains this list.
     pub(crate) view: &'static str,
-    /// The page of a row has all its fields.
+    /// The table's columns. A row's detail page shows all its fields, not just these.
     pub(crate) columns: Columns,
-    /// What a filter can name beside the columns, or more strictly.
+    /// Extra fields that a filter can use besides the columns, or stricter rules for a column's values.
     pub(crate) fields: Fields,
-    /// Its filter is a query for jobs: the nodes evaluate it, and commands take it for all rows that match.
+    /// Whether the filter is a job query. If so, the nodes evaluate it, and commands can use it to act on all matching
+    /// rows.
     pub(crate) has_query: bool,
     pub(crate) scope: Scope,
-    /// Asks the cluster for its rows, once a second while it is shown.
+    /// Reads the rows from the cluster. Called once a second while the list is visible.
     pub(crate) read: Option<Read>,
-    /// To read it, the nodes look at all jobs. It is therefore read as rarely as a count.
+    /// Whether reading the list makes the nodes scan all jobs. If so, we refresh it only as often as a count.
     pub(crate) is_costly: bool,
-    /// Its rows as far as they follow from what the console has: until the cluster has answered, and in the past.
+    /// Derives rows from data that the console already has. Used until the cluster answers, and when viewing the past.
     pub(crate) known: Option<fn(&Known<'_>) -> Table>,
-    /// Asks for one row with more fields than the list has.
+    /// Reads a single row, with additional fields for its details.
     pub(crate) read_details: Option<Read>,
-    /// Counts the rows that match a filter, on all pages.
+    /// Counts the rows that match the filter, across all pages.
     pub(crate) count: Option<Read>,
-    /// The fields that come first in the details of the row under the cursor.
+    /// The fields to show first in the details of the row under the cursor.
     pub(crate) details: &'static [&'static str],
-    /// Who may read it.
+    /// The roles that may read the list.
     pub(crate) roles: &'static [Role],
-    /// Stands for its rows if there are none.
+    /// The text to show if there are no rows.
     pub(crate) empty: &'static str,
-    /// What enter does instead of opening the page of the row.
+    /// What the Enter key does. By default it opens the row's detail page.
     pub(crate) open: Option<Does>,
     pub(crate) actions: &'static [RowAction],
 }
@@ -77,7 +78,7 @@ impl List {
         actions: &[],
     };
 
-    /// Takes the columns and the roles from the declaration that the command line uses.
+    /// Returns a list with the columns and roles of the command line's [`Resource`].
     pub(super) const fn of<R: Resource>() -> List {
         List { columns: R::COLUMNS, roles: R::ROLES, ..List::PLAIN }
     }
@@ -90,21 +91,21 @@ impl List {
     }
 }
 
-/// What a list is about.
+/// The part of the cluster that a list covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     Cluster,
     /// The selected group.
     Group,
-    /// The selected group on the node under the cursor.
+    /// The selected group's replica on the node under the cursor.
     Replica,
 }
 
-/// A key of a list, which also works on the page of a row.
+/// A key binding of a list. It also works on a row's detail page.
 #[derive(Debug)]
 pub(crate) struct RowAction {
     pub(crate) key: &'static [&'static str],
-    /// For the palette and the config file. Its first word is in the footer.
+    /// The action's name in the palette and the config file. The footer shows its first word.
     pub(crate) name: &'static str,
     pub(crate) help: &'static str,
     pub(crate) does: Does,
@@ -114,27 +115,28 @@ pub(super) const fn on(key: &'static [&'static str], name: &'static str, help: &
     RowAction { key, name, help, does }
 }
 
-/// What a key does. An action that runs commands names the verb whose declaration decides to whom the key is offered.
+/// What a key does. Actions that run a command name its verb, whose declaration decides which users are offered the
+/// key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Does {
     /// Runs a verb without arguments.
     Run(&'static str),
-    /// Changes the marked rows, or else the one under the cursor.
+    /// Applies an operation to the marked rows or, if none are marked, to the row under the cursor.
     Apply(Operation),
     Form(&'static FormSpec),
-    /// Shows the jobs to which the row leads. If they are shown already, shows all jobs.
+    /// Shows the row's jobs. If they are already shown, goes back to all jobs.
     JobsOfRow,
-    /// The same for the jobs in a state.
+    /// Like `JobsOfRow`, but for the jobs in the given state.
     JobsInState(JobState),
-    /// Opens the list that has the object of a problem.
+    /// Opens the list that contains the object of a problem.
     Follow,
-    /// Opens the page of the node in the argument `node`.
+    /// Opens the page of the node in the row's `node` argument.
     Node,
-    /// Shows the cluster at the time in the argument `at_ms`.
+    /// Shows the cluster as it was at the time in the row's `at_ms` argument.
     Moment,
-    /// Asks about the command that is the remedy of a problem, or opens the error groups of its failed jobs.
+    /// Offers to run a problem's remedy command, or opens the error groups of its failed jobs.
     Remedy,
-    /// Stops the command of the row.
+    /// Stops the row's command.
     Stop,
 }
 
@@ -165,16 +167,16 @@ impl PartialEq for Does {
     }
 }
 
-/// What a form asks for.
+/// Declares a form that collects the arguments of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct FormSpec {
     pub(crate) title: &'static str,
-    /// The beginning of the command line. Each `_` is one of the words.
+    /// The start of the command line. Each `_` is a placeholder for one of `words`.
     pub(crate) line: &'static str,
     pub(crate) words: &'static [(&'static str, Word)],
-    /// The options that it offers; all if there is none here.
+    /// The options that the form offers. If empty, it offers all of the command's options.
     pub(crate) options: &'static [&'static str],
-    /// It changes the one chosen row, whose arguments fill the fields of the same names.
+    /// Whether the form edits the chosen row. If so, the row's arguments prefill the fields with the same names.
     pub(crate) edits: bool,
 }
 
@@ -192,18 +194,18 @@ impl FormSpec {
     }
 }
 
-/// The kind of a word, which decides its first value and the names that complete it.
+/// The kind of a form field, which determines its initial value and its completions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Word {
     /// Any text, with a hint.
     Text(&'static str),
-    /// One of the known names of the kind that its label says.
+    /// A known name. The field's label says which kind, such as `queue`.
     Name,
-    /// Text that is taken with its spaces.
+    /// Text whose spaces are preserved.
     Value,
-    /// The same, and it may be empty.
+    /// Like `Value`, but may be empty.
     Payload,
-    /// The marked node at this place.
+    /// The marked node at this index.
     Node(usize),
     Marked,
     /// All other nodes.

@@ -1,4 +1,4 @@
-//! The entries of the Raft log of one node, newest first. The node decides how much of them a user may see.
+//! The entries of one node's Raft log, newest first. The node decides how much of them the user may see.
 
 use raftdeck_admin::nodes::entries::{self, Entries, Entry};
 

@@ -1,4 +1,4 @@
-//! The jobs that have failed, in groups by state, handler and the pattern of their error.
+//! Failed jobs, grouped by state, handler and error pattern.
 
 use std::sync::Arc;
 

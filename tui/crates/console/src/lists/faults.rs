@@ -1,4 +1,4 @@
-//! The active faults. A link that is cut at both ends is one of them.
+//! The active faults. A link that is cut at both ends appears as a single row.
 
 use std::collections::BTreeMap;
 

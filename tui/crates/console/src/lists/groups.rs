@@ -1,4 +1,4 @@
-//! The Raft groups, the worst first.
+//! The Raft groups, least healthy first.
 
 use raftdeck_admin::groups;
 use raftdeck_cluster::{

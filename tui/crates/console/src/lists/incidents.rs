@@ -1,4 +1,4 @@
-//! The problems of the past and the present, each with its start and end.
+//! Past and ongoing problems, with their start and end times.
 
 use raftdeck_admin::{list::row::Value, problems::incidents};
 use raftdeck_cluster::world::outage::Outage;
@@ -42,7 +42,7 @@ fn describe(outage: &Outage) -> String {
     if cost.is_empty() { outage.name() } else { format!("{}: {cost}", outage.name()) }
 }
 
-/// A lesson or a recording has no journals, but the faults in it are known.
+/// Builds a row from a known fault. Used for lessons and recordings, which have no journals to derive incidents from.
 fn outage_row(outage: &Outage) -> Row {
     Row::new(&outage.at_ms)
         .field("since", Value::Time(outage.at_ms))

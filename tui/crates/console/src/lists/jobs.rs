@@ -1,4 +1,4 @@
-//! The jobs, newest first. The leaders apply the filter, and the history keeps each page.
+//! The jobs, newest first. The leaders apply the filter, and each page is saved in the console's history.
 
 use std::{
     ops::ControlFlow,
@@ -97,13 +97,14 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
-/// Most groups of equal jobs that are named above the list.
+/// Maximum number of job groups (same state, handler and error) to summarise above the list.
 const CAUSES_MAX: usize = 4;
 
-/// The timeout of one request, in which a node may wait for groups that are down.
+/// Timeout for one search request. It allows for the node waiting on groups that are down.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Begins or continues a search, for a short time. Returns the reply so far, and whether the search is unfinished.
+/// Starts or continues a search, pausing after [`SEARCH_MAX`]. Returns the reply so far, and whether the search is
+/// unfinished.
 pub(super) async fn search(
     reader: &Reader,
     request: &Request,
@@ -123,7 +124,8 @@ pub(super) async fn search(
     Ok((reply, is_unfinished))
 }
 
-/// `<17@1000` begins a page after job 17, which was submitted at that time, and `17` with that job.
+/// Reads a page of jobs. A `from` of `<17@1000` starts after job 17, submitted at time 1000. A `from` of `17` starts
+/// with job 17 itself.
 async fn read(reader: Reader, request: Request) -> Answer {
     let mut list = ListRequest { limit: jobs::PAGE_MAX, ..ListRequest::default() };
     if let Some(after) = request.query.from.strip_prefix('<') {

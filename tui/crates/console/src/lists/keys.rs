@@ -1,4 +1,4 @@
-//! The coordination keys, without those of locks. A node searches them.
+//! The keys in the key-value store, except those of locks. A node performs the search.
 
 use std::time::Instant;
 
@@ -52,10 +52,10 @@ const PUT: FormSpec = FormSpec {
 
 const EDIT: FormSpec = FormSpec { edits: true, options: &["group", "if-revision"], ..PUT };
 
-/// A search goes on until it has so many keys.
+/// We keep searching until we have this many keys, run out of keys, or run out of time.
 const PAGE_MIN: usize = 100;
 
-/// Finds locks and leases, and the keys from one on.
+/// Searches for locks and leases. If `from` is given, also searches the keys, starting at that key.
 pub(super) async fn find(reader: &Reader, request: &Request, from: Option<Bytes>) -> Result<KeysSummary, Failure> {
     let words = request
         .query

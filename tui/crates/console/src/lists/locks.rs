@@ -1,4 +1,4 @@
-//! The clients that hold a lock or wait for it, in their order. An election is a lock, too.
+//! The clients that hold or wait for a lock, in queue order. Elections are locks too.
 
 use raftdeck_admin::keys::locks::{Claim, Locks};
 use raftdeck_shared::wire::KeysSummary;

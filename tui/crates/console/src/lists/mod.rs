@@ -1,7 +1,8 @@
-//! The lists of the console. Each file declares one: its columns, its source, its details and its actions ([`declaration`]).
+//! The console's lists. Each file declares one list: its columns, data source, details and actions (see
+//! [`declaration`]).
 //!
-//! Cursor, filter, sort, marks, pages, refresh, copy, mouse, help and permissions are the same for all of them, and are in the layers
-//! above. A new list is a file, its `mod` line, and its place in [`ALL`].
+//! The layers above implement everything that lists share: cursor, filtering, sorting, marks, paging, refresh, copying,
+//! mouse, help and permissions. To add a list, create a file, declare its `mod` here, and add it to [`ALL`].
 
 pub(crate) mod declaration;
 pub(crate) mod row;
@@ -33,7 +34,7 @@ pub(crate) mod workers;
 
 use self::declaration::List;
 
-/// The lists of one view are in its order.
+/// All lists. A view shows its lists in this order.
 pub(crate) static ALL: &[&List] = &[
     &jobs::LIST,
     &queues::LIST,

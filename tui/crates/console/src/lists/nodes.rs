@@ -1,4 +1,4 @@
-//! The nodes as processes on machines. The cluster view has their part in Raft.
+//! The nodes, seen as processes on machines. Their Raft state is in the cluster view.
 
 use raftdeck_admin::nodes;
 use raftdeck_cluster::world::{World, node::Node};

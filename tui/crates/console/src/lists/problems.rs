@@ -1,4 +1,4 @@
-//! The problems of the cluster. Each leads to the list that has its object and its actions.
+//! The cluster's problems. Each row links to the list where the user can see and act on the affected object.
 
 use raftdeck_admin::problems;
 pub(crate) use raftdeck_admin::problems::list::{row_id, tone};
@@ -16,7 +16,7 @@ use super::{
     throttled, users, workers,
 };
 
-/// The name of a cause is meant for scripts, so it has no column. A filter can still name it.
+/// Lets filters use the `cause` field. It has no column, because cause names are meant for scripts.
 pub(super) const CAUSE: Fields = &[("cause", Takes::Any)];
 
 pub(crate) const LIST: List = List {
@@ -33,12 +33,12 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
-/// Where a jump ends.
+/// The target of a jump to another list.
 #[derive(Debug)]
 pub(crate) struct Destination {
     pub(crate) list: &'static List,
     pub(crate) filter: Filter,
-    /// The id of the row that gets the cursor.
+    /// The id of the row to put the cursor on.
     pub(crate) row: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The queues of all groups: their jobs in each state, and for how long the oldest has waited.
+//! The queues of all groups, with job counts by state and the age of the oldest waiting job.
 
 use raftdeck_admin::{
     failure::Failure,
@@ -59,7 +59,8 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
-/// Of a group with more queues, the busiest are shown, and those that come first by name.
+/// Maximum number of pages of queues to read per group. Beyond that, we show the busiest queues and the first ones by
+/// name.
 const PAGES_MAX: usize = 10;
 
 async fn read(reader: Reader, _: Request) -> Answer {
@@ -67,7 +68,7 @@ async fn read(reader: Reader, _: Request) -> Answer {
     Ok(Table::from_iter(found.iter().map(Queue::row)).without(&missing))
 }
 
-/// A status has only the busiest queues of the selected group.
+/// Builds rows from the node status, which only has the busiest queues of the selected group.
 fn known(Known { world, .. }: &Known<'_>) -> Table {
     let group = world.has_groups().then(|| world.group());
     let rows = world.queues().iter().map(|queue| Queue::of_status(queue, group, world.now.unix_ms).row());
@@ -85,7 +86,7 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
     );
     let queue = queues?.found.into_iter().find(|queue| queue.name == *name).ok_or("the queue is gone")?;
     let workers = workers.map(|read| {
-        // A worker registers its handlers, and not its queues.
+        // Workers register handlers rather than queues, so match them by the queue's handlers.
         let own = read
             .found
             .workers

@@ -1,4 +1,4 @@
-//! A page of the rows of a list.
+//! [`Table`], one page of a list's rows.
 
 use std::sync::Arc;
 
@@ -8,21 +8,21 @@ use raftdeck_cluster::world::{events::filter::Filter, fact::Fact};
 use raftdeck_shared::wire::ListReply;
 use raftdeck_text::tone::Tone;
 
-/// What a source returns.
+/// A page of rows and its annotations, as returned by a list's data source.
 #[derive(Debug, Default)]
 pub struct Table {
     pub(crate) rows: Vec<Row>,
     /// Where the next page begins, if there is one.
     pub(crate) next: Option<String>,
-    /// There are rows that no page has, so not all can be marked.
+    /// Whether some rows are missing from all pages. If so, the user cannot mark all rows.
     pub(crate) is_partial: bool,
-    /// For the right end of the title.
+    /// Status text for the right end of the title.
     pub(crate) state: String,
-    /// Lines above the rows.
+    /// Lines to show above the rows.
     pub(crate) notes: Vec<(Tone, String)>,
-    /// What the history keeps of it.
+    /// The data to save in the console's history.
     pub(crate) fact: Option<Fact>,
-    /// What a search has found so far, if it has not ended. The console asks for more as long as it shows the list.
+    /// The partial result of an unfinished search. The console continues the search while the list is visible.
     pub(crate) so_far: Option<Arc<ListReply>>,
 }
 
@@ -33,7 +33,7 @@ impl FromIterator<Row> for Table {
 }
 
 impl Table {
-    /// Notes which rows are left out, if any are.
+    /// If there is a note about missing rows, adds it and marks the table as partial.
     pub(super) fn lacking(self, tone: Tone, note: Option<String>) -> Table {
         Table { is_partial: self.is_partial || note.is_some(), ..self }.noting(tone, note)
     }

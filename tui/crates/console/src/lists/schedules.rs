@@ -1,4 +1,4 @@
-//! The schedules with their next times. The page of one has its past times.
+//! The schedules and their next runs. A schedule's detail page shows its past runs.
 
 use raftdeck_admin::schedules::{self, Schedule};
 use raftdeck_shared::wire::{ScheduleFire, ScheduleStatus};

@@ -1,4 +1,4 @@
-//! Where the rows of a list come from: the cluster, or what the console has.
+//! The data sources of a list: requests to the cluster, or data that the console already has.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,10 +13,10 @@ use raftdeck_shared::{ids::GroupId, wire::ListReply};
 
 use super::{commands::Output, row::Table};
 
-/// Time limit of one call.
+/// Timeout for a single call.
 pub(crate) const CALL_MAX: Duration = Duration::from_secs(3);
 
-/// A search that has taken this long returns what it has.
+/// After this long, a search returns what it has found so far.
 pub(super) const SEARCH_MAX: Duration = Duration::from_millis(700);
 
 pub(crate) type Read = fn(Reader, Request) -> BoxFuture<'static, Answer>;
@@ -33,12 +33,12 @@ pub(crate) struct Known<'a> {
     pub(crate) outputs: &'a [Output],
 }
 
-/// What is asked for. An answer is shown only while that stays the same.
+/// What a list asks its source for. An answer is only shown while the query is unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Query {
-    /// A source may apply it; the console does so in any case, unless it is a query for jobs.
+    /// The source may apply this filter. The console applies it again anyway, unless it is a job query.
     pub(crate) filter: Filter,
-    /// The id of a row, or the `next` of a table; empty for the first page. For details, the id of their row.
+    /// Where the page starts: a row id, a table's `next`, or empty for the first page. For details, the row's id.
     pub(crate) from: String,
     /// See [`Scope`](super::declaration::Scope).
     pub(crate) group: Option<GroupId>,
@@ -49,7 +49,7 @@ pub struct Query {
 pub(crate) struct Request {
     pub(crate) query: Query,
     pub(crate) snapshot: Arc<Snapshot>,
-    /// That of the last [`Table`], if this request continues its search.
+    /// The previous [`Table`]'s `so_far`, if this request continues its search.
     pub(crate) so_far: Option<Arc<ListReply>>,
 }
 

@@ -1,4 +1,4 @@
-//! The jobs that limits and keys hold back, and those that they wait for.
+//! The jobs held back by limits and ordering keys, and the jobs that they wait for.
 
 use raftdeck_admin::queues::throttled::Throttled;
 

@@ -1,4 +1,4 @@
-//! The ranges of keys that clients watch. Each node has watches of its own.
+//! The key ranges that clients watch. Watches are local to each node.
 
 use raftdeck_admin::{
     keys::watches::{Watched, Watches},
