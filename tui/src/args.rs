@@ -59,7 +59,7 @@ const FAMILIES: &[Family] = &[
     Family { name: "cert", help: "Create and list TLS certificates" },
     Family { name: "user", help: "Manage the users of a cluster with TLS: roles, queues, lockouts" },
     Family { name: "token", help: "Create and revoke access tokens, an alternative to client certificates" },
-    Family { name: "share", help: "Limit, list and free the memory and the backlog of users" },
+    Family { name: "share", help: "Limit, list and free each user's memory and unfinished jobs" },
 ];
 
 static FIRST: &[Verb] = &[
@@ -72,7 +72,7 @@ static FIRST: &[Verb] = &[
     Verb::change::<up::Down>("down", "Stop the local cluster (its data is kept); running jobs get some time to finish"),
     Verb::of::<init::Init>(
         "init",
-        "Prepare a deployment: write the cluster file, certificates, and a folder for each machine",
+        "Prepare a deployment: write the cluster file, certificates, and a directory for each machine",
     ),
     Verb::of::<status::Status>("status", "Show cluster health: nodes, leader, quorum, queues"),
     Verb::of::<groups::list::Groups>("groups", "List Raft groups with their leaders and replicas"),
@@ -81,9 +81,9 @@ static FIRST: &[Verb] = &[
     Verb::of::<logs::Logs>("logs", "Show the logs of local nodes, merged by time"),
     Verb::of::<doctor::Doctor>(
         "doctor",
-        "Diagnose problems, suggest remedies, and collect a folder for a bug report, without secrets",
+        "Diagnose problems, suggest remedies, and collect files for a bug report, without secrets",
     ),
-    Verb::change::<submit::Submit>("submit", "Submit a job, or many"),
+    Verb::change::<submit::Submit>("submit", "Submit one or more jobs"),
     Verb::change::<schedules::Add>(
         "schedule add",
         "Add a schedule, e.g. `add report --cron '0 6 * * mon-fri' --time-zone Europe/Berlin build-report`",
@@ -149,7 +149,7 @@ static LATER: &[Verb] = &[
     ),
     Verb::of::<certificates::Check>(
         "cert check",
-        "Validate all certificates in the folder, including those from your own CA; exit with 1 if one cannot be used",
+        "Validate all certificates in the directory, including those from your own CA; exit with 1 if one is unusable",
     ),
     Verb::of::<certificates::List>("cert list", "List certificates, with their owners and when they expire"),
     Verb::change::<users::Set>(
@@ -175,13 +175,13 @@ static LATER: &[Verb] = &[
     Verb::of::<config::Diff>("config diff", "Compare the cluster-wide settings with a file or the nodes' files"),
     Verb::change::<config::Apply>("config apply", "Set retention and the other cluster-wide settings from a file"),
     Verb::change::<config::Address>("config address", "Change the addresses of a member"),
-    Verb::change::<share::Set>("share set", "Give a user a share of memory and backlog, or replace it"),
+    Verb::change::<share::Set>("share set", "Set or replace a user's limits on memory and unfinished jobs"),
     Verb::of::<share::List>("share list", "List each user's usage and limits"),
     Verb::change::<share::Free>(
         "share free",
         "Forget the idempotency keys and unique periods of a user; a repeated submit then makes a second job",
     ),
-    Verb::change::<share::Remove>("share remove", "Remove the share of a user"),
+    Verb::change::<share::Remove>("share remove", "Remove a user's limits on memory and unfinished jobs"),
     Verb::change::<release::Release>(
         "release",
         "Let a cluster that was restored with --hold run its jobs and schedules",
@@ -218,7 +218,7 @@ static LATER: &[Verb] = &[
     Verb::change::<lock::Elect>("elect", "Wait to be elected, then run a command as the leader"),
     Verb::of::<WithConsole<console::BareKeys>>(
         "keys",
-        "Read, write and watch coordination keys\n\n\
+        "Read, write and watch keys in the key-value store\n\n\
          Without a command, lists the key bindings of the console, as `bindings` does.",
     ),
     Verb::of::<keys::Get>("keys get", "Print keys with their values"),

@@ -23,7 +23,7 @@ use crate::{
 
 #[derive(Debug, Default, Args)]
 pub struct Audit {
-    /// Number of requests
+    /// Show at most this many requests
     #[arg(short = 'n', long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
     lines: u32,
     /// Show only the requests of this user
@@ -44,7 +44,7 @@ pub struct Audit {
     /// Show the page before the entry with this id
     #[arg(long, value_name = "ID", value_parser = audit::parse_id)]
     before: Option<String>,
-    /// Include the traffic of applications: events, and the ranges of keys that they delete. --json includes it too
+    /// Include application traffic (events and deletions of key ranges), as --json always does
     #[arg(long)]
     all: bool,
     #[arg(skip)]

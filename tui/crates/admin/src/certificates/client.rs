@@ -127,7 +127,7 @@ pub(super) async fn record(context: &Context, cluster: &Reader) {
     };
     if !is_recorded {
         context.out.caller.tell(
-            "the cluster has not confirmed a record: until first use, only `user list` on this machine may show it",
+            "the cluster may not have recorded the certificate: until its first use, `user list` may show it only here",
         );
     }
 }

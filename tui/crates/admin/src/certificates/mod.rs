@@ -341,7 +341,7 @@ impl Place {
             "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
         match machines::fill(&self.path, &self.file) {
             Ok(()) => {
-                outcome.text += &format!("\ncopy the folders in {} to their machines, {how}", directory.display())
+                outcome.text += &format!("\ncopy the directories in {} to their machines, {how}", directory.display())
             }
             Err(why) => outcome.failed = Some(why),
         }
@@ -387,7 +387,7 @@ fn renew(directory: &Path, file: &ClusterFile, lasts: Duration, out: &Out) -> Re
             ca.sign_client(&file.cluster_id, &name, role, lasts)?;
             made.push(format!("client.{name}"));
         } else if !path.ends_with(AUTHORITIES) && !made.iter().any(|owner| path.ends_with(format!("{owner}.crt"))) {
-            out.note(&format!("{} is not renewed: it is of no node or client of this cluster", path.display()))?;
+            out.note(&format!("{} is not renewed: it is not for a node or client of this cluster", path.display()))?;
         }
     }
     Ok(made.iter().flat_map(|owner| ["crt", "key"].map(|kind| format!("{owner}.{kind}"))).collect())

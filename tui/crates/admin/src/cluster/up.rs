@@ -87,7 +87,7 @@ pub struct NewCluster {
     /// Number of Raft groups of a new cluster; queues are spread over them [default: 1, or as in the backup]
     #[arg(long, value_name = "G", value_parser = clap::value_parser!(u8).range(1..=GROUPS_MAX as i64))]
     groups: Option<u8>,
-    /// With several groups, the number of nodes that hold each [default: 3, or as in the backup]
+    /// With several groups, the number of replicas of each group [default: 3, or as in the backup]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u8).range(1..=9))]
     replicas: Option<u8>,
     /// Assign the nodes to this many zones (z1, z2, ..); each group's replicas are spread over them

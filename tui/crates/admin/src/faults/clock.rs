@@ -14,7 +14,7 @@ use crate::failure::Failure;
 pub struct Clock {
     /// Name of the node
     node: String,
-    /// How far ahead, or behind if negative (max 10m)
+    /// Set the clock ahead by this much, or back if negative (max 10m)
     #[arg(long, value_name = "[-]DURATION", allow_hyphen_values = true, value_parser = offset_ms)]
     offset: i64,
 }

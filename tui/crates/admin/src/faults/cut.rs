@@ -23,7 +23,7 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Args)]
 pub struct Cut {
-    /// The sides, separated by `/`; the nodes of a side, by commas
+    /// Sides of the cut, separated by `/`; each side is a comma-separated list of nodes
     #[arg(required = true, value_name = "NODE,..[ / NODE,..]")]
     sides: Vec<String>,
     /// Block only first -> second; the other direction still works

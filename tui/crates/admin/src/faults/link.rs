@@ -19,7 +19,7 @@ use crate::failure::Failure;
 pub struct Link {
     /// Name of one node
     a: String,
-    /// Name of the other
+    /// Name of the other node
     b: String,
     /// Delay each message by this much (max 10s)
     #[arg(long, value_name = "DURATION", group = "link fault", value_parser = short_ms)]

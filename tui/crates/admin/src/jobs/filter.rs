@@ -57,10 +57,10 @@ pub struct JobFilter {
     /// Only jobs whose payload contains this text, ignoring case
     #[arg(long, value_name = "TEXT", value_parser = not_empty)]
     pub payload: Option<String>,
-    /// Only jobs that finished (unfinished jobs: were submitted) longer ago than this
+    /// Only jobs older than this, counted from when they finished or, if unfinished, were submitted
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub older_than: Option<Duration>,
-    /// Only jobs that finished (unfinished jobs: were submitted) within this time
+    /// Only jobs newer than this, counted from when they finished or, if unfinished, were submitted
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub newer_than: Option<Duration>,
 }

@@ -42,7 +42,7 @@ pub struct ListArgs {
     /// Count the jobs by state, handler and error instead of listing them
     #[arg(long, conflicts_with_all = ["limit", "before"])]
     summary: bool,
-    /// Number of jobs
+    /// List at most this many jobs
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
     /// Only jobs before this id, for the next page

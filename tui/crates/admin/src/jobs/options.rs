@@ -22,7 +22,7 @@ pub(crate) struct JobArgs {
     /// Discard the job after this many failed attempts
     #[arg(long, value_name = "N", default_value_t = 25)]
     max_attempts: u32,
-    /// Fixed delay between attempts [default: longer after each]
+    /// Fixed delay between attempts [default: increasing backoff]
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     retry_delay: Option<Duration>,
     /// Timeout for each attempt
@@ -40,7 +40,7 @@ pub(crate) struct JobArgs {
     /// Hold the unique key for this long instead, at most 1d
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "unique", conflicts_with = "unique_until")]
     unique_for: Option<Duration>,
-    /// If a job holds the unique key: return it, reject the new job, or, before it starts, replace or debounce (replace and reschedule) it
+    /// If another job holds the unique key: return it, reject the new job, or replace or debounce (replace and reschedule) it if it has not started
     #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
     if_exists: IfExists,
     /// Start after these jobs have finished
@@ -70,7 +70,7 @@ pub(crate) struct JobArgs {
     /// Discard the job unless it starts within this time
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     expires: Option<Duration>,
-    /// Do not start before `unsuspend`
+    /// Keep the job suspended until you run `unsuspend`
     #[arg(long, conflicts_with_all = ["parents", "after_event"])]
     suspended: bool,
     /// Accept the job even if no worker has registered its handler yet

@@ -64,10 +64,10 @@ pub struct Submit {
     /// Read the payload from a file; repeat for several jobs
     #[arg(long, value_name = "PATH")]
     file: Vec<PathBuf>,
-    /// Submit one job per file; a folder means all files in it, except hidden ones
+    /// Submit one job per file; a directory means all files in it, except hidden ones
     #[arg(long, value_name = "PATH", num_args = 1..)]
     bulk: Vec<PathBuf>,
-    /// With --bulk, also submit the hidden files of a folder
+    /// With --bulk, also submit the hidden files of a directory
     #[arg(long, env = "RAFTDECK_BULK_HIDDEN", value_parser = FalseyValueParser::new())]
     hidden: bool,
     #[command(flatten)]
@@ -196,7 +196,7 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
     let health = &snapshot.health;
     let holders = GroupSet::of_new_job(job, health.groups().len())?;
     if !holders.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
-        return Err(format!("queue {} takes no job: there is no quorum", job.queue).into());
+        return Err(format!("queue {} cannot accept jobs: there is no quorum", job.queue).into());
     }
     let queues =
         queues::list::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?.found;
@@ -322,7 +322,7 @@ fn bulks(files: &[PathBuf]) -> Result<Vec<Vec<PathBuf>>, Failure> {
     for path in files {
         let metadata = fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
         if metadata.is_dir() {
-            return Err(format!("{} is a folder: --bulk takes folders", path.display()).into());
+            return Err(format!("{} is a directory: use --bulk to submit the files in it", path.display()).into());
         }
         let bytes = metadata.len();
         if bytes > limits::PAYLOAD_BYTES_MAX as u64 {

@@ -18,15 +18,15 @@ use crate::{
 pub struct Lock {
     /// Name of the lock
     name: String,
-    /// How many commands may hold it at the same time
+    /// Maximum number of commands that hold the lock at the same time
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
-    /// If this machine fails, the lock is free after this time
+    /// If this machine fails, release the lock after this long
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     ttl: Duration,
     #[command(flatten)]
     group: InGroup,
-    /// Command to run; its variable FENCE_TOKEN is a number that grows with each holder
+    /// Command to run; it gets a fencing token in FENCE_TOKEN, which increases with each holder
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -73,7 +73,7 @@ pub struct Elect {
     ttl: Duration,
     #[command(flatten)]
     group: InGroup,
-    /// Command to run; its variable FENCE_TOKEN is a number that grows with each leader
+    /// Command to run; it gets a fencing token in FENCE_TOKEN, which increases with each leader
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

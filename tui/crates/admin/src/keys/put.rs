@@ -19,7 +19,7 @@ use crate::{
 pub struct Put {
     /// Name of the key
     key: String,
-    /// Its new value
+    /// New value of the key
     #[arg(allow_hyphen_values = true)]
     value: String,
     /// Write only if the key was last changed at this revision; 0 means that it must not exist

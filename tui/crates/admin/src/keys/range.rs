@@ -7,7 +7,7 @@ use raftdeck_shared::client::KeyRange;
 pub(super) struct Range {
     /// Name of the key
     pub(super) key: String,
-    /// All keys whose names begin with this
+    /// Select all keys that begin with KEY
     #[arg(long)]
     pub(super) prefix: bool,
 }

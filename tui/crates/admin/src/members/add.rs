@@ -57,10 +57,10 @@ pub struct Add {
     /// Zone of a new local node; the replicas of a group are spread over zones
     #[arg(long, value_name = "NAME", conflicts_with = "api", value_parser = |text: &str| check_name("zone", text).map(|()| text.to_owned()))]
     zone: Option<String>,
-    /// Where other nodes reach it [default: the address in its own cluster file]
+    /// Address at which other nodes reach the node [default: the address in its own cluster file]
     #[arg(long, value_name = "HOST:PORT", value_parser = address, requires = "api")]
     peer: Option<String>,
-    /// Where clients reach it, if it already runs elsewhere
+    /// Address at which clients reach the node, if it already runs elsewhere
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     api: Option<String>,
     /// Give up waiting after this long

@@ -28,7 +28,7 @@ const WITHIN_DEFAULT: &str = "10m";
 pub struct Drain {
     /// Name of the node
     node: String,
-    /// Use the node again
+    /// Let the node hold replicas again
     #[arg(long)]
     undo: bool,
     /// Give up waiting after this long

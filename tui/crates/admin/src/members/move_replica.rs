@@ -29,7 +29,7 @@ pub struct Move {
     group: u64,
     /// Node that has the replica
     from: String,
-    /// Node that gets it
+    /// Node to move the replica to
     to: String,
     /// Give up waiting after this long
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]

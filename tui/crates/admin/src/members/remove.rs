@@ -51,7 +51,7 @@ const WITHIN_DEFAULT: &str = "30s";
 pub struct Remove {
     /// Name of the node
     node: String,
-    /// With one group, remove it even if the rest would lose quorum; with several, if it is lost and no node can replace it
+    /// With one group, remove the node even if the rest lose quorum; with several, remove a lost node even if no node can replace it
     #[arg(long)]
     force: bool,
     /// Give up waiting after this long

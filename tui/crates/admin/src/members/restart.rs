@@ -261,7 +261,7 @@ async fn next<'a>(
         let groups: Vec<Readiness> =
             health.groups().iter().map(|group| readiness(&snapshot, group, &mut commits)).collect();
         if snapshot.statuses().next().is_none() && left.is_disjoint(&down) {
-            return Ok(Seen::NotYet("no node answers, so none is known to be spare".into()));
+            return Ok(Seen::NotYet("no node answers, so it is unknown which one can be stopped safely".into()));
         }
         match next_restart(&left, restarted, &down, &groups) {
             // Ready followers can reach their leader, but they may not reach each other once this node is down.

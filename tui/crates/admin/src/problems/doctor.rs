@@ -35,7 +35,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Doctor {
-    /// Folder to create, or `-` to print the files [default: raftdeck-doctor- and the time]
+    /// Directory to create, or `-` to print the files [default: raftdeck-doctor-DATE-TIME]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
 }

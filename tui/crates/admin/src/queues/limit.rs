@@ -50,7 +50,7 @@ pub struct Limit {
     /// Report a problem if due jobs stay unfinished for longer than this, or `unlimited` [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = max_wait_ms)]
     max_wait: Option<u64>,
-    /// Report a problem if a larger share of the jobs is discarded, such as 2.5% [default: 10%, and only on purpose]
+    /// Report a problem if more than this share of jobs is discarded, such as 2.5% [default: 10%, and only on purpose]
     #[arg(long, value_name = "PERCENT", value_parser = max_discarded_ppm)]
     max_discarded: Option<u32>,
     /// Remove all limits

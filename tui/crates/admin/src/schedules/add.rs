@@ -250,7 +250,7 @@ fn surely_differ(old: &wire::Schedule, new: &wire::Schedule) -> bool {
 fn omission(change: &Difference) -> Option<String> {
     let name = &change.name;
     let Some(new) = &change.new else {
-        return Some(format!("{name} is left out, so the schedule loses it; --merge keeps it"));
+        return Some(format!("{name} was not given, so it is removed from the schedule; --merge keeps it"));
     };
     let command = Add::augment_args(clap::Command::new("add"));
     let option = command.get_arguments().find(|option| option.get_long() == Some(name))?;

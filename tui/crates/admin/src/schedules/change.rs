@@ -213,10 +213,10 @@ fn effect_of_run(status: &wire::ScheduleStatus) -> String {
 pub struct Backfill {
     /// Name of the schedule
     name: String,
-    /// First time: RFC 3339 or unix milliseconds
+    /// Start of the time range: RFC 3339 or unix milliseconds
     #[arg(long, value_name = "TIME")]
     from: Moment,
-    /// Last time [default: now]
+    /// End of the time range [default: now]
     #[arg(long, value_name = "TIME")]
     to: Option<Moment>,
 }

@@ -26,10 +26,10 @@ use crate::{
 pub struct Set {
     /// Name of the user or the certificate
     user: String,
-    /// Limit its memory in each group, such as 50MB [default: no limit]
+    /// Limit the user's memory in each group, such as 50MB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = bytes, group = "limits")]
     memory: Option<u64>,
-    /// Limit its unfinished jobs in each group [default: no limit]
+    /// Limit the user's unfinished jobs in each group [default: no limit]
     #[arg(long, value_name = "N", group = "limits")]
     jobs: Option<u64>,
     #[command(flatten)]
@@ -182,7 +182,7 @@ async fn set(context: &Context, share: Share) -> Result<Outcome, Failure> {
 pub struct Free {
     /// Name of the user or the certificate
     user: String,
-    /// Also terminate all unfinished jobs that it has submitted
+    /// Also terminate all unfinished jobs that the user has submitted
     #[arg(long)]
     jobs: bool,
 }

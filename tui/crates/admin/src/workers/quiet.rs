@@ -25,7 +25,7 @@ const LISTED_MAX: usize = 1000;
 pub struct Quiet {
     /// Name of the worker, as `workers` lists it
     worker: String,
-    /// Give it jobs again
+    /// Give the worker new jobs again
     #[arg(long)]
     off: bool,
 }
