@@ -32,7 +32,7 @@ pub struct Selected {
 
 #[derive(Debug)]
 pub(crate) enum Jobs {
-    /// The jobs were not read, either because no preview is shown or because the read timed out.
+    /// The jobs were not read, either because no preview is shown or because the read failed.
     Unread,
     ById {
         found: Vec<Found>,
