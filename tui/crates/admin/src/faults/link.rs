@@ -1,4 +1,4 @@
-//! `link`: messages between two nodes are late, lost, duplicated or reordered, or the link goes down and up.
+//! `link`: delays, drops, duplicates or reorders the messages between two nodes, or makes their link flap.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 pub struct Link {
     /// Name of one node
     a: String,
-    /// Name of the other
+    /// Name of the other node
     b: String,
     /// Delay each message by this much (max 10s)
     #[arg(long, value_name = "DURATION", group = "link fault", value_parser = short_ms)]
@@ -45,7 +45,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// The fault at one end, on the way to the other.
+    /// Returns the fault for messages sent to `peer`.
     fn towards(&self, peer: NodeId) -> Fault {
         Fault::Link(LinkFault {
             peer: peer.0,

@@ -1,4 +1,4 @@
-//! `raftdeck lock` and `elect`: a command that runs while it holds a lock, or leads.
+//! `raftdeck lock` and `elect`: run a command while holding a lock, or while being the elected leader.
 
 use std::{ffi::OsString, time::Duration};
 
@@ -18,15 +18,15 @@ use crate::{
 pub struct Lock {
     /// Name of the lock
     name: String,
-    /// How many commands may hold it at the same time
+    /// Maximum number of commands that hold the lock at the same time
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
-    /// If this machine fails, the lock is free after this time
+    /// If this machine fails, release the lock after this long
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     ttl: Duration,
     #[command(flatten)]
     group: InGroup,
-    /// Command to run; its variable FENCE_TOKEN is a number that grows with each holder
+    /// Command to run; it gets a fencing token in FENCE_TOKEN, which increases with each holder
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -73,7 +73,7 @@ pub struct Elect {
     ttl: Duration,
     #[command(flatten)]
     group: InGroup,
-    /// Command to run; its variable FENCE_TOKEN is a number that grows with each leader
+    /// Command to run; it gets a fencing token in FENCE_TOKEN, which increases with each leader
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -108,7 +108,7 @@ impl Change for Elect {
     }
 }
 
-/// This process, as others see it: `HOST:PID`.
+/// Returns `HOST:PID`, which identifies this process to other contenders.
 fn own_name() -> String {
     format!("{}:{}", raftdeck_shared::system::host_name().unwrap_or_default(), std::process::id())
 }

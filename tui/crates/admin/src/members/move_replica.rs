@@ -29,14 +29,14 @@ pub struct Move {
     group: u64,
     /// Node that has the replica
     from: String,
-    /// Node that gets it
+    /// Node to move the replica to
     to: String,
     /// Give up waiting after this long
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = duration)]
     within: Duration,
 }
 
-/// A move that the leader would accept, with the names of its nodes.
+/// A move that has passed the leader's check, with the names of both nodes.
 #[derive(Clone, Debug)]
 pub struct CheckedMove {
     request: ReplicaMove,
