@@ -21,7 +21,7 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 /// Serve a sharded table of students over HTTP
 #[derive(Parser)]
 struct Args {
-    /// Folder of the cluster, which POST /init creates
+    /// Directory of the cluster, which POST /init creates
     dir: PathBuf,
     /// Path of the raftdeck program
     #[arg(long, default_value = "raftdeck")]

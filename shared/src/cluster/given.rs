@@ -19,7 +19,7 @@ pub const SETTINGS: [(&str, &str, &str); 31] = [
     ("listen-etcd", "IP:PORT", "Bind the etcd port to this address instead of the advertised one"),
     ("listen-http", "IP:PORT", "Bind the HTTP port to this address instead of the advertised one"),
     ("metrics", "IP:PORT", "Serve metrics and health over HTTP"),
-    ("tls-certificates", "DIR", "Encrypt all ports except --metrics, with the certificates in this folder"),
+    ("tls-certificates", "DIR", "Encrypt all ports except --metrics, with the certificates in this directory"),
     ("allow-remote", SWITCH, "Without TLS, allow addresses that other machines can reach"),
     ("allow-plaintext", SWITCH, "Accept that anyone who can reach a port has full access"),
     ("enable-faults", SWITCH, "Allow fault injection through the API"),

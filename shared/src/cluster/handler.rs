@@ -36,7 +36,7 @@ pub struct Handler {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default, deserialize_with = "super::units::ms")]
     pub timeout_ms: Option<u64>,
-    /// The user to run the program as: a name from `/etc/passwd`, or `UID:GID`. Defaults to the node's user.
+    /// The user to run the program as: a user name, or `UID:GID`. Defaults to the node's user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// The program's working directory. By default, each attempt gets its own empty directory.

@@ -6,7 +6,7 @@ pub struct ResponseHeader {
     /// the node that answers
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
-    /// of the last change of any key
+    /// the revision of the last change to any key
     #[prost(int64, tag = "3")]
     pub revision: i64,
     #[prost(uint64, tag = "4")]
@@ -18,15 +18,15 @@ pub struct KeyValue {
     pub key: ::prost::bytes::Bytes,
     #[prost(int64, tag = "2")]
     pub create_revision: i64,
-    /// of its last change
+    /// the revision of the last change
     #[prost(int64, tag = "3")]
     pub mod_revision: i64,
-    /// counts its changes since it was created
+    /// the number of changes since the key was created
     #[prost(int64, tag = "4")]
     pub version: i64,
     #[prost(bytes = "bytes", tag = "5")]
     pub value: ::prost::bytes::Bytes,
-    /// 0 without one
+    /// 0 if the key has no lease
     #[prost(int64, tag = "6")]
     pub lease: i64,
 }
@@ -34,7 +34,7 @@ pub struct KeyValue {
 pub struct Event {
     #[prost(enumeration = "event::EventType", tag = "1")]
     pub r#type: i32,
-    /// of a deletion: only the key and its revision
+    /// for a deletion, only the key and its revision
     #[prost(message, optional, tag = "2")]
     pub kv: ::core::option::Option<KeyValue>,
     #[prost(message, optional, tag = "3")]
@@ -79,7 +79,8 @@ pub mod event {
         }
     }
 }
-/// A range is one key; the keys from `key` up to `range_end`, which is not in it; or, if that is a zero byte, all from `key` on.
+/// The range is from `key` up to but excluding `range_end`. An empty `range_end` selects a single key, and a zero byte
+/// selects all keys from `key` onwards.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -88,14 +89,14 @@ pub struct RangeRequest {
     pub range_end: ::prost::bytes::Bytes,
     #[prost(int64, tag = "3")]
     pub limit: i64,
-    /// the keys as they were then; 0 for now
+    /// read as of this revision; 0 for the latest
     #[prost(int64, tag = "4")]
     pub revision: i64,
     #[prost(enumeration = "range_request::SortOrder", tag = "5")]
     pub sort_order: i32,
     #[prost(enumeration = "range_request::SortTarget", tag = "6")]
     pub sort_target: i32,
-    /// may be answered by any node with what it has, which may be old
+    /// any node may answer from its local, possibly stale, state
     #[prost(bool, tag = "7")]
     pub serializable: bool,
     #[prost(bool, tag = "8")]
@@ -204,10 +205,10 @@ pub struct RangeResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub kvs: ::prost::alloc::vec::Vec<KeyValue>,
-    /// the limit left some out
+    /// the limit cut off some keys
     #[prost(bool, tag = "3")]
     pub more: bool,
-    /// of all keys in the range, whatever the limit
+    /// the number of keys in the range, regardless of the limit
     #[prost(int64, tag = "4")]
     pub count: i64,
 }
@@ -290,7 +291,7 @@ pub mod response_op {
         ResponseTxn(super::TxnResponse),
     }
 }
-/// Must hold for each key of the range. A missing key has zeros for all numbers, and no value.
+/// A condition that must hold for every key in the range. A missing key has no value, and all its numbers are zero.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Compare {
     #[prost(enumeration = "compare::CompareResult", tag = "1")]
@@ -407,7 +408,7 @@ pub mod compare {
         Lease(i64),
     }
 }
-/// Runs `success` if all comparisons hold, else `failure`. All changes have one revision.
+/// Runs `success` if all comparisons hold, otherwise `failure`. All changes share one revision.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TxnRequest {
     #[prost(message, repeated, tag = "1")]
@@ -430,7 +431,7 @@ pub struct TxnResponse {
 pub struct CompactionRequest {
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// without effect
+    /// ignored
     #[prost(bool, tag = "2")]
     pub physical: bool,
 }
@@ -465,7 +466,7 @@ pub struct WatchCreateRequest {
     /// 0 for the changes from now on
     #[prost(int64, tag = "3")]
     pub start_revision: i64,
-    /// say now and then how far the watch is, if nothing changes
+    /// periodically report the watch's revision if nothing changes
     #[prost(bool, tag = "4")]
     pub progress_notify: bool,
     #[prost(enumeration = "watch_create_request::FilterType", repeated, tag = "5")]
@@ -475,7 +476,7 @@ pub struct WatchCreateRequest {
     /// 0: the node chooses one
     #[prost(int64, tag = "7")]
     pub watch_id: i64,
-    /// a large response may come in parts
+    /// allow a large response to be split
     #[prost(bool, tag = "8")]
     pub fragment: bool,
 }
@@ -523,7 +524,7 @@ pub struct WatchCancelRequest {
     #[prost(int64, tag = "1")]
     pub watch_id: i64,
 }
-/// Asks how far all watches of the stream are. The answer has watch id -1.
+/// Asks for the revision that all watches on the stream have reached. The answer has watch id -1.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchProgressRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -605,7 +606,7 @@ pub struct LeaseTimeToLiveResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(int64, tag = "2")]
     pub id: i64,
-    /// what is left; -1 if there is no such lease
+    /// the remaining seconds; -1 if there is no such lease
     #[prost(int64, tag = "3")]
     pub ttl: i64,
     #[prost(int64, tag = "4")]
@@ -723,7 +724,7 @@ pub struct StatusRequest {}
 pub struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// of the etcd whose behaviour this is
+    /// the etcd version that Raftdeck emulates
     #[prost(string, tag = "2")]
     pub version: ::prost::alloc::string::String,
     #[prost(int64, tag = "3")]
@@ -941,7 +942,7 @@ pub mod kv_client {
         ) -> std::result::Result<tonic::Response<super::TxnResponse>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/etcdserverpb.KV/Txn", request.into_request()).await
         }
-        /// Forgets what the keys were before a revision. Nodes do this by themselves, too: see `[keys]` in the cluster file.
+        /// Discards the key history before a revision. Nodes also do this automatically: see `[keys]` in the cluster file.
         pub async fn compact(
             &mut self,
             request: impl tonic::IntoRequest<super::CompactionRequest>,
@@ -985,7 +986,7 @@ pub mod kv_server {
             &self,
             request: tonic::Request<super::TxnRequest>,
         ) -> std::result::Result<tonic::Response<super::TxnResponse>, tonic::Status>;
-        /// Forgets what the keys were before a revision. Nodes do this by themselves, too: see `[keys]` in the cluster file.
+        /// Discards the key history before a revision. Nodes also do this automatically: see `[keys]` in the cluster file.
         async fn compact(
             &self,
             request: tonic::Request<super::CompactionRequest>,
@@ -1224,7 +1225,7 @@ pub mod watch_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Carries any number of watches. Each sends all changes of its keys in their order, from the revision it began with.
+        /// Carries any number of watches. Each watch reports all changes to its keys in order, from its start revision.
         pub async fn watch(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WatchRequest>,
@@ -1267,7 +1268,7 @@ pub mod watch_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries any number of watches. Each sends all changes of its keys in their order, from the revision it began with.
+        /// Carries any number of watches. Each watch reports all changes to its keys in order, from its start revision.
         async fn watch(
             &self,
             request: tonic::Request<tonic::Streaming<super::WatchRequest>>,
@@ -2172,7 +2173,7 @@ pub mod maintenance_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists, raises or clears alarms. A full store lists NOSPACE until it has room again.
+        /// Lists, raises or clears alarms. A full store reports NOSPACE until it has room again.
         pub async fn alarm(
             &mut self,
             request: impl tonic::IntoRequest<super::AlarmRequest>,
@@ -2185,7 +2186,7 @@ pub mod maintenance_client {
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/etcdserverpb.Maintenance/Status", request.into_request()).await
         }
-        /// Does nothing: nodes return free space by themselves.
+        /// Does nothing, because nodes release free space automatically.
         pub async fn defragment(
             &mut self,
             request: impl tonic::IntoRequest<super::DefragmentRequest>,
@@ -2195,7 +2196,7 @@ pub mod maintenance_client {
         > {
             crate::unary::call(&mut self.inner, "/etcdserverpb.Maintenance/Defragment", request.into_request()).await
         }
-        /// A hash of all keys. Nodes with the same revision have the same.
+        /// Returns a hash of all keys. Nodes at the same revision return the same hash.
         pub async fn hash(
             &mut self,
             request: impl tonic::IntoRequest<super::HashRequest>,
@@ -2208,7 +2209,8 @@ pub mod maintenance_client {
         ) -> std::result::Result<tonic::Response<super::HashKvResponse>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/etcdserverpb.Maintenance/HashKV", request.into_request()).await
         }
-        /// Sends the current keys and leases as a database that etcd can restore. A backup for Raftdeck is made by `raftdeck backup`.
+        /// Streams the current keys and leases as a database that etcd can restore. To back up Raftdeck, use `raftdeck
+        /// backup`.
         pub async fn snapshot(
             &mut self,
             request: impl tonic::IntoRequest<super::SnapshotRequest>,
@@ -2258,7 +2260,7 @@ pub mod maintenance_server {
     /// Generated trait containing gRPC methods that should be implemented for use with MaintenanceServer.
     #[async_trait]
     pub trait Maintenance: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists, raises or clears alarms. A full store lists NOSPACE until it has room again.
+        /// Lists, raises or clears alarms. A full store reports NOSPACE until it has room again.
         async fn alarm(
             &self,
             request: tonic::Request<super::AlarmRequest>,
@@ -2267,7 +2269,7 @@ pub mod maintenance_server {
             &self,
             request: tonic::Request<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
-        /// Does nothing: nodes return free space by themselves.
+        /// Does nothing, because nodes release free space automatically.
         async fn defragment(
             &self,
             request: tonic::Request<super::DefragmentRequest>,
@@ -2275,7 +2277,7 @@ pub mod maintenance_server {
             tonic::Response<super::DefragmentResponse>,
             tonic::Status,
         >;
-        /// A hash of all keys. Nodes with the same revision have the same.
+        /// Returns a hash of all keys. Nodes at the same revision return the same hash.
         async fn hash(
             &self,
             request: tonic::Request<super::HashRequest>,
@@ -2290,7 +2292,8 @@ pub mod maintenance_server {
             >
             + std::marker::Send
             + 'static;
-        /// Sends the current keys and leases as a database that etcd can restore. A backup for Raftdeck is made by `raftdeck backup`.
+        /// Streams the current keys and leases as a database that etcd can restore. To back up Raftdeck, use `raftdeck
+        /// backup`.
         async fn snapshot(
             &self,
             request: tonic::Request<super::SnapshotRequest>,
@@ -2740,7 +2743,7 @@ pub mod auth_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// From now on, each call needs a user. The user `root` must exist, and have the role `root`.
+        /// Requires a user for every call from now on. The user `root` must exist and have the role `root`.
         pub async fn auth_enable(
             &mut self,
             request: impl tonic::IntoRequest<super::AuthRequest>,
@@ -2877,7 +2880,7 @@ pub mod auth_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AuthServer.
     #[async_trait]
     pub trait Auth: std::marker::Send + std::marker::Sync + 'static {
-        /// From now on, each call needs a user. The user `root` must exist, and have the role `root`.
+        /// Requires a user for every call from now on. The user `root` must exist and have the role `root`.
         async fn auth_enable(
             &self,
             request: tonic::Request<super::AuthRequest>,

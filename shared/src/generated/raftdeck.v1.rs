@@ -9,8 +9,8 @@ pub struct Grant {
     /// empty: all
     #[prost(string, repeated, tag = "2")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Instead of `role`, which in a reply is the last of these. Leave `role` empty when you send these two fields: a leader before
-    /// release 0.4.0 then refuses the request instead of ignoring them.
+    /// Replaces `role`. In a reply, `role` holds the last of these. Leave `role` empty when you send `roles` or
+    /// `key_prefixes`, so that a leader before release 0.4.0 refuses the request instead of ignoring them.
     #[prost(string, repeated, tag = "70")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// empty: all keys, or none if there are `queues`
@@ -21,10 +21,11 @@ pub struct Grant {
 pub struct UsersRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UsersReply {
-    /// by name
+    /// sorted by name
     #[prost(message, repeated, tag = "1")]
     pub users: ::prost::alloc::vec::Vec<User>,
-    /// The unexpired certificates that were issued or presented, by name. One has its own role, unless a user has its name.
+    /// The unexpired certificates that were issued or presented, sorted by name. A certificate grants the role written in
+    /// it, unless a user has the same name.
     #[prost(message, repeated, tag = "2")]
     pub certificates: ::prost::alloc::vec::Vec<ClientCertificate>,
     /// the CAs that the leader trusts
@@ -33,18 +34,18 @@ pub struct UsersReply {
     #[prost(enumeration = "CertificateRecording", tag = "4")]
     pub recording: i32,
 }
-/// Stands for all certificates with this name, role and issuer.
+/// Represents all certificates with this name, role and issuer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientCertificate {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// empty: it has none, and works only at the etcd port
+    /// empty: the certificate has no role, and works only on the etcd port
     #[prost(string, tag = "2")]
     pub role: ::prost::alloc::string::String,
     /// unix time
     #[prost(uint64, tag = "3")]
     pub expires_ms: u64,
-    /// with a role: the id of its CA, as in `trusted_issuers`
+    /// if there is a role: the id of the CA, as in `trusted_issuers`
     #[prost(fixed32, tag = "4")]
     pub issuer: u32,
 }
@@ -92,16 +93,16 @@ pub mod change_user_request {
         /// adds or enables the user; also overrides the role in a certificate with this name
         #[prost(message, tag = "2")]
         Set(super::Grant),
-        /// always true. Revokes its tokens, and refuses certificates with this name
+        /// always true; revokes the user's tokens and refuses certificates with this name
         #[prost(bool, tag = "3")]
         Disable(bool),
-        /// always true. Certificates with this name have their own role again
+        /// always true; certificates with this name revert to their own role
         #[prost(bool, tag = "4")]
         Remove(bool),
-        /// creates a token that is valid for so long
+        /// creates a token that is valid for this long
         #[prost(uint64, tag = "5")]
         CreateTokenMs(u64),
-        /// its id
+        /// the token's id
         #[prost(string, tag = "6")]
         RevokeToken(::prost::alloc::string::String),
     }
@@ -132,7 +133,7 @@ pub enum CertificateRecording {
     /// a member may run an older release, so certificates may be missing
     AwaitsUpgrade = 0,
     Active = 1,
-    /// the limit of names is reached, so certificates may be missing
+    /// the limit on names was reached, so certificates may be missing
     Full = 2,
 }
 impl CertificateRecording {
@@ -254,7 +255,7 @@ pub mod access_client {
         ) -> std::result::Result<tonic::Response<super::UsersReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Access/Users", request.into_request()).await
         }
-        /// A change also applies to open connections, and ends the open streams of that user.
+        /// A change also applies to open connections, and ends the user's open streams.
         pub async fn change_user(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeUserRequest>,
@@ -274,7 +275,8 @@ pub mod access_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Access/CheckUserChange", request.into_request()).await
         }
-        /// Adds certificates to the reply of `Users`. It changes no right, and may be repeated. Nodes call it for what clients present.
+        /// Adds certificates to the list that `Users` returns. This is idempotent and changes no permissions. Nodes call it
+        /// for the certificates that clients present.
         pub async fn record_certificates(
             &mut self,
             request: impl tonic::IntoRequest<super::RecordCertificatesRequest>,
@@ -303,7 +305,7 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::UsersRequest>,
         ) -> std::result::Result<tonic::Response<super::UsersReply>, tonic::Status>;
-        /// A change also applies to open connections, and ends the open streams of that user.
+        /// A change also applies to open connections, and ends the user's open streams.
         async fn change_user(
             &self,
             request: tonic::Request<super::ChangeUserRequest>,
@@ -318,7 +320,8 @@ pub mod access_server {
         > {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// Adds certificates to the reply of `Users`. It changes no right, and may be repeated. Nodes call it for what clients present.
+        /// Adds certificates to the list that `Users` returns. This is idempotent and changes no permissions. Nodes call it
+        /// for the certificates that clients present.
         async fn record_certificates(
             &self,
             request: tonic::Request<super::RecordCertificatesRequest>,
@@ -464,8 +467,8 @@ pub mod access_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// The set is closed: no fault contains a path or a command. Every fault except a kill has a duration. Numbers beyond their
-/// limits are refused with INVALID_ARGUMENT.
+/// Only these faults can be injected, and none of them contains a path or a command. Every fault except a kill has a
+/// duration. Out-of-range values are refused with INVALID_ARGUMENT.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -503,7 +506,7 @@ pub mod fault_spec {
         ElectionTimeout(super::ElectionTimeoutFault),
     }
 }
-/// The process ends at once, as by SIGKILL.
+/// Kills the process immediately, as SIGKILL would.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -525,17 +528,17 @@ pub struct OneWayCutFault {
     pub peer: u64,
 }
 /// Delays, drops, duplicates or reorders messages from this node to `peer`. Rates are in parts per million. At least one
-/// number must not be 0.
+/// parameter must be non-zero.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LinkFault {
     #[prost(uint64, tag = "1")]
     pub peer: u64,
-    /// at most 10,000; the order of messages stays
+    /// at most 10,000; preserves message order
     #[prost(uint32, tag = "2")]
     pub delay_ms: u32,
-    /// the longest random extra delay, at most 10,000; the order of messages stays
+    /// the maximum random extra delay, at most 10,000; preserves message order
     #[prost(uint32, tag = "3")]
     pub jitter_ms: u32,
     #[prost(uint32, tag = "4")]
@@ -550,8 +553,8 @@ pub struct LinkFault {
     #[prost(uint32, tag = "7")]
     pub flap_ms: u32,
 }
-/// Freezes the replica: it handles no message, no request and no tick. The node still answers requests for its status and
-/// faults.
+/// Freezes the replica, so that it handles no messages, requests or ticks. The node still answers status and fault
+/// requests.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -565,24 +568,24 @@ pub struct DiskStallFault {
     #[prost(uint32, tag = "1")]
     pub write_ms: u32,
 }
-/// The next write of the log fails as on a full disk, and the node exits with that error.
+/// The next log write fails as if the disk were full, and the node exits with that error.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiskFullFault {}
-/// The node reports that its disk has no free space, and works as before. If a majority of the voters does, the leader refuses
-/// submits.
+/// The node reports that its disk has no free space, but keeps working. If a majority of the voters report this, the
+/// leader refuses submits.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LowDiskFault {}
-/// The next write of the log fails as after a failed fsync, and the node exits with that error. The write is lost.
+/// The next log write fails as if fsync had failed, and the node exits with that error. The write is lost.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FailedFsyncFault {}
-/// Changes the clock that this node compares with those of its peers. If it is off by more than 2 s and this node leads, it
-/// hands over. Job times follow the clocks of the majority.
+/// Offsets the clock that this node compares with its peers' clocks. A leader whose clock is off by more than 2 s hands
+/// over leadership. Job times follow the majority's clocks.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -591,7 +594,7 @@ pub struct ClockFault {
     #[prost(sint64, tag = "1")]
     pub offset_ms: i64,
 }
-/// The node's election timeout expires now, unless it leads. Then the fault is over.
+/// Makes the node's election timeout expire immediately, unless it is the leader. The fault then ends.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -610,7 +613,7 @@ pub struct Fault {
     pub label: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub effect: ::core::option::Option<FaultEffect>,
-    /// `end` as release 0.1.0 has it: "healed", "ran out" or "replaced"; empty while it is active
+    /// `end` in release 0.1.0's form: "healed", "ran out" or "replaced"; empty while active
     #[prost(string, tag = "6")]
     #[serde(skip)]
     pub ended: ::prost::alloc::string::String,
@@ -638,7 +641,7 @@ pub struct FaultEffect {
     pub duplicated: u64,
     #[prost(uint64, tag = "6")]
     pub reordered: u64,
-    /// how often a write of the log, or the replica, was stalled
+    /// how often a log write or the replica was stalled
     #[prost(uint64, tag = "7")]
     pub stalls: u64,
     /// the sum of these stalls
@@ -646,7 +649,7 @@ pub struct FaultEffect {
     pub stalled_ms: u64,
     #[prost(uint64, tag = "9")]
     pub longest_stall_ms: u64,
-    /// how often the wrong clock, or the wrong free space, was read; `stamps` in release 0.1.0
+    /// how often the faulty clock or free space was read; `stamps` in release 0.1.0
     #[prost(uint64, tag = "10")]
     pub readings: u64,
 }
@@ -689,22 +692,23 @@ pub struct BulkRequest {
     /// cancel, retry, purge, terminate, suspend or unsuspend
     #[prost(string, tag = "1")]
     pub action: ::prost::alloc::string::String,
-    /// at least one condition. If it names no state: for a retry the discarded jobs, else all to which the action applies
+    /// Must have at least one condition. If it names no state, a retry takes the discarded jobs, and any other action
+    /// takes all jobs that it applies to.
     #[prost(string, tag = "2")]
     pub query: ::prost::alloc::string::String,
-    /// from a count of the same query: only jobs that it has counted are affected
+    /// from a count of the same query; restricts the action to the jobs that were counted
     #[prost(string, tag = "3")]
     pub as_of: ::prost::alloc::string::String,
-    /// of a retry: maximum of jobs a second, 100 by default
+    /// retry only: the maximum number of jobs per second, 100 by default
     #[prost(uint32, tag = "4")]
     pub rate: u32,
-    /// of a retry, as in `RetryRequest`
+    /// retry only: as in `RetryRequest`
     #[prost(bool, tag = "5")]
     pub force: bool,
-    /// of a retry: continues as `RetryDependents`
+    /// retry only: continue with the dependents, as in `RetryDependents`
     #[prost(bool, tag = "6")]
     pub dependents: bool,
-    /// sends the counts so far several times a second. Otherwise the stream has one message
+    /// send running counts several times a second, instead of a single final message
     #[prost(bool, tag = "7")]
     pub progress: bool,
 }
@@ -714,7 +718,7 @@ pub struct RetryDependentsRequest {
     pub parents: ::prost::alloc::vec::Vec<u64>,
     #[prost(bool, tag = "2")]
     pub progress: bool,
-    /// a further parent, which is retried first; `keep_waiting` is implied, and a session is ignored
+    /// An additional parent, which is retried first. `keep_waiting` is implied, and its session is ignored.
     #[prost(message, optional, tag = "70")]
     pub retry: ::core::option::Option<RetryRequest>,
 }
@@ -722,13 +726,13 @@ pub struct RetryDependentsRequest {
 pub struct BulkReply {
     #[prost(bool, tag = "1")]
     pub finished: bool,
-    /// jobs to which it was done; a cancel asks running ones to stop
+    /// jobs affected; cancelling a running job only asks it to stop
     #[prost(uint64, tag = "2")]
     pub done: u64,
-    /// jobs that matched and were left alone: they were refused, had changed, or are newer than `as_of`
+    /// matching jobs left alone, because they were refused, had changed, or are newer than `as_of`
     #[prost(uint64, tag = "3")]
     pub skipped: u64,
-    /// jobs and dependents that a parent or a unique key keeps from a retry
+    /// jobs and dependents whose retry was prevented by a parent or a unique key
     #[prost(uint64, tag = "4")]
     pub refused: u64,
     /// the reasons for up to 10,000 of these, by id
@@ -737,16 +741,16 @@ pub struct BulkReply {
         u64,
         ::prost::alloc::string::String,
     >,
-    /// that were retried; up to 500,000
+    /// the dependents that were retried, up to 500,000
     #[prost(uint64, repeated, tag = "6")]
     pub dependents: ::prost::alloc::vec::Vec<u64>,
-    /// of the last step; 0 with several groups
+    /// the log index of the last step; 0 with several groups
     #[prost(uint64, tag = "7")]
     pub index: u64,
-    /// the time from which the ages of the query counted
+    /// the reference time for the ages in the query
     #[prost(uint64, tag = "8")]
     pub started_at_ms: u64,
-    /// for `RetryDependentsRequest.retry`; a node of release 0.4.0 ignores that, and sends none
+    /// the reply to `RetryDependentsRequest.retry`; a 0.4.0 node ignores that field
     #[prost(message, optional, tag = "70")]
     pub retry: ::core::option::Option<RetryReply>,
 }
@@ -755,7 +759,7 @@ pub struct CallFrame {
     /// at most 1024
     #[prost(message, repeated, tag = "1")]
     pub calls: ::prost::alloc::vec::Vec<Call>,
-    /// never sent: the receiver's decoder puts the answers here for calls that are too large to decode
+    /// Never sent. The receiver's decoder stores its refusals here for calls that are too large to decode.
     #[prost(message, repeated, tag = "70")]
     pub refused: ::prost::alloc::vec::Vec<Answer>,
 }
@@ -768,7 +772,7 @@ pub struct AnswerFrame {
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// its Raft group; 0 for that of the stream or, if the stream names none, those that it concerns
+    /// The Raft group. 0 means the stream's group or, if the stream names none, the groups that the call concerns.
     #[prost(uint64, tag = "14")]
     pub group: u64,
     #[prost(
@@ -885,7 +889,8 @@ pub mod answer {
         Failure(super::CallFailure),
     }
 }
-/// The status of a failed call; the fields after the message are the headers `raftdeck-leader`, `-members` and so on.
+/// The status of a failed call. The fields after `message` correspond to the headers `raftdeck-leader`,
+/// `raftdeck-members` and so on.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CallFailure {
     #[prost(int32, tag = "1")]
@@ -907,18 +912,18 @@ pub struct CallFailure {
     #[prost(string, tag = "9")]
     pub invalid: ::prost::alloc::string::String,
 }
-/// An operation on keys that a node passes on to the leader. Clients use the services in `etcd/`.
+/// A key-value operation that a node forwards to the leader. Clients use the services in `etcd/` instead.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeysRequest {
-    /// as in the log
+    /// encoded as in the log
     #[prost(bytes = "bytes", tag = "1")]
     pub operation: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionCall>,
-    /// its note for the audit log, if it has one; likewise
+    /// the audit note, if any, also encoded as in the log
     #[prost(bytes = "bytes", tag = "70")]
     pub audit: ::prost::bytes::Bytes,
-    /// the `Origin` of its caller, if it has one
+    /// the caller's encoded `Origin`, if any
     #[prost(bytes = "bytes", tag = "71")]
     pub origin: ::prost::bytes::Bytes,
 }
@@ -940,13 +945,17 @@ pub struct OpenSessionReply {
     #[prost(uint64, tag = "2")]
     pub idle_ms_max: u64,
 }
-/// The session and the number of a call. A session has one pending call at a time, and each has a greater number than the
-/// one before. The same call sent again, to any node, gets the reply of the first and is not done again. (A repeated claim
-/// gets the jobs that it still leases; one that got none may get some.) A call that the session does not allow gets
-/// FAILED_PRECONDITION with the header `raftdeck-session`, and is not done:
-/// - `expired`: the cluster no longer knows the session, nor whether this call was done before. It is never done again.
-/// - `overtaken`: a later call of the session was done already.
-/// - `reused`: another request had this number.
+/// Identifies a call by session and sequence number. A session has one call in flight at a time, and sequence numbers
+/// must increase. If the same call is sent again, to any node, it gets the original reply and is not executed again. A
+/// repeated claim is the exception: it gets the jobs that it still leases, and may get new jobs if it originally got
+/// none.
+///
+/// A call that is not valid for its session is not executed, and gets FAILED_PRECONDITION with one of these values in
+/// the header `raftdeck-session`:
+/// - `expired`: the cluster has forgotten the session, and whether this call was executed. It will not be executed
+///    again.
+/// - `overtaken`: a later call in the session has already been executed.
+/// - `reused`: a different request had this sequence number.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -966,7 +975,7 @@ pub struct NewJob {
     /// at most 1 MiB
     #[prost(bytes = "bytes", tag = "3")]
     pub payload: ::prost::bytes::Bytes,
-    /// 0 first ... 9 last, 5 by default
+    /// from 0 (first) to 9 (last), 5 by default
     #[prost(uint32, optional, tag = "4")]
     pub priority: ::core::option::Option<u32>,
     /// unix time, up to the year 9999; not together with delay_ms
@@ -977,13 +986,13 @@ pub struct NewJob {
     /// 25 by default
     #[prost(uint32, optional, tag = "7")]
     pub max_attempts: ::core::option::Option<u32>,
-    /// of one execution; none by default
+    /// per attempt; none by default
     #[prost(uint64, optional, tag = "8")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// a fixed delay instead of n^4 + 15 s
     #[prost(uint64, optional, tag = "9")]
     pub retry_delay_ms: ::core::option::Option<u64>,
-    /// the same key and request answer with the same job, for 24 h
+    /// repeating the request with this key returns the same job, for 24 h
     #[prost(string, tag = "10")]
     pub idempotency_key: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "11")]
@@ -994,13 +1003,13 @@ pub struct NewJob {
     /// waits until each of these has happened
     #[prost(string, repeated, tag = "13")]
     pub events: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// jobs of a queue with the same key run one at a time, in their order
+    /// jobs in a queue with the same key run one at a time, in order
     #[prost(string, tag = "14")]
     pub key: ::prost::alloc::string::String,
-    /// 1 to 1000: its key takes turns with the other keys of the queue, in this proportion
+    /// 1 to 1000: the key's share of the turns among the queue's keys
     #[prost(uint32, optional, tag = "15")]
     pub weight: ::core::option::Option<u32>,
-    /// is discarded unless it starts within this time after the submit
+    /// discard the job unless it starts within this time of being submitted
     #[prost(uint64, optional, tag = "16")]
     pub expires_ms: ::core::option::Option<u64>,
     /// runs only on a worker with these labels
@@ -1014,14 +1023,15 @@ pub struct NewJob {
     pub suspended: bool,
     #[prost(message, optional, boxed, tag = "20")]
     pub fence: ::core::option::Option<::prost::alloc::boxed::Box<Fence>>,
-    /// is accepted although neither the cluster file nor a worker has its handler yet
+    /// accept the job even if no cluster file or worker has its handler yet
     #[prost(bool, tag = "21")]
     pub allow_unknown_handler: bool,
-    /// is the next attempt at this running job, whose completion the statistics then count as a failure
+    /// Marks this job as the next attempt of the given running job. The statistics then count that job's completion as a
+    /// failure.
     #[prost(uint64, tag = "22")]
     pub retry_of: u64,
 }
-/// The submit gets OUT_OF_RANGE unless this fencing token still holds the lock, or leads the election.
+/// Makes the submit fail with OUT_OF_RANGE unless this fencing token still holds the lock or leads the election.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Fence {
     #[prost(string, tag = "1")]
@@ -1030,30 +1040,32 @@ pub struct Fence {
     #[prost(int64, tag = "2")]
     pub token: i64,
 }
-/// While a job has a key, no other job of its queue gets it.
+/// While a job holds a unique key, no other job in its queue can take that key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Unique {
     #[prost(string, tag = "1")]
     pub key: ::prost::alloc::string::String,
-    /// finished (default) or started
+    /// how long the key is held: until finished (default) or started
     #[prost(string, tag = "2")]
     pub until: ::prost::alloc::string::String,
-    /// instead: for this long after the submit, at most 24 h
+    /// instead of `until`: hold the key for this long after the submit, at most 24 h
     #[prost(uint64, tag = "3")]
     pub period_ms: u64,
-    /// return the other job (default), reject, replace its work, debounce: replace its time as well
+    /// What to do if another job holds the key: return that job (default), reject the submit, replace that job's work, or
+    /// debounce, which replaces its run time as well.
     #[prost(string, tag = "4")]
     pub if_exists: ::prost::alloc::string::String,
 }
-/// The submit gets OUT_OF_RANGE if the job has finished in a way that would cancel the new one, or was deleted.
+/// A dependency. The submit fails with OUT_OF_RANGE if the parent was deleted, or has already finished in a way that
+/// would cancel the new job.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct After {
     #[prost(uint64, tag = "1")]
     pub job: u64,
-    /// if it does not complete: cancel (default), run, or only: run in no other case
+    /// If the parent does not complete: cancel (default), run, or only, which runs the job in that case alone.
     #[prost(string, tag = "2")]
     pub if_failed: ::prost::alloc::string::String,
-    /// instead of a job: all jobs of this batch, in the same queue. Submit them first
+    /// instead of `job`: all jobs of this batch in the same queue; submit them first
     #[prost(string, tag = "3")]
     pub batch: ::prost::alloc::string::String,
 }
@@ -1087,13 +1099,13 @@ pub struct Submitted {
     pub id: u64,
     #[prost(enumeration = "JobState", tag = "2")]
     pub state: i32,
-    /// of the log entry that holds the submit
+    /// the index of the log entry with the submit
     #[prost(uint64, tag = "3")]
     pub index: u64,
-    /// the idempotency key was known, or another job has the unique key: this is that job
+    /// this is an existing job with the same idempotency key or unique key
     #[prost(bool, tag = "4")]
     pub duplicate: bool,
-    /// a warning: `expires_ms` ends before the job may start, so it will be discarded without an attempt
+    /// A warning: the job expires before it may start, so it will be discarded without an attempt.
     #[prost(bool, tag = "70")]
     pub expires_before_due: bool,
 }
@@ -1105,7 +1117,7 @@ pub struct ClaimRequest {
     /// empty: every queue
     #[prost(string, repeated, tag = "2")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// what this worker can run; "*" alone: every handler, in the queues that it names
+    /// the handlers that this worker can run; a lone "*" means any handler in the named queues
     #[prost(string, repeated, tag = "3")]
     pub handlers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(uint32, tag = "4")]
@@ -1117,7 +1129,7 @@ pub struct ClaimRequest {
     pub wait_ms: u64,
     #[prost(message, optional, tag = "7")]
     pub session: ::core::option::Option<SessionCall>,
-    /// take one job of each queue in turn, instead of the most urgent ones of all
+    /// take one job from each queue in turn, instead of the most urgent jobs overall
     #[prost(bool, tag = "60")]
     pub round_robin: bool,
 }
@@ -1133,7 +1145,7 @@ pub struct AwaitJobsRequest {
     /// waits up to its wait_ms
     #[prost(message, optional, tag = "1")]
     pub claim: ::core::option::Option<ClaimRequest>,
-    /// the index of a claim that has just got nothing: only a later state counts
+    /// the index of a claim that just got nothing; only later states count
     #[prost(uint64, tag = "2")]
     pub after_index: u64,
 }
@@ -1153,7 +1165,7 @@ pub struct ClaimedJob {
     pub attempt: u32,
     #[prost(uint32, tag = "4")]
     pub max_attempts: u32,
-    /// unix time, the cluster's
+    /// unix time, by the cluster's clock
     #[prost(uint64, tag = "5")]
     pub deadline_ms: u64,
     /// 0: none
@@ -1165,40 +1177,40 @@ pub struct ClaimedJob {
     pub handler: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "9")]
     pub payload: ::prost::bytes::Bytes,
-    /// granted: renew well before
+    /// the granted lease length; renew well before it ends
     #[prost(uint64, tag = "10")]
     pub lease_ms: u64,
-    /// that earlier attempts have finished
+    /// the steps that earlier attempts have finished
     #[prost(message, repeated, tag = "11")]
     pub steps: ::prost::alloc::vec::Vec<Step>,
-    /// its labels. Each group counts only its own jobs against their capacities
+    /// the job's labels; each group counts only its own jobs against their capacities
     #[prost(string, repeated, tag = "12")]
     pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// the wait after this attempt, if it fails without `retry_after_ms`; 0 from releases before 0.3.0
+    /// the wait if this attempt fails without `retry_after_ms`; 0 from releases before 0.3.0
     #[prost(uint64, tag = "13")]
     pub backoff_ms: u64,
-    /// that submitted it, if one did
+    /// the schedule that submitted the job, if any
     #[prost(string, tag = "14")]
     pub schedule: ::prost::alloc::string::String,
-    /// the time of that schedule for which it runs, without jitter and delay
+    /// the scheduled time of this run, without jitter and delay
     #[prost(uint64, optional, tag = "15")]
     pub scheduled_at_ms: ::core::option::Option<u64>,
-    /// the jobs of its `after`, in that order
+    /// the jobs listed in `after`, in that order
     #[prost(message, repeated, tag = "16")]
     pub parents: ::prost::alloc::vec::Vec<ParentJob>,
-    /// how many attempts in a row, up to the last one, ended because their lease expired
+    /// how many consecutive attempts just before this one lost their lease
     #[prost(uint32, tag = "80")]
     pub lost_attempts: u32,
 }
-/// A job after which another one runs. Its result is kept until that one has finished, even if the parent is deleted.
+/// A job that another job depends on. Its result is kept until the dependent finishes, even if the parent is deleted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ParentJob {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// how it ended; unspecified if it was deleted before that could be read
+    /// how the parent ended; unspecified if it was deleted before this could be read
     #[prost(enumeration = "JobState", tag = "2")]
     pub state: i32,
-    /// absent unless it completed. Also absent beyond 2 MiB of results for one job: use `Get`
+    /// Absent unless the parent completed. Also absent once a job's parent results exceed 2 MiB; use `Get` for those.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
 }
@@ -1233,18 +1245,18 @@ pub struct HeartbeatLeasesReply {
 pub struct LeaseRenewal {
     #[prost(bool, tag = "3")]
     pub cancel_requested: bool,
-    /// Absent if the call has leases of several groups, and the group of this one did not answer: send it again.
+    /// Absent if the call spans several groups and this lease's group did not answer. Send the lease again.
     #[prost(oneof = "lease_renewal::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<lease_renewal::Outcome>,
 }
 /// Nested message and enum types in `LeaseRenewal`.
 pub mod lease_renewal {
-    /// Absent if the call has leases of several groups, and the group of this one did not answer: send it again.
+    /// Absent if the call spans several groups and this lease's group did not answer. Send the lease again.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
         #[prost(uint64, tag = "1")]
         DeadlineMs(u64),
-        /// stale lease, in words
+        /// why the lease is stale
         #[prost(string, tag = "2")]
         Refused(::prost::alloc::string::String),
     }
@@ -1297,7 +1309,7 @@ pub struct ReleaseRequest {
 pub struct ReportRequest {
     #[prost(message, optional, tag = "1")]
     pub lease: ::core::option::Option<LeaseRef>,
-    /// what is new since the last report
+    /// the changes since the last report
     #[prost(message, optional, tag = "2")]
     pub progress: ::core::option::Option<Progress>,
     #[prost(message, optional, tag = "3")]
@@ -1312,7 +1324,7 @@ pub struct ReportReply {
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Progress {
-    /// a job has at most 100, of 64 KiB together; one replaces an earlier one of its name
+    /// at most 100 steps and 64 KiB per job; a step replaces an earlier one with its name
     #[prost(message, repeated, tag = "1")]
     pub steps: ::prost::alloc::vec::Vec<Step>,
     /// units of work, out of `total`
@@ -1342,7 +1354,7 @@ pub struct RegisterRequest {
     pub handlers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "3")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
-    /// the worker shuts down: its claims get no more jobs, also one that waits already
+    /// the worker is shutting down, so its claims get no more jobs, even if already waiting
     #[prost(bool, tag = "4")]
     pub stopping: bool,
     #[prost(message, optional, tag = "5")]
@@ -1352,7 +1364,7 @@ pub struct RegisterRequest {
 pub struct Label {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// most running jobs that need it; 0: no limit
+    /// the maximum number of running jobs that need this label; 0: no limit
     #[prost(uint32, tag = "2")]
     pub capacity: u32,
 }
@@ -1381,7 +1393,7 @@ pub struct WorkersRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkersReply {
-    /// at most 1000, by name, with 20 handlers each; without those that have stopped
+    /// up to 1000, sorted by name, with up to 20 handlers each; excludes stopped workers
     #[prost(message, repeated, tag = "1")]
     pub workers: ::prost::alloc::vec::Vec<Worker>,
     #[prost(uint64, tag = "2")]
@@ -1410,7 +1422,7 @@ pub struct Worker {
 pub struct ChangeJobRequest {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// suspend, unsuspend, or terminate: cancel at once, without waiting for the worker
+    /// suspend, unsuspend, or terminate (cancel without waiting for the worker)
     #[prost(string, tag = "2")]
     pub change: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
@@ -1433,10 +1445,10 @@ pub struct SettleReply {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Settled {
-    /// of the job after this; unspecified when refused
+    /// the job's new state; unspecified if refused
     #[prost(enumeration = "JobState", tag = "1")]
     pub state: i32,
-    /// stale lease, in words; empty when accepted
+    /// why the lease is stale; empty if accepted
     #[prost(string, tag = "2")]
     pub refused: ::prost::alloc::string::String,
     #[prost(bool, tag = "3")]
@@ -1451,7 +1463,7 @@ pub struct CancelRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelReply {
-    /// running: the worker is told at its next heartbeat
+    /// if still running, the worker is told at its next heartbeat
     #[prost(enumeration = "JobState", tag = "1")]
     pub state: i32,
     #[prost(uint64, tag = "2")]
@@ -1463,33 +1475,33 @@ pub struct RetryRequest {
     pub id: u64,
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionCall>,
-    /// a finished job runs now, whatever it depends on, and even if another job has its unique key
+    /// run a finished job now, ignoring its dependencies and any holder of its unique key
     #[prost(bool, tag = "3")]
     pub force: bool,
-    /// a blocked job stays so, instead of running now
+    /// leave a blocked job blocked, instead of running it now
     #[prost(bool, tag = "4")]
     pub keep_waiting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryReply {
-    /// of the job after this; unspecified if a parent, a batch or its unique key keeps it finished
+    /// the job's new state; unspecified if a parent, batch or unique key prevented the retry
     #[prost(enumeration = "JobState", tag = "1")]
     pub state: i32,
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// it was not available until now
+    /// the job was not already available
     #[prost(bool, tag = "3")]
     pub changed: bool,
-    /// in words: it is running or completed, a parent has failed, or its unique key is taken. Else empty
+    /// Why nothing was done, if so: the job is running or completed, a parent has failed, or its unique key is taken.
     #[prost(string, tag = "4")]
     pub refused: ::prost::alloc::string::String,
-    /// it no longer waits for something that has not happened
+    /// the retry overrode a dependency that was not yet met
     #[prost(bool, tag = "5")]
     pub overrode: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseQueueRequest {
-    /// may be one that never had a job
+    /// the queue does not need to have had any jobs
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
@@ -1499,7 +1511,7 @@ pub struct PauseQueueRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseQueueReply {
-    /// false if the queue was in that state before
+    /// false if the queue was already in that state
     #[prost(bool, tag = "1")]
     pub changed: bool,
     #[prost(uint64, tag = "2")]
@@ -1533,28 +1545,29 @@ pub struct PurgeReply {
 pub struct Schedule {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// 5 fields, or 6 with the second first: "*/5 * * * *"; or an interval: "@every 90m"
+    /// 5 fields, or 6 with the seconds first: "*/5 * * * *"; or an interval: "@every 90m"
     #[prost(string, tag = "2")]
     pub cron: ::prost::alloc::string::String,
     /// such as Europe/Berlin; UTC when empty
     #[prost(string, tag = "3")]
     pub time_zone: ::prost::alloc::string::String,
-    /// without `run_at_ms`, an idempotency key, a fence, or single jobs to wait for
+    /// must not have `run_at_ms`, an idempotency key, a fence, or single jobs to wait for
     #[prost(message, optional, tag = "4")]
     pub job: ::core::option::Option<NewJob>,
-    /// while the last job has not finished: skip (default), allow, cancel
+    /// if the previous job has not finished: skip (default), allow or cancel
     #[prost(string, tag = "5")]
     pub overlap: ::prost::alloc::string::String,
-    /// times that were missed by over 10 s: last (default), none, all: in turn, unless they may overlap
+    /// Which runs to make up if they were missed by more than 10 s: last (default), none or all. With all, they run one
+    /// after another unless they may overlap.
     #[prost(string, tag = "6")]
     pub catch_up: ::prost::alloc::string::String,
-    /// not those that are longer ago; 1 h by default
+    /// do not make up runs older than this; 1 h by default
     #[prost(uint64, optional, tag = "7")]
     pub catch_up_ms: ::core::option::Option<u64>,
-    /// each job waits for a part of this
+    /// each job is delayed by up to this long
     #[prost(uint64, tag = "8")]
     pub jitter_ms: u64,
-    /// times of day that are left out or come twice: once (default), skip, twice
+    /// for times that a clock change skips or repeats: once (default), skip or twice
     #[prost(string, tag = "9")]
     pub clock_change: ::prost::alloc::string::String,
     #[prost(uint64, optional, tag = "10")]
@@ -1566,7 +1579,7 @@ pub struct Schedule {
 pub struct SetScheduleRequest {
     #[prost(message, optional, tag = "1")]
     pub schedule: ::core::option::Option<Schedule>,
-    /// if there is another one of that name
+    /// overwrite an existing schedule with this name
     #[prost(bool, tag = "2")]
     pub replace: bool,
     #[prost(message, optional, tag = "3")]
@@ -1580,7 +1593,8 @@ pub struct ChangeScheduleRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
     pub session: ::core::option::Option<SessionCall>,
-    /// instead of a change: runs it now, even if it is paused, or retries the job whose backoff blocks it; refused if that run would be skipped
+    /// Instead of `change`: runs the schedule now, even if it is paused. If a job in backoff is blocking the schedule,
+    /// retries that job instead. Refused if the run would be skipped.
     #[prost(bool, tag = "7")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub run: bool,
@@ -1593,16 +1607,16 @@ pub mod change_schedule_request {
     #[serde(rename_all = "snake_case")]
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Change {
-        /// the reason; may be empty. Times that come during a pause are not made up
+        /// the reason, which may be empty; runs missed during a pause are not made up
         #[prost(string, tag = "2")]
         Pause(::prost::alloc::string::String),
         /// always true
         #[prost(bool, tag = "3")]
         Resume(bool),
-        /// always true. Its jobs stay
+        /// always true; the schedule's jobs are kept
         #[prost(bool, tag = "4")]
         Remove(bool),
-        /// runs the times that have passed and have not run, at most 1000
+        /// runs up to 1000 past times that have not run
         #[prost(message, tag = "5")]
         Backfill(super::TimeRange),
     }
@@ -1619,7 +1633,7 @@ pub struct TimeRange {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScheduleReply {
-    /// false if the schedule was so before
+    /// false if the schedule was already in that state
     #[prost(bool, tag = "1")]
     pub changed: bool,
     /// absent if it is paused or has ended
@@ -1636,7 +1650,7 @@ pub struct ScheduleReply {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchedulesRequest {
-    /// with its history; empty: all schedules, without
+    /// one schedule with its history; if empty, all schedules without history
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
@@ -1661,24 +1675,24 @@ pub struct ScheduleStatus {
     pub paused: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(uint64, optional, tag = "4")]
     pub last_job: ::core::option::Option<u64>,
-    /// the last 1000 times, the earliest first
+    /// the last 1000 scheduled times, oldest first
     #[prost(message, repeated, tag = "5")]
     pub history: ::prost::alloc::vec::Vec<ScheduleFire>,
-    /// of the last job; unspecified if there is none, or it was deleted
+    /// the last job's state; unspecified if there is none or it was deleted
     #[prost(enumeration = "JobState", tag = "6")]
     pub last_state: i32,
-    /// of its last attempt: the first line, at most 200 characters
+    /// the first line of that job's last error, at most 200 characters
     #[prost(string, tag = "7")]
     pub last_error: ::prost::alloc::string::String,
     #[prost(uint32, tag = "8")]
     pub last_attempt: u32,
-    /// its next three times; only if it was asked for by name
+    /// the next three times; only if requested by name
     #[prost(uint64, repeated, tag = "9")]
     pub upcoming_ms: ::prost::alloc::vec::Vec<u64>,
-    /// the last job has a replaced definition, and the next run cancels it
+    /// the last job has an outdated definition, and the next run will cancel it
     #[prost(bool, tag = "10")]
     pub last_superseded: bool,
-    /// the last job blocks the schedule during its backoff, so `run` would retry that job
+    /// the last job is in backoff and blocks the schedule, so `run` would retry it
     #[prost(bool, tag = "11")]
     pub run_retries_last: bool,
 }
@@ -1688,7 +1702,8 @@ pub struct ScheduleFire {
     pub scheduled_at_ms: u64,
     #[prost(uint64, optional, tag = "2")]
     pub job: ::core::option::Option<u64>,
-    /// why there is no job: overlapped, missed, full, duplicate: its unique key was taken, refused: its batch to wait for is unknown
+    /// Why no job was submitted: overlapped, missed, full, duplicate (its unique key was taken), or refused (the batch
+    /// that it waits for is unknown).
     #[prost(string, tag = "3")]
     pub skipped: ::prost::alloc::string::String,
 }
@@ -1716,35 +1731,36 @@ pub struct EventRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventReply {
-    /// jobs that waited for it
+    /// the number of jobs that were waiting for the event
     #[prost(uint64, tag = "1")]
     pub waiting: u64,
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
-/// The limits of a queue; absent: none.
+/// A queue's limits. Unless noted otherwise, an absent limit does not apply.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct QueueLimits {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// jobs that run at a time
+    /// the maximum number of concurrent jobs
     #[prost(uint32, optional, tag = "2")]
     pub running: ::core::option::Option<u32>,
-    /// jobs that start in a period
+    /// the maximum number of job starts per period
     #[prost(message, optional, tag = "3")]
     pub rate: ::core::option::Option<Rate>,
-    /// jobs with the same key that run at a time; 1 if absent
+    /// the maximum number of concurrent jobs per key; 1 if absent
     #[prost(uint32, optional, tag = "4")]
     pub running_per_key: ::core::option::Option<u32>,
     #[prost(message, optional, tag = "5")]
     pub rate_per_key: ::core::option::Option<Rate>,
-    /// jobs that wait; beyond them, submits get RESOURCE_EXHAUSTED
+    /// the maximum number of waiting jobs; further submits get RESOURCE_EXHAUSTED
     #[prost(uint32, optional, tag = "6")]
     pub waiting: ::core::option::Option<u32>,
-    /// a job that stays unfinished for longer after it was due is overdue; absent: 5 minutes, 0: no limit
+    /// A job is overdue if it is still unfinished this long after it was due. 5 minutes if absent, and 0 for no limit.
     #[prost(uint64, optional, tag = "7")]
     pub max_wait_ms: ::core::option::Option<u64>,
-    /// more discarded jobs per million are a problem; absent: 10 %, but only on purpose
+    /// A problem is reported above this many discarded jobs per million. If absent, 10 % are tolerated, but only if their
+    /// workers discarded them on purpose.
     #[prost(uint32, optional, tag = "8")]
     pub max_discarded_ppm: ::core::option::Option<u32>,
 }
@@ -1758,7 +1774,7 @@ pub struct Rate {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLimitsRequest {
-    /// replace those that the queue has
+    /// replaces all of the queue's limits
     #[prost(message, optional, tag = "1")]
     pub limits: ::core::option::Option<QueueLimits>,
     #[prost(message, optional, tag = "2")]
@@ -1787,20 +1803,20 @@ pub struct LimitsReply {
     #[prost(message, repeated, tag = "3")]
     pub waits: ::prost::alloc::vec::Vec<Wait>,
 }
-/// Available jobs that a limit holds back.
+/// Available jobs that are held back by a limit.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Wait {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
-    /// empty: a limit of the whole queue
+    /// empty if the limit applies to the whole queue
     #[prost(string, tag = "2")]
     pub key: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub waiting: u64,
-    /// the first job of the key that waits
+    /// the key's first waiting job
     #[prost(uint64, optional, tag = "4")]
     pub next: ::core::option::Option<u64>,
-    /// up to 5 jobs that take the places; none if the limit is a rate
+    /// up to 5 of the jobs that occupy the slots; none if the limit is a rate
     #[prost(uint64, repeated, tag = "5")]
     pub behind: ::prost::alloc::vec::Vec<u64>,
 }
@@ -1811,7 +1827,8 @@ pub struct GetRequest {
     /// waits until the leader has applied this index (read your own writes)
     #[prost(uint64, tag = "2")]
     pub min_index: u64,
-    /// Waits up to this long, at most 30 s, until the job has finished. A node with many such calls, or of a release before 0.4.0, answers at once.
+    /// Waits up to this long (at most 30 s) for the job to finish. A node answers immediately if it has too many such
+    /// calls, or runs a release before 0.4.0.
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
 }
@@ -1842,13 +1859,13 @@ pub struct ListRequest {
     pub limit: u32,
     #[prost(uint64, tag = "6")]
     pub min_index: u64,
-    /// each is part of the id, state, queue, handler, worker or error, in any case
+    /// each must occur in the id, state, queue, handler, worker or error, ignoring case
     #[prost(string, repeated, tag = "7")]
     pub words: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// part of the error, in any case
+    /// a substring of the error, ignoring case
     #[prost(string, tag = "8")]
     pub error: ::prost::alloc::string::String,
-    /// since the job finished; if it has not, since it was submitted; 0: any age
+    /// age since finishing or, if unfinished, since submission; 0: any age
     #[prost(uint64, tag = "9")]
     pub older_than_ms: u64,
     /// as above
@@ -1857,23 +1874,23 @@ pub struct ListRequest {
     /// counts the jobs instead of listing them
     #[prost(bool, tag = "11")]
     pub summary: bool,
-    /// the caller continues at `next_before`, so the node need not search until it has a job
+    /// allow an empty page; the caller will continue at `next_before`
     #[prost(bool, tag = "12")]
     pub allow_empty: bool,
     /// empty: all
     #[prost(string, tag = "13")]
     pub batch: ::prost::alloc::string::String,
-    /// further conditions, such as `state:failed age>1h payload:1042`; see docs/reference/queries.md
+    /// Further conditions, such as `state:failed age>1h payload:1042`. See docs/reference/queries.md.
     #[prost(string, tag = "14")]
     pub query: ::prost::alloc::string::String,
-    /// `next_before_ms` of the last page, and 0 for the first. A caller that sets it may get empty pages also from several groups. If it is limited to
-    /// some queues, it need not name one.
+    /// The previous page's `next_before_ms`, or 0 for the first page. If this is set, pages that span several groups may
+    /// be empty too, and a caller who is restricted to certain queues does not have to name a queue.
     #[prost(uint64, optional, tag = "15")]
     pub before_ms: ::core::option::Option<u64>,
-    /// leaves out the groups that do not answer, instead of failing
+    /// skip groups that do not answer, instead of failing
     #[prost(bool, tag = "16")]
     pub skip_unavailable: bool,
-    /// of the last part of a summary
+    /// the `as_of` from the previous part of a summary
     #[prost(string, tag = "17")]
     pub as_of: ::prost::alloc::string::String,
 }
@@ -1889,23 +1906,25 @@ pub struct ListReply {
     pub applied: u64,
     #[prost(bool, tag = "3")]
     pub more: bool,
-    /// `before_id` of the next page; the id of the last job works too. A node looks through millions of jobs in parts, so a page
-    /// with `more` may have fewer jobs than the limit. It has at least one, unless the request has one of the fields 7 to 13.
+    /// The `before_id` for the next page. The last job's id works too. A node scans millions of jobs in slices, so a page
+    /// with `more` may have fewer jobs than the limit. It has at least one job, unless the request sets one of fields 7 to
+    /// 13.
     #[prost(uint64, tag = "4")]
     pub next_before: u64,
-    /// jobs that failed for good and were not deleted, of all queues; at most 100000 are counted
+    /// discarded jobs that still exist, across all queues; counts up to 100000
     #[prost(uint64, tag = "5")]
     pub discarded: u64,
-    /// of this part; `more` says whether there are others
+    /// covers this part only; `more` says whether there are further parts
     #[prost(message, optional, tag = "6")]
     pub summary: ::core::option::Option<JobSummary>,
-    /// The next page has no job that was submitted later. Absent from releases before 0.4.0, which ignore the fields from `query` on.
+    /// No job on the next page was submitted after this time. Absent from releases before 0.4.0, which ignore the
+    /// request's fields from `query` onwards.
     #[prost(uint64, optional, tag = "7")]
     pub next_before_ms: ::core::option::Option<u64>,
-    /// jobs that were looked at for this page
+    /// the number of jobs examined for this page
     #[prost(uint64, tag = "8")]
     pub scanned: u64,
-    /// that `skip_unavailable` has left out
+    /// the groups skipped because of `skip_unavailable`
     #[prost(uint64, repeated, tag = "9")]
     pub unavailable_groups: ::prost::alloc::vec::Vec<u64>,
 }
@@ -1915,10 +1934,10 @@ pub struct ListReply {
 pub struct JobSummary {
     #[prost(uint64, tag = "1")]
     pub jobs: u64,
-    /// the 1000 largest; further ones are in the sum only
+    /// the 1000 largest; the rest only count towards `jobs`
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<JobGroup>,
-    /// not all jobs were counted: the time was up, or a group was left out
+    /// not all jobs were counted, because time ran out or a group was skipped
     #[prost(bool, tag = "3")]
     pub incomplete: bool,
     /// the state that was counted, for the next part and for `BulkRequest`
@@ -1926,29 +1945,29 @@ pub struct JobSummary {
     pub as_of: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub timing: ::core::option::Option<JobTiming>,
-    /// roughly the disk space of the jobs, before compression; releases before 0.7.0 count none
+    /// the jobs' approximate disk space before compression; 0 before release 0.7.0
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
 }
-/// The jobs of a summary that a retry would run outside the time for which they were submitted.
+/// Counts the jobs in a summary that a retry would run outside their intended time window.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobTiming {
-    /// less than the jobs of the summary if a node up to release 0.5.0 has counted some
+    /// less than the summary's total if a node up to release 0.5.0 counted some jobs
     #[prost(uint64, tag = "1")]
     pub examined: u64,
     /// did not start before their expiry
     #[prost(uint64, tag = "2")]
     pub expired: u64,
-    /// scheduled for a later time, also if cancelled since; without retryable jobs
+    /// scheduled for later, even if since cancelled; excludes retryable jobs
     #[prost(uint64, tag = "3")]
     pub not_due: u64,
     /// the time until the last of these is due
     #[prost(uint64, tag = "4")]
     pub last_due_in_ms: u64,
 }
-/// Jobs of one state and one handler with the same pattern of their error.
+/// Jobs with the same state, handler and error pattern.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1958,15 +1977,15 @@ pub struct JobGroup {
     pub state: i32,
     #[prost(string, tag = "2")]
     pub handler: ::prost::alloc::string::String,
-    /// of the newest job: its first line, or the last one of a traceback
+    /// the first line of the newest job's error, or the last line if it is a traceback
     #[prost(string, tag = "3")]
     pub error: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub jobs: u64,
-    /// the id of the newest
+    /// the id of the newest job
     #[prost(uint64, tag = "5")]
     pub newest: u64,
-    /// that line with a * for each id, address and number that is no status or exit code
+    /// `error` with a * for each id, address and number, except status and exit codes
     #[prost(string, tag = "6")]
     pub pattern: ::prost::alloc::string::String,
 }
@@ -1997,7 +2016,7 @@ pub struct Job {
     pub run_at_ms: u64,
     #[prost(uint64, optional, tag = "11")]
     pub finished_at_ms: ::core::option::Option<u64>,
-    /// of the live lease
+    /// the token of the current lease
     #[prost(uint64, optional, tag = "12")]
     pub token: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "13")]
@@ -2021,16 +2040,16 @@ pub struct Job {
     pub history: ::prost::alloc::vec::Vec<JobEvent>,
     #[prost(uint32, tag = "22")]
     pub history_dropped: u32,
-    /// of one execution
+    /// per attempt
     #[prost(uint64, optional, tag = "23")]
     pub timeout_ms: ::core::option::Option<u64>,
     /// a fixed delay instead of n^4 + 15 s
     #[prost(uint64, optional, tag = "24")]
     pub retry_delay_ms: ::core::option::Option<u64>,
-    /// the last attempt
+    /// when the last attempt started
     #[prost(uint64, optional, tag = "25")]
     pub started_at_ms: ::core::option::Option<u64>,
-    /// the last attempt; absent while it runs
+    /// when the last attempt ended; absent while it runs
     #[prost(uint64, optional, tag = "26")]
     pub ended_at_ms: ::core::option::Option<u64>,
     /// jobs and events, such as "job 17"
@@ -2038,7 +2057,7 @@ pub struct Job {
     pub waits_for: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "31")]
     pub unique_key: ::prost::alloc::string::String,
-    /// jobs of the queue with the same key run in their order
+    /// jobs in the queue with the same key run in order
     #[prost(string, tag = "32")]
     pub key: ::prost::alloc::string::String,
     #[prost(uint32, optional, tag = "33")]
@@ -2049,25 +2068,25 @@ pub struct Job {
     pub needs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "36")]
     pub batch: ::prost::alloc::string::String,
-    /// in a list, without steps and with the last line of the log only
+    /// in a list, has no steps and only the last log line
     #[prost(message, optional, boxed, tag = "37")]
     pub progress: ::core::option::Option<::prost::alloc::boxed::Box<Progress>>,
-    /// what it waits for, as a tree in pre-order; at most 50. Not in a list
+    /// what the job waits for, as a tree in pre-order; at most 50; not in a list
     #[prost(message, repeated, tag = "38")]
     pub dependencies: ::prost::alloc::vec::Vec<Dependency>,
-    /// the jobs that wait for it; at most 50. Not in a list
+    /// the jobs that wait for this job; at most 50; not in a list
     #[prost(uint64, repeated, tag = "39")]
     pub dependents: ::prost::alloc::vec::Vec<u64>,
-    /// that submitted it, if one did
+    /// the schedule that submitted the job, if any
     #[prost(string, tag = "40")]
     pub schedule: ::prost::alloc::string::String,
-    /// the time of that schedule for which it runs
+    /// the scheduled time of this run
     #[prost(uint64, optional, tag = "41")]
     pub scheduled_at_ms: ::core::option::Option<u64>,
-    /// the one of `waits_for` whose end cancelled it, if that is why it is cancelled
+    /// the entry in `waits_for` whose outcome cancelled this job, if any
     #[prost(string, tag = "42")]
     pub cancelled_by: ::prost::alloc::string::String,
-    /// why it has not started, in words. Only from `Get`
+    /// why the job has not started; only from `Get`
     #[prost(string, tag = "43")]
     pub wait_reason: ::prost::alloc::string::String,
 }
@@ -2076,20 +2095,20 @@ pub struct Job {
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Dependency {
-    /// 0 if the job itself waits for it
+    /// 0 for a direct dependency
     #[prost(uint32, tag = "1")]
     pub depth: u32,
     /// such as "job 17"
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// of a job
+    /// only for a job
     #[prost(string, tag = "3")]
     pub handler: ::prost::alloc::string::String,
-    /// of a job
+    /// only for a job
     #[prost(enumeration = "JobState", tag = "4")]
     #[serde(with = "job_state")]
     pub state: i32,
-    /// jobs of a batch, out of `total`
+    /// only for a batch: its finished jobs, out of `total`
     #[prost(uint64, tag = "5")]
     pub finished: u64,
     #[prost(uint64, tag = "6")]
@@ -2139,7 +2158,7 @@ pub mod jobs_changed {
         Failed(super::JobIds),
         #[prost(message, tag = "6")]
         Cancelled(super::JobIds),
-        /// running: its worker is told to stop it
+        /// the job is running, and its worker is told to stop it
         #[prost(message, tag = "7")]
         CancelRequested(super::JobIds),
         #[prost(message, tag = "8")]
@@ -2148,7 +2167,7 @@ pub mod jobs_changed {
         QueuePaused(::prost::alloc::string::String),
         #[prost(string, tag = "10")]
         QueueResumed(::prost::alloc::string::String),
-        /// the number of jobs whose time has come
+        /// the number of jobs that have become due
         #[prost(uint64, tag = "11")]
         Due(u64),
         /// the reason
@@ -2156,12 +2175,12 @@ pub mod jobs_changed {
         Refused(::prost::alloc::string::String),
         #[prost(message, tag = "13")]
         Purged(super::JobsPurged),
-        /// given back by their workers
+        /// returned to their queues by their workers
         #[prost(message, tag = "14")]
         Released(super::JobIds),
         #[prost(message, tag = "15")]
         Deleted(super::JobIds),
-        /// what they waited for has happened
+        /// their dependencies have been met
         #[prost(message, tag = "20")]
         Unblocked(super::JobIds),
         /// cancelled, because a job that they waited for did not complete
@@ -2354,7 +2373,7 @@ pub mod jobs_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Opens a session. A call of a session is done once, however often it is sent.
+        /// Opens a session. A call in a session is executed only once, however often it is sent.
         pub async fn open_session(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenSessionRequest>,
@@ -2370,8 +2389,8 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::SubmitReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Submit", request.into_request()).await
         }
-        /// Submits all jobs or none. At most 1000 jobs and 4 MiB of payload. While the cluster has too many jobs, payloads or
-        /// idempotency keys, submits that need room for more of them get RESOURCE_EXHAUSTED.
+        /// Submits jobs atomically, up to 1000 jobs and 4 MiB of payload. While the cluster is at its limit for jobs, payloads
+        /// or idempotency keys, submits that need more of them get RESOURCE_EXHAUSTED.
         pub async fn submit_bulk(
             &mut self,
             request: impl tonic::IntoRequest<super::SubmitBulkRequest>,
@@ -2388,14 +2407,15 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::ClaimReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Claim", request.into_request()).await
         }
-        /// Waits until a claim would get a job, and leases none. A worker waits so in several groups, then claims in one.
+        /// Waits until a claim would get a job, without leasing it. A worker uses this to wait in several groups, and then
+        /// claims in one of them.
         pub async fn await_jobs(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitJobsRequest>,
         ) -> std::result::Result<tonic::Response<super::AwaitJobsReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/AwaitJobs", request.into_request()).await
         }
-        /// Extends leases; the reply for each says whether the job is to be cancelled.
+        /// Extends leases. The reply says for each job whether it should be cancelled.
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::HeartbeatLeasesRequest>,
@@ -2417,7 +2437,7 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::SettleReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Fail", request.into_request()).await
         }
-        /// Gives jobs back that their worker does not finish now. The attempt does not count.
+        /// Returns unfinished jobs to their queues. The attempt does not count.
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseRequest>,
@@ -2431,15 +2451,15 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Report", request.into_request()).await
         }
-        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes.
-        /// Jobs can then be submitted for its handlers, whether the cluster file has them or not.
+        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes
+        /// of silence. Jobs can be submitted for its handlers even if they are not in the cluster file.
         pub async fn register(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterRequest>,
         ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Register", request.into_request()).await
         }
-        /// Lets a registered worker take no new jobs, or take them again.
+        /// Stops or resumes handing new jobs to a registered worker.
         pub async fn quiet(
             &mut self,
             request: impl tonic::IntoRequest<super::QuietRequest>,
@@ -2465,8 +2485,8 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::CancelReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Cancel", request.into_request()).await
         }
-        /// Makes a job that waits available now, or puts one that was cancelled or discarded back into its queue. It keeps its id and its
-        /// history. A job that had finished waits again for its parents, batches and events.
+        /// Makes a waiting job available immediately, or puts a cancelled or discarded job back into its queue. The job keeps
+        /// its id and history. A job that had finished waits for its parents, batches and events again.
         pub async fn retry(
             &mut self,
             request: impl tonic::IntoRequest<super::RetryRequest>,
@@ -2483,21 +2503,21 @@ pub mod jobs_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/PauseQueue", request.into_request()).await
         }
-        /// Deletes finished jobs. They stay in the counts of their queue.
+        /// Deletes finished jobs. They are still included in their queue's counts.
         pub async fn purge(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeRequest>,
         ) -> std::result::Result<tonic::Response<super::PurgeReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Purge", request.into_request()).await
         }
-        /// Adds a schedule, which submits a job at the times of a cron expression, or replaces one.
+        /// Adds or replaces a schedule, which submits a job at the times given by a cron expression.
         pub async fn set_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::SetScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::ScheduleReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/SetSchedule", request.into_request()).await
         }
-        /// Pauses, resumes or removes a schedule, or runs times that have passed.
+        /// Pauses, resumes, removes or backfills a schedule.
         pub async fn change_schedule(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeScheduleRequest>,
@@ -2510,21 +2530,21 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::SchedulesReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Schedules", request.into_request()).await
         }
-        /// Deletes finished jobs by id, at most 1000. They stay in the counts of their queue.
+        /// Deletes up to 1000 finished jobs by id. They are still included in their queue's counts.
         pub async fn delete(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::DeleteReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Delete", request.into_request()).await
         }
-        /// An event happens: the jobs that wait for it can run.
+        /// Signals an event, which unblocks the jobs that wait for it.
         pub async fn event(
             &mut self,
             request: impl tonic::IntoRequest<super::EventRequest>,
         ) -> std::result::Result<tonic::Response<super::EventReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Event", request.into_request()).await
         }
-        /// Sets how many jobs of a queue run, start or wait.
+        /// Limits how many jobs of a queue may run, start or wait.
         pub async fn set_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::SetLimitsRequest>,
@@ -2537,7 +2557,7 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::LimitsReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Limits", request.into_request()).await
         }
-        /// Reads a job, or waits for its end.
+        /// Reads a job, optionally waiting for it to finish.
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
@@ -2551,11 +2571,13 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::ListReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/List", request.into_request()).await
         }
-        /// Carries many of the calls above on one stream. Each has a number of the caller's choice and is answered when it is
-        /// done, in any order. Much cheaper than a request for each call, because calls that wait at the same time share a frame.
-        /// At most 1024 calls may be pending; more are not read until some are answered.
-        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: they then
-        /// mostly share one round of the log. All workers of a process should share one stream.
+        /// Multiplexes the calls above over one stream. The caller numbers each call, and answers arrive in any order. This is
+        /// much cheaper than a request per call, because concurrent calls share a frame. At most 1024 calls may be in flight,
+        /// and the node reads no more until it has answered some.
+        ///
+        /// For the best throughput, a worker sends an Ack followed by its next Claim in one frame, without waiting for the
+        /// Ack's answer. The two then usually share one round of replication. All workers in a process should share one
+        /// stream.
         pub async fn calls(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::CallFrame>,
@@ -2592,7 +2614,7 @@ pub mod jobs_server {
     /// Generated trait containing gRPC methods that should be implemented for use with JobsServer.
     #[async_trait]
     pub trait Jobs: std::marker::Send + std::marker::Sync + 'static {
-        /// Opens a session. A call of a session is done once, however often it is sent.
+        /// Opens a session. A call in a session is executed only once, however often it is sent.
         async fn open_session(
             &self,
             request: tonic::Request<super::OpenSessionRequest>,
@@ -2604,8 +2626,8 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::SubmitRequest>,
         ) -> std::result::Result<tonic::Response<super::SubmitReply>, tonic::Status>;
-        /// Submits all jobs or none. At most 1000 jobs and 4 MiB of payload. While the cluster has too many jobs, payloads or
-        /// idempotency keys, submits that need room for more of them get RESOURCE_EXHAUSTED.
+        /// Submits jobs atomically, up to 1000 jobs and 4 MiB of payload. While the cluster is at its limit for jobs, payloads
+        /// or idempotency keys, submits that need more of them get RESOURCE_EXHAUSTED.
         async fn submit_bulk(
             &self,
             request: tonic::Request<super::SubmitBulkRequest>,
@@ -2615,12 +2637,13 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::ClaimRequest>,
         ) -> std::result::Result<tonic::Response<super::ClaimReply>, tonic::Status>;
-        /// Waits until a claim would get a job, and leases none. A worker waits so in several groups, then claims in one.
+        /// Waits until a claim would get a job, without leasing it. A worker uses this to wait in several groups, and then
+        /// claims in one of them.
         async fn await_jobs(
             &self,
             request: tonic::Request<super::AwaitJobsRequest>,
         ) -> std::result::Result<tonic::Response<super::AwaitJobsReply>, tonic::Status>;
-        /// Extends leases; the reply for each says whether the job is to be cancelled.
+        /// Extends leases. The reply says for each job whether it should be cancelled.
         async fn heartbeat(
             &self,
             request: tonic::Request<super::HeartbeatLeasesRequest>,
@@ -2636,7 +2659,7 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::FailRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleReply>, tonic::Status>;
-        /// Gives jobs back that their worker does not finish now. The attempt does not count.
+        /// Returns unfinished jobs to their queues. The attempt does not count.
         async fn release(
             &self,
             request: tonic::Request<super::ReleaseRequest>,
@@ -2646,13 +2669,13 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status>;
-        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes.
-        /// Jobs can then be submitted for its handlers, whether the cluster file has them or not.
+        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes
+        /// of silence. Jobs can be submitted for its handlers even if they are not in the cluster file.
         async fn register(
             &self,
             request: tonic::Request<super::RegisterRequest>,
         ) -> std::result::Result<tonic::Response<super::WorkerReply>, tonic::Status>;
-        /// Lets a registered worker take no new jobs, or take them again.
+        /// Stops or resumes handing new jobs to a registered worker.
         async fn quiet(
             &self,
             request: tonic::Request<super::QuietRequest>,
@@ -2670,8 +2693,8 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::CancelRequest>,
         ) -> std::result::Result<tonic::Response<super::CancelReply>, tonic::Status>;
-        /// Makes a job that waits available now, or puts one that was cancelled or discarded back into its queue. It keeps its id and its
-        /// history. A job that had finished waits again for its parents, batches and events.
+        /// Makes a waiting job available immediately, or puts a cancelled or discarded job back into its queue. The job keeps
+        /// its id and history. A job that had finished waits for its parents, batches and events again.
         async fn retry(
             &self,
             request: tonic::Request<super::RetryRequest>,
@@ -2681,17 +2704,17 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::PauseQueueRequest>,
         ) -> std::result::Result<tonic::Response<super::PauseQueueReply>, tonic::Status>;
-        /// Deletes finished jobs. They stay in the counts of their queue.
+        /// Deletes finished jobs. They are still included in their queue's counts.
         async fn purge(
             &self,
             request: tonic::Request<super::PurgeRequest>,
         ) -> std::result::Result<tonic::Response<super::PurgeReply>, tonic::Status>;
-        /// Adds a schedule, which submits a job at the times of a cron expression, or replaces one.
+        /// Adds or replaces a schedule, which submits a job at the times given by a cron expression.
         async fn set_schedule(
             &self,
             request: tonic::Request<super::SetScheduleRequest>,
         ) -> std::result::Result<tonic::Response<super::ScheduleReply>, tonic::Status>;
-        /// Pauses, resumes or removes a schedule, or runs times that have passed.
+        /// Pauses, resumes, removes or backfills a schedule.
         async fn change_schedule(
             &self,
             request: tonic::Request<super::ChangeScheduleRequest>,
@@ -2700,17 +2723,17 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::SchedulesRequest>,
         ) -> std::result::Result<tonic::Response<super::SchedulesReply>, tonic::Status>;
-        /// Deletes finished jobs by id, at most 1000. They stay in the counts of their queue.
+        /// Deletes up to 1000 finished jobs by id. They are still included in their queue's counts.
         async fn delete(
             &self,
             request: tonic::Request<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::DeleteReply>, tonic::Status>;
-        /// An event happens: the jobs that wait for it can run.
+        /// Signals an event, which unblocks the jobs that wait for it.
         async fn event(
             &self,
             request: tonic::Request<super::EventRequest>,
         ) -> std::result::Result<tonic::Response<super::EventReply>, tonic::Status>;
-        /// Sets how many jobs of a queue run, start or wait.
+        /// Limits how many jobs of a queue may run, start or wait.
         async fn set_limits(
             &self,
             request: tonic::Request<super::SetLimitsRequest>,
@@ -2719,7 +2742,7 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::LimitsRequest>,
         ) -> std::result::Result<tonic::Response<super::LimitsReply>, tonic::Status>;
-        /// Reads a job, or waits for its end.
+        /// Reads a job, optionally waiting for it to finish.
         async fn get(
             &self,
             request: tonic::Request<super::GetRequest>,
@@ -2735,11 +2758,13 @@ pub mod jobs_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries many of the calls above on one stream. Each has a number of the caller's choice and is answered when it is
-        /// done, in any order. Much cheaper than a request for each call, because calls that wait at the same time share a frame.
-        /// At most 1024 calls may be pending; more are not read until some are answered.
-        /// A fast worker sends its Ack and its next Claim in one frame, in that order, and reads the answer to the Ack when it comes: they then
-        /// mostly share one round of the log. All workers of a process should share one stream.
+        /// Multiplexes the calls above over one stream. The caller numbers each call, and answers arrive in any order. This is
+        /// much cheaper than a request per call, because concurrent calls share a frame. At most 1024 calls may be in flight,
+        /// and the node reads no more until it has answered some.
+        ///
+        /// For the best throughput, a worker sends an Ack followed by its next Claim in one frame, without waiting for the
+        /// Ack's answer. The two then usually share one round of replication. All workers in a process should share one
+        /// stream.
         async fn calls(
             &self,
             request: tonic::Request<tonic::Streaming<super::CallFrame>>,
@@ -3027,8 +3052,9 @@ pub mod bulk_actions_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Actions on many jobs. Any node serves them for all groups, in bounded steps and without a session. An action is not atomic, and stops when its
-    /// caller leaves. The last message of the stream has `finished`. UNKNOWN means that a part may be done; the request can then be repeated.
+    /// Actions on many jobs. Any node serves them for all groups, in bounded steps and without a session. An action is not
+    /// atomic, and stops when its caller disconnects. The stream's last message has `finished` set. UNKNOWN means that the
+    /// action may be partly done, and it is safe to repeat the request.
     #[derive(Debug, Clone)]
     pub struct BulkActionsClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3134,7 +3160,7 @@ pub mod bulk_actions_client {
                 .insert(GrpcMethod::new("raftdeck.v1.BulkActions", "Act"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Retries the jobs that the failure of some jobs has cancelled, then their dependents, and so on. Each waits for its parents again.
+        /// Recursively retries the jobs that were cancelled because the given jobs failed. Each waits for its parents again.
         pub async fn retry_dependents(
             &mut self,
             request: impl tonic::IntoRequest<super::RetryDependentsRequest>,
@@ -3191,7 +3217,7 @@ pub mod bulk_actions_server {
             >
             + std::marker::Send
             + 'static;
-        /// Retries the jobs that the failure of some jobs has cancelled, then their dependents, and so on. Each waits for its parents again.
+        /// Recursively retries the jobs that were cancelled because the given jobs failed. Each waits for its parents again.
         async fn retry_dependents(
             &self,
             request: tonic::Request<super::RetryDependentsRequest>,
@@ -3200,8 +3226,9 @@ pub mod bulk_actions_server {
             tonic::Status,
         >;
     }
-    /// Actions on many jobs. Any node serves them for all groups, in bounded steps and without a session. An action is not atomic, and stops when its
-    /// caller leaves. The last message of the stream has `finished`. UNKNOWN means that a part may be done; the request can then be repeated.
+    /// Actions on many jobs. Any node serves them for all groups, in bounded steps and without a session. An action is not
+    /// atomic, and stops when its caller disconnects. The stream's last message has `finished` set. UNKNOWN means that the
+    /// action may be partly done, and it is safe to repeat the request.
     #[derive(Debug)]
     pub struct BulkActionsServer<T> {
         inner: Arc<T>,
@@ -3421,14 +3448,14 @@ pub struct ForwardFrame {
     /// one for each call
     #[prost(message, repeated, tag = "2")]
     pub origins: ::prost::alloc::vec::Vec<Origin>,
-    /// earlier calls whose callers have gone; of these, a claim that waits gets no job
+    /// earlier calls whose callers have gone; a cancelled claim that is waiting gets no job
     #[prost(uint64, repeated, tag = "3")]
     pub cancelled: ::prost::alloc::vec::Vec<u64>,
     /// as in `CallFrame`
     #[prost(message, repeated, tag = "70")]
     pub refused: ::prost::alloc::vec::Vec<Answer>,
-    /// Each belongs to a call without a request, which is answered with the message of a `ForwardReply` in `keys.reply`, and can be
-    /// cancelled. A node that does not know this field answers INVALID_ARGUMENT.
+    /// Each read belongs to a call without a request. That call can be cancelled, and its answer has the `ForwardReply`'s
+    /// message in `keys.reply`. A node that does not know this field answers INVALID_ARGUMENT.
     #[prost(message, repeated, tag = "71")]
     pub reads: ::prost::alloc::vec::Vec<ForwardRequest>,
 }
@@ -3438,7 +3465,7 @@ pub struct ForwardFrame {
 pub struct ForwardRequest {
     #[prost(uint64, tag = "1")]
     pub group: u64,
-    /// absent if the node itself asks
+    /// absent if the node asks on its own behalf
     #[prost(message, optional, tag = "2")]
     pub origin: ::core::option::Option<Origin>,
     #[prost(enumeration = "forward_request::Method", tag = "3")]
@@ -3448,7 +3475,7 @@ pub struct ForwardRequest {
     /// in a `ForwardFrame`: the number of its call
     #[prost(uint64, tag = "70")]
     pub call: u64,
-    /// with `METHOD_CALL`: do not execute it, and answer with its `Prediction`
+    /// with `METHOD_CALL`: return a `Prediction` instead of executing the call
     #[prost(bool, tag = "71")]
     pub predict: bool,
 }
@@ -3470,9 +3497,9 @@ pub mod forward_request {
     #[repr(i32)]
     pub enum Method {
         Unspecified = 0,
-        /// a `Call` that waits and has no place on the stream, and its `Answer`; it ends when its caller goes
+        /// A waiting `Call` that has no room on the stream, answered with an `Answer`. It ends when its caller goes away.
         Call = 1,
-        /// these six have the messages of their RPCs in `Jobs`
+        /// this and the next five methods use the messages of their RPCs in `Jobs`
         AwaitJobs = 2,
         Get = 3,
         List = 4,
@@ -3524,8 +3551,8 @@ pub struct ForwardReply {
     #[prost(bytes = "bytes", tag = "1")]
     pub message: ::prost::bytes::Bytes,
 }
-/// The caller of a forwarded request. The leader looks its rights up by the user and the proof. The roles, queues and prefixes are
-/// what the first node has found; only a leader of release 0.4.0 or earlier goes by them.
+/// The original caller of a forwarded request. The leader looks up the caller's permissions from the user and the proof.
+/// The roles, queues and prefixes are what the forwarding node found, and only leaders up to release 0.4.0 rely on them.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3540,23 +3567,23 @@ pub struct Origin {
     /// empty: all
     #[prost(string, repeated, tag = "4")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// if it has more than `role`
+    /// set if the caller has more roles than `role`
     #[prost(string, repeated, tag = "70")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "71")]
     pub key_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// the proof: this, or the next
+    /// the proof of identity is either this or `certified_role`
     #[prost(bytes = "bytes", tag = "72")]
     pub token_hash: ::prost::bytes::Bytes,
     #[prost(string, tag = "73")]
     pub certified_role: ::prost::alloc::string::String,
-    /// instead of `user`: the name in a certificate of one of `tls.etcd_authorities`
+    /// instead of `user`: the name in a certificate from `tls.etcd_authorities`
     #[prost(string, tag = "74")]
     pub foreign_name: ::prost::alloc::string::String,
-    /// the entry of group 1 as of which the first node knew the users
+    /// the index in group 1 as of which the forwarding node knew the users
     #[prost(uint64, tag = "75")]
     pub users_index: u64,
-    /// the first node
+    /// the forwarding node
     #[prost(uint64, tag = "76")]
     pub node: u64,
 }
@@ -3564,7 +3591,7 @@ pub struct Origin {
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeliverRequest {
-    /// as in the log
+    /// encoded as in the log
     #[prost(bytes = "bytes", tag = "1")]
     pub messages: ::prost::bytes::Bytes,
 }
@@ -3576,7 +3603,7 @@ pub struct DeliverReply {}
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlaceRequest {
-    /// change the table, whichever nodes respond
+    /// change the table regardless of which nodes respond
     #[prost(bool, tag = "5")]
     pub force: bool,
     #[prost(oneof = "place_request::Change", tags = "1, 2, 3, 4")]
@@ -3604,7 +3631,7 @@ pub mod place_request {
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckPlaceReply {
-    /// why a drain would not end before a node is added
+    /// why a drain could not finish until a node is added
     #[prost(string, optional, tag = "1")]
     pub no_spare: ::core::option::Option<::prost::alloc::string::String>,
     /// with `no_spare`: the node to drain is running
@@ -3617,21 +3644,21 @@ pub struct CheckPlaceReply {
 pub struct RecoverRequest {
     #[prost(uint64, tag = "1")]
     pub group: u64,
-    /// continues the group
+    /// the node that continues the group
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// above any that the group has had
+    /// higher than any generation that the group has had
     #[prost(uint32, tag = "3")]
     pub generation: u32,
     #[prost(enumeration = "RecoverySource", tag = "4")]
     pub source: i32,
-    /// the nodes that can hold its other replicas
+    /// the nodes that can hold the group's other replicas
     #[prost(uint64, repeated, tag = "5")]
     pub answering: ::prost::alloc::vec::Vec<u64>,
     /// for `Recover`: only checks the source, and changes nothing
     #[prost(bool, tag = "6")]
     pub trial: bool,
-    /// a node without its state, whose longer log is used too
+    /// a node that has lost its state, but whose longer log is used as well
     #[prost(uint64, optional, tag = "9")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_node: ::core::option::Option<u64>,
@@ -3643,17 +3670,17 @@ pub struct RecoverReply {
     /// the last entry of the source
     #[prost(uint64, tag = "1")]
     pub last: u64,
-    /// how many jobs are left out because they cannot be read
+    /// how many jobs are skipped because they are unreadable
     #[prost(uint64, tag = "2")]
     pub corrupt_jobs: u64,
-    /// the first 1,000 of them, as far as their ids can be read
+    /// the ids of the first 1,000 of them, where readable
     #[prost(uint64, repeated, tag = "3")]
     pub corrupt_ids: ::prost::alloc::vec::Vec<u64>,
-    /// the other tables that may lack rows
+    /// other tables that may be missing rows
     #[prost(string, repeated, tag = "6")]
     pub corrupt_tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// After a move by hand, the controller restores the balance with other groups if it can.
+/// A manual move. The controller then rebalances by moving other groups, if it can.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3689,20 +3716,20 @@ pub struct PlaceReply {
 pub struct GroupStatus {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// The node's own replica. These fields may be old or empty if the node is not a member.
+    /// The node's own replica. These fields may be stale or empty if the node is not a member.
     #[prost(uint64, tag = "2")]
     pub term: u64,
     /// 0: none known
     #[prost(uint64, tag = "3")]
     pub leader: u64,
-    /// it hears its leader or, as the leader, a majority
+    /// the replica hears from its leader or, as the leader, from a majority
     #[prost(bool, tag = "4")]
     pub in_touch: bool,
     #[prost(uint64, tag = "5")]
     pub commit: u64,
     #[prost(uint64, tag = "6")]
     pub last: u64,
-    /// in a joint membership, of both sets
+    /// both sets if the membership is joint
     #[prost(uint64, repeated, tag = "7")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, repeated, tag = "8")]
@@ -3711,7 +3738,7 @@ pub struct GroupStatus {
     pub damaged: bool,
     #[prost(uint64, tag = "10")]
     pub live_jobs: u64,
-    /// only a leader whose membership is committed: the epoch that the group follows
+    /// The epoch that the group follows. Set only by a leader whose membership is committed.
     #[prost(uint64, optional, tag = "11")]
     pub settled_epoch: ::core::option::Option<u64>,
     /// with settled_epoch: the group has completed the move of that epoch
@@ -3719,19 +3746,19 @@ pub struct GroupStatus {
     pub has_moved: bool,
     #[prost(uint64, tag = "13")]
     pub last_term: u64,
-    /// of this replica: how often the group was recovered
+    /// how often the group was recovered, according to this replica
     #[prost(uint32, tag = "14")]
     pub generation: u32,
-    /// it has no entries, and may not found the group: its disk is new, or has lost them
+    /// the replica's disk is new or has lost its entries, and it may not bootstrap the group
     #[prost(bool, tag = "15")]
     pub emptied: bool,
-    /// it has halted, because the group was founded before its log began
+    /// the replica has halted, because the group was bootstrapped before its log began
     #[prost(bool, tag = "16")]
     pub second_copy: bool,
-    /// as `QueueStatus.counts`, of all its queues; empty from releases before 0.3.0
+    /// like `QueueStatus.counts`, over all queues; empty before release 0.3.0
     #[prost(uint64, repeated, tag = "17")]
     pub job_counts: ::prost::alloc::vec::Vec<u64>,
-    /// with `damaged`: it has its log and votes, but waits for a snapshot
+    /// with `damaged`: the replica has its log and votes, but is waiting for a snapshot
     #[prost(bool, tag = "18")]
     pub lacks_state: bool,
     /// The node's copy of the placement table; empty until group 1 has had a leader.
@@ -3745,7 +3772,7 @@ pub struct GroupStatus {
     pub moving: ::core::option::Option<ReplicaMove>,
     #[prost(uint32, tag = "24")]
     pub wanted_generation: u32,
-    /// In a joint membership of the node's own replica: the voters that only the new set has, and those that only the old one has.
+    /// While the replica's membership is joint: the voters that are only in the new set, and only in the old set.
     #[prost(uint64, repeated, tag = "30")]
     pub joining: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, repeated, tag = "31")]
@@ -3878,16 +3905,16 @@ pub mod groups_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
-        /// progress. The leader of group 1 answers, with the codes of `Admin`.
-        /// ABORTED if a group has no quorum to move its replica, or the target of a move does not respond.
+        /// Changes the placement table, and replies once the change is committed. The groups then converge on the table, and
+        /// `Admin.Status` shows their progress. Group 1's leader answers, using the same codes as `Admin`. Fails with ABORTED
+        /// if a group has no quorum to move its replica, or the target of a move does not respond.
         pub async fn place(
             &mut self,
             request: impl tonic::IntoRequest<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Place", request.into_request()).await
         }
-        /// The dry run of `Place`: fails as that would, and changes nothing.
+        /// A dry run of `Place`. Fails as `Place` would, and changes nothing.
         pub async fn check_place(
             &mut self,
             request: impl tonic::IntoRequest<super::PlaceRequest>,
@@ -3897,37 +3924,40 @@ pub mod groups_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/CheckPlace", request.into_request()).await
         }
-        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
-        /// places the group anew. The leader of group 1 answers.
+        /// The first step in recovering a group, other than group 1, that has lost its quorum. Stops the replicas of earlier
+        /// generations and gives the group a new placement. Group 1's leader answers.
         pub async fn announce_recovery(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/AnnounceRecovery", request.into_request()).await
         }
-        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
+        /// The second step, answered by the node named in the request. That node continues the group on its own, and any data
+        /// that only other replicas had is lost.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Recover", request.into_request()).await
         }
-        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
+        /// Only between nodes. Executes commands from another group's outbox, and replies once they are committed.
         pub async fn deliver(
             &mut self,
             request: impl tonic::IntoRequest<super::DeliverRequest>,
         ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Deliver", request.into_request()).await
         }
-        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
+        /// Only between nodes. Sends a request to a group's leader, on behalf of another group or of a caller that named no
+        /// group.
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardRequest>,
         ) -> std::result::Result<tonic::Response<super::ForwardReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Groups/Forward", request.into_request()).await
         }
-        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group. A frame without answers says that
-        /// the node is stopping: send no further call, and end the stream when all have their answers.
+        /// Only between nodes. Like `Jobs.Calls`, but on behalf of a node's callers. Each call names its group. A frame
+        /// without answers means that the receiving node is stopping: send no more calls, and close the stream once all are
+        /// answered.
         pub async fn forward_calls(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ForwardFrame>,
@@ -3967,37 +3997,39 @@ pub mod groups_server {
     /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
     #[async_trait]
     pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
-        /// Changes the placement table, and answers when that is committed. The groups then follow it; `Admin.Status` shows their
-        /// progress. The leader of group 1 answers, with the codes of `Admin`.
-        /// ABORTED if a group has no quorum to move its replica, or the target of a move does not respond.
+        /// Changes the placement table, and replies once the change is committed. The groups then converge on the table, and
+        /// `Admin.Status` shows their progress. Group 1's leader answers, using the same codes as `Admin`. Fails with ABORTED
+        /// if a group has no quorum to move its replica, or the target of a move does not respond.
         async fn place(
             &self,
             request: tonic::Request<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
-        /// The dry run of `Place`: fails as that would, and changes nothing.
+        /// A dry run of `Place`. Fails as `Place` would, and changes nothing.
         async fn check_place(
             &self,
             request: tonic::Request<super::PlaceRequest>,
         ) -> std::result::Result<tonic::Response<super::CheckPlaceReply>, tonic::Status> {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// The first step to continue a group that has lost its quorum; not for group 1. Stops the replicas of earlier generations, and
-        /// places the group anew. The leader of group 1 answers.
+        /// The first step in recovering a group, other than group 1, that has lost its quorum. Stops the replicas of earlier
+        /// generations and gives the group a new placement. Group 1's leader answers.
         async fn announce_recovery(
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::PlaceReply>, tonic::Status>;
-        /// The second step. The node of the request answers: it continues the group alone. What only other replicas have is lost.
+        /// The second step, answered by the node named in the request. That node continues the group on its own, and any data
+        /// that only other replicas had is lost.
         async fn recover(
             &self,
             request: tonic::Request<super::RecoverRequest>,
         ) -> std::result::Result<tonic::Response<super::RecoverReply>, tonic::Status>;
-        /// Only between nodes: carries out commands from the outbox of another group, and answers when that is committed.
+        /// Only between nodes. Executes commands from another group's outbox, and replies once they are committed.
         async fn deliver(
             &self,
             request: tonic::Request<super::DeliverRequest>,
         ) -> std::result::Result<tonic::Response<super::DeliverReply>, tonic::Status>;
-        /// Only between nodes: a request to the leader of a group, for a caller that has named no group or for another group.
+        /// Only between nodes. Sends a request to a group's leader, on behalf of another group or of a caller that named no
+        /// group.
         async fn forward(
             &self,
             request: tonic::Request<super::ForwardRequest>,
@@ -4008,8 +4040,9 @@ pub mod groups_server {
             >
             + std::marker::Send
             + 'static;
-        /// Only between nodes: as `Jobs.Calls`, for the callers of a node. Each call names its group. A frame without answers says that
-        /// the node is stopping: send no further call, and end the stream when all have their answers.
+        /// Only between nodes. Like `Jobs.Calls`, but on behalf of a node's callers. Each call names its group. A frame
+        /// without answers means that the receiving node is stopping: send no more calls, and close the stream once all are
+        /// answered.
         async fn forward_calls(
             &self,
             request: tonic::Request<tonic::Streaming<super::ForwardFrame>>,
@@ -4223,8 +4256,8 @@ pub mod peer_frame {
         Batch(super::MessageBatch),
     }
 }
-/// Refused if the cluster or the backup differs, or `to` is not the node that answers (an address may have been reused). Any node
-/// of the cluster may dial, also one that the other does not know yet.
+/// Refused if the cluster id or the restored backup differs, or if `to` is not the answering node (its address may have
+/// been reused). Any node of the cluster may dial, even if the receiver does not know it yet.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
     #[prost(string, tag = "1")]
@@ -4239,44 +4272,44 @@ pub struct Hello {
     /// always 1
     #[prost(uint32, tag = "5")]
     pub protocol: u32,
-    /// addresses of `from`, so that a new node can be answered
+    /// the sender's addresses, so that the receiver can reply to a new node
     #[prost(message, optional, tag = "6")]
     pub sender: ::core::option::Option<MemberAddress>,
-    /// of the cluster, as the sender knows it; 0 means 1
+    /// the number of groups, according to the sender; 0 means 1
     #[prost(uint32, tag = "11")]
     pub groups: u32,
-    /// the newest format of log entries that the sender reads; release 0.1 reads format 0
+    /// the newest log entry format that the sender can read; release 0.1 reads format 0
     #[prost(uint32, tag = "10")]
     pub log_format: u32,
     /// memory that the sender has for jobs and keys; 0 from releases before 0.3.0
     #[prost(uint64, tag = "12")]
     pub state_bytes_max: u64,
-    /// a node that starts while time stands learns of that from its peers
+    /// tells a newly started node that the cluster clock is paused
     #[prost(message, optional, tag = "13")]
     pub clock: ::core::option::Option<ClusterClock>,
     /// identifies the backup that the sender was restored from; 0 if none or unknown
     #[prost(fixed64, tag = "14")]
     pub restored_from: u64,
-    /// when it changes, a further hello with only this field follows
+    /// when this changes, the sender sends another hello with only this field
     #[prost(message, optional, tag = "100")]
     pub config: ::core::option::Option<NodeConfig>,
 }
 /// What a node tells the others about its cluster file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeConfig {
-    /// the settings of the cluster as that file has them, as TOML
+    /// the cluster settings in the node's file, as TOML
     #[prost(string, tag = "1")]
     pub settings: ::prost::alloc::string::String,
     /// only their names
     #[prost(string, repeated, tag = "2")]
     pub handlers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// of the settings that it has from the log
+    /// the version of the applied settings that the node has from the log
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// the same for the settings on which the files have agreed
+    /// likewise, the version of the settings that the files agreed on
     #[prost(uint64, tag = "70")]
     pub agreed_version: u64,
-    /// the share of its disk for finished jobs, if no setting names one; 0 if unknown
+    /// the default share of the node's disk for finished jobs; 0 if unknown
     #[prost(uint64, tag = "73")]
     pub finished_bytes_max: u64,
 }
@@ -4292,21 +4325,21 @@ pub struct HelloReply {
     #[prost(message, optional, tag = "4")]
     pub clock: ::core::option::Option<ClusterClock>,
 }
-/// A setting of the clock of a cluster in slow motion. All times are unix milliseconds. The empty setting is the wall clock.
+/// A clock setting for a cluster in slow motion. All times are unix milliseconds. An empty setting means the wall clock.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterClock {
-    /// the wall time at which it was made; of two settings, the later one holds
+    /// the wall time when the setting was made; the later of two settings wins
     #[prost(uint64, tag = "1")]
     pub since_ms: u64,
     /// the cluster's time at that moment
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
-    /// 0: time stands; at most 1000
+    /// 0 pauses the clock; at most 1000
     #[prost(uint32, tag = "3")]
     pub speed_percent: u32,
-    /// the wall time from which the clock runs at normal speed, unless the setting is renewed
+    /// the wall time at which the clock returns to normal speed, unless renewed
     #[prost(uint64, tag = "4")]
     pub until_ms: u64,
 }
@@ -4314,7 +4347,7 @@ pub struct ClusterClock {
 pub struct MessageBatch {
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<RaftMessage>,
-    /// the sender's hybrid clock; the receiver's observations are later
+    /// the sender's hybrid clock; the receiver orders its observations after this
     #[prost(uint64, tag = "2")]
     pub at_ms: u64,
     #[prost(uint32, tag = "3")]
@@ -4326,7 +4359,7 @@ pub struct MessageBatch {
     #[prost(message, optional, tag = "5")]
     pub low_disk: ::core::option::Option<DiskSpace>,
 }
-/// The free space of the disk with a node's data. Below the limit, the disk is low on space.
+/// The free space on a node's data disk. The disk is low on space if this is below the limit.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4347,16 +4380,16 @@ pub struct RaftMessage {
     pub to: u64,
     #[prost(uint64, tag = "4")]
     pub term: u64,
-    /// counts the sender's messages; observations of both nodes have it
+    /// a per-sender counter, which links the observations on both nodes
     #[prost(uint64, tag = "5")]
     pub message_id: u64,
-    /// names the founding that the sender's log descends from; 0: not recorded yet
+    /// identifies the bootstrap that the sender's log descends from; 0 if not recorded yet
     #[prost(fixed64, tag = "6")]
     pub origin: u64,
     /// how often the group was recovered
     #[prost(uint32, tag = "7")]
     pub generation: u32,
-    /// instead of a body: a message about a corrupt record or replica; from log format 5 on
+    /// instead of a body: a message about a corrupt record or replica; needs log format 5
     #[prost(bytes = "bytes", tag = "8")]
     pub repair: ::prost::bytes::Bytes,
     #[prost(
@@ -4400,7 +4433,7 @@ pub struct VoteRequest {
     pub last_index: u64,
     #[prost(uint64, tag = "3")]
     pub last_term: u64,
-    /// a leadership transfer: a live leader is no reason to refuse
+    /// a leadership transfer, so do not refuse just because the leader is alive
     #[prost(bool, tag = "4")]
     pub transfer: bool,
 }
@@ -4444,8 +4477,8 @@ pub struct LogEntry {
     #[prost(message, optional, tag = "5")]
     pub membership: ::core::option::Option<Membership>,
 }
-/// The members of a group. While `outgoing` is not empty, the membership is joint: a majority of `voters` and one of
-/// `outgoing` must agree.
+/// The members of a group. While `outgoing` is not empty, the membership is joint, and decisions need a majority of both
+/// `voters` and `outgoing`.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4474,7 +4507,7 @@ pub struct Learner {
     #[prost(string, tag = "3")]
     pub storage_id: ::prost::alloc::string::String,
 }
-/// The data directory of a voter. Votes from another one do not count.
+/// Binds a voter to its data directory. Votes from a different directory do not count.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4504,7 +4537,7 @@ pub struct MemberAddress {
     #[prost(string, tag = "101")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub http: ::prost::alloc::string::String,
-    /// `SetAddresses` has set these, so cluster files may have older ones
+    /// set through `SetAddresses`, so cluster files may have outdated addresses
     #[prost(bool, tag = "102")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub moved: bool,
@@ -4531,7 +4564,7 @@ pub mod append_reply {
 /// The logs differ at prev_index. With the hint, the leader skips a whole term at a time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendRejection {
-    /// of the request
+    /// copied from the request
     #[prost(uint64, tag = "1")]
     pub prev_index: u64,
     /// the last index up to prev_index where the logs may agree
@@ -4540,7 +4573,7 @@ pub struct AppendRejection {
     /// the term of that entry in the follower's log
     #[prost(uint64, tag = "3")]
     pub hint_term: u64,
-    /// if not 0, the follower takes only a snapshot, as of this entry or a later one
+    /// if not 0, the follower needs a snapshot as of this index or later
     #[prost(uint64, tag = "4")]
     pub wants_snapshot: u64,
 }
@@ -4549,18 +4582,18 @@ pub struct HeartbeatRequest {
     /// at most the last entry that this follower is known to have
     #[prost(uint64, tag = "1")]
     pub commit: u64,
-    /// the round in which the leader confirms its leadership for reads
+    /// the number of the round in which the leader confirms its leadership for reads
     #[prost(uint64, tag = "2")]
     pub read: u64,
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<StateHash>,
-    /// by a monotonic clock of the sender; 0 from releases before 0.5.0
+    /// the sender's monotonic clock; 0 from releases before 0.5.0
     #[prost(uint64, tag = "4")]
     pub sent_us: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatReply {
-    /// of the request
+    /// copied from the request
     #[prost(uint64, tag = "1")]
     pub read: u64,
     /// as in AppendReply
@@ -4568,7 +4601,7 @@ pub struct HeartbeatReply {
     pub damaged: bool,
     #[prost(message, optional, tag = "3")]
     pub state: ::core::option::Option<StateHash>,
-    /// the last sent_us of this peer, plus the time since it arrived; 0: unknown
+    /// the last sent_us received from this peer, plus the time since it arrived; 0: unknown
     #[prost(uint64, tag = "4")]
     pub echo_us: u64,
 }
@@ -4583,21 +4616,21 @@ pub struct StateHash {
     /// the format of the hash; release 0.2.0 sends a digest of "0.1.0"
     #[prost(fixed64, tag = "3")]
     pub release: u64,
-    /// a majority of the voters has this hash: a node with another one starts over
+    /// a majority of the voters have this hash, so a node with a different hash starts over
     #[prost(bool, tag = "4")]
     pub common: bool,
 }
-/// Asks a follower to start an election now: leadership is transferred to it.
+/// Asks a follower to start an election immediately, in order to transfer leadership to it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TimeoutNow {}
-/// A follower that needs entries that were compacted gets a snapshot as a file. It requests each chunk once, so a broken link
-/// costs at most one chunk.
+/// Offers a snapshot file to a follower that needs compacted entries. The follower requests the file chunk by chunk, so
+/// a broken link costs at most one chunk.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotOffer {
     /// the last entry in the snapshot
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// of the last entry
+    /// the term of that entry
     #[prost(uint64, tag = "2")]
     pub term: u64,
     #[prost(message, optional, tag = "3")]
@@ -4795,8 +4828,8 @@ pub mod peer_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The first frame is a hello; every later one is a batch of messages. The reply stream has one HelloReply and then stays
-        /// open: when it ends, the process on the other side has ended.
+        /// The first frame is a hello, and later frames are batches of messages. The reply stream carries one HelloReply and
+        /// then stays open, so its end tells the sender that the peer's process has exited.
         pub async fn exchange(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::PeerFrame>,
@@ -4841,8 +4874,8 @@ pub mod peer_server {
             >
             + std::marker::Send
             + 'static;
-        /// The first frame is a hello; every later one is a batch of messages. The reply stream has one HelloReply and then stays
-        /// open: when it ends, the process on the other side has ended.
+        /// The first frame is a hello, and later frames are batches of messages. The reply stream carries one HelloReply and
+        /// then stays open, so its end tells the sender that the peer's process has exited.
         async fn exchange(
             &self,
             request: tonic::Request<tonic::Streaming<super::PeerFrame>>,
@@ -5024,20 +5057,20 @@ pub struct Observation {
     pub seq: u64,
     #[prost(string, tag = "2")]
     pub boot_id: ::prost::alloc::string::String,
-    /// hybrid: this node's clock, never behind a message it has received
+    /// a hybrid clock: this node's time, but never behind a message that it has received
     #[prost(uint64, tag = "3")]
     pub at_ms: u64,
-    /// the order of observations with the same at_ms
+    /// orders observations with the same at_ms
     #[prost(uint32, tag = "4")]
     pub logical: u32,
     #[prost(uint64, tag = "5")]
     pub node: u64,
     #[prost(uint64, tag = "6")]
     pub group: u64,
-    /// the term of the node after it
+    /// the node's term after the event
     #[prost(uint64, tag = "7")]
     pub term: u64,
-    /// of the message that caused it; 0: none
+    /// the message that caused the event, or 0
     #[prost(uint64, tag = "10")]
     pub message_id: u64,
     /// A reader skips a kind that it does not know.
@@ -5106,14 +5139,14 @@ pub mod observation {
         Clock(super::ClockCompared),
         #[prost(message, tag = "51")]
         StateDiffers(super::StateDiffers),
-        /// this node's disk is low on space, or no longer
+        /// this node's disk has become low on space, or has recovered
         #[prost(message, tag = "52")]
         DiskSpace(super::DiskSpace),
         #[prost(message, tag = "53")]
         Operator(::prost::alloc::boxed::Box<super::OperatorRequest>),
         #[prost(message, tag = "50")]
         Job(super::JobsChanged),
-        /// text of a recording made by release 0.1; no node sends it
+        /// only in recordings made by release 0.1; no node sends it
         #[prost(string, tag = "60")]
         Note(::prost::alloc::string::String),
     }
@@ -5145,10 +5178,10 @@ pub struct Cause {
     /// the node that the reason is about; 0: none
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// of a vote or pre-vote that was won
+    /// the number of votes or pre-votes, if the node won
     #[prost(uint32, tag = "3")]
     pub votes: u32,
-    /// of an election timeout
+    /// for an election timeout: how long the leader was silent
     #[prost(uint64, tag = "4")]
     pub silent_ms: u64,
 }
@@ -5170,7 +5203,7 @@ pub struct VoteCast {
     pub asked_term: u64,
     #[prost(bool, tag = "3")]
     pub pre: bool,
-    /// none: granted
+    /// NONE if granted
     #[prost(enumeration = "VoteRefusal", tag = "4")]
     #[serde(with = "refusal")]
     pub refusal: i32,
@@ -5178,7 +5211,7 @@ pub struct VoteCast {
     #[prost(uint64, tag = "5")]
     pub refused_for: u64,
 }
-/// This candidate got an answer.
+/// This node, as a candidate, received an answer.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5199,7 +5232,7 @@ pub struct VoteReceived {
 pub struct TransferStarted {
     #[prost(uint64, tag = "1")]
     pub target: u64,
-    /// because the leader's own disk has stalled; otherwise on request
+    /// caused by a stall of the leader's own disk, rather than by a request
     #[prost(bool, tag = "2")]
     pub disk_stalled: bool,
 }
@@ -5213,14 +5246,15 @@ pub struct TransferEnded {
     #[prost(uint64, tag = "2")]
     pub leader: u64,
 }
-/// This node has an empty log. It starts no cluster before all founders have said that their logs are empty, too.
+/// This node has an empty log, and will not bootstrap a cluster until all initial members confirm that theirs are empty
+/// too.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FounderMissing {
     #[prost(uint64, tag = "1")]
     pub founder: u64,
-    /// otherwise it has not answered
+    /// if false, that member has not answered
     #[prost(bool, tag = "2")]
     pub has_entries: bool,
 }
@@ -5233,7 +5267,7 @@ pub struct EntriesAppended {
     #[prost(uint64, tag = "2")]
     pub last: u64,
 }
-/// Entries from here on conflicted with the leader's log.
+/// The entries from `from` onwards conflicted with the leader's log.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5248,11 +5282,11 @@ pub struct EntriesCommitted {
     /// the new commit index
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// leaders only: the voters that have acknowledged this entry, perhaps without the leader
+    /// leaders only: the voters that acknowledged this entry, perhaps without the leader
     #[prost(uint64, repeated, tag = "2")]
     pub on_disk: ::prost::alloc::vec::Vec<u64>,
 }
-/// A leader changed the way it sends to a follower.
+/// The leader changed how it replicates to a follower.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5269,7 +5303,7 @@ pub struct ReplicationChanged {
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogCompacted {
-    /// the last entry that left the log
+    /// the last entry that was removed
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
@@ -5317,14 +5351,14 @@ pub struct DiskRepaired {
     /// the log agrees with the leader's up to here
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// if present, this record is no longer corrupt
+    /// if present, this record has been repaired
     #[prost(message, optional, tag = "2")]
     pub record: ::core::option::Option<StoredRecord>,
-    /// that sent the copy of the record; 0: it was written again or deleted meanwhile
+    /// the node that sent the copy; 0 if the record was overwritten or deleted instead
     #[prost(uint64, tag = "3")]
     pub peer: u64,
 }
-/// A record of the state database. Without any field, it is one of another table, such as a session.
+/// A record in the state database. If no field is set, it is in some other table, such as the sessions.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5336,7 +5370,7 @@ pub struct StoredRecord {
     #[prost(bool, tag = "2")]
     pub value: bool,
 }
-/// This node ignored a message that no correct node of its cluster sends.
+/// This node ignored a message that no correct node in its cluster would send.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5349,12 +5383,12 @@ pub struct MessageRefused {
     /// the term, node or entry that the error is about
     #[prost(uint64, tag = "3")]
     pub number: u64,
-    /// of MESSAGE_ERROR_MALFORMED
+    /// only for MESSAGE_ERROR_MALFORMED
     #[prost(string, tag = "4")]
     pub text: ::prost::alloc::string::String,
 }
-/// This node's clock began to differ from the others, or agrees with them again. While it differs, the node does not lead if
-/// another one can.
+/// This node's clock has started to differ from the others, or agrees with them again. While it differs, the node avoids
+/// leading if another node can.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5363,7 +5397,7 @@ pub struct ClockCompared {
     #[prost(sint64, tag = "1")]
     pub ahead_ms: i64,
 }
-/// This leader has another state than a follower. The one that differs from a majority starts over as a new member.
+/// The leader's state differs from a follower's. Whichever differs from the majority starts over as a new member.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5374,7 +5408,7 @@ pub struct StateDiffers {
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
-/// An operator asked this node for something, and it was not refused.
+/// An operator made a request to this node. See `outcome` for the result.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5382,23 +5416,23 @@ pub struct OperatorRequest {
     /// the IP address and port of the client
     #[prost(string, tag = "1")]
     pub from: ::prost::alloc::string::String,
-    /// its name, or that of the node; empty without TLS
+    /// the name of the client or node; empty without TLS
     #[prost(string, tag = "30")]
     pub principal: ::prost::alloc::string::String,
     /// instead of `request`
     #[prost(message, optional, tag = "41")]
     pub bulk: ::core::option::Option<BulkAction>,
-    /// instead of `request`: a change of settings or addresses, whose new values are in `arguments`
+    /// instead of `request`: a change of settings or addresses; see `arguments` for the values
     #[prost(string, tag = "100")]
     #[serde(skip_serializing_if = "String::is_empty")]
     pub config_change: ::prost::alloc::string::String,
     /// instead of `request`
     #[prost(message, optional, tag = "60")]
     pub share: ::core::option::Option<ShareChange>,
-    /// likewise: what a command did to the node's process, on its machine
+    /// instead of `request`: what a local command did to the node's process
     #[prost(string, tag = "70")]
     pub local_command: ::prost::alloc::string::String,
-    /// that `request` lacks, each as NAME=VALUE; never a payload, a value or a secret
+    /// further arguments as NAME=VALUE; never a payload, a key's value or a secret
     #[prost(string, repeated, tag = "71")]
     pub arguments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// done, refused, begun or unknown; empty from releases before 0.4.0
@@ -5407,7 +5441,7 @@ pub struct OperatorRequest {
     /// why it was refused, or what it did
     #[prost(string, tag = "73")]
     pub detail: ::prost::alloc::string::String,
-    /// of its entry in the audit log. Entries are ordered by it
+    /// the id of the audit log entry, which also orders the entries
     #[prost(string, tag = "74")]
     pub id: ::prost::alloc::string::String,
     #[prost(
@@ -5436,7 +5470,7 @@ pub mod operator_request {
         AddMember(super::MemberAddress),
         #[prost(uint64, tag = "8")]
         RemoveMember(u64),
-        /// leadership, to this node
+        /// transfer leadership to this node
         #[prost(uint64, tag = "9")]
         TransferTo(u64),
         /// always true
@@ -5451,12 +5485,12 @@ pub mod operator_request {
         SetSchedule(::prost::alloc::string::String),
         #[prost(message, tag = "21")]
         ChangeSchedule(super::ChangeScheduleRequest),
-        /// how many
+        /// the number of jobs
         #[prost(uint64, tag = "13")]
         DeleteJobs(u64),
         #[prost(string, tag = "22")]
         Event(::prost::alloc::string::String),
-        /// of this queue
+        /// the name of the queue
         #[prost(string, tag = "23")]
         SetLimits(::prost::alloc::string::String),
         #[prost(message, tag = "24")]
@@ -5476,7 +5510,7 @@ pub mod operator_request {
         Recover(super::RecoverRequest),
     }
 }
-/// A bulk action has one entry before its first change, and one at its end.
+/// A bulk action gets one audit entry before its first change, and another when it ends.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5488,11 +5522,11 @@ pub struct BulkAction {
     /// at the end: the number of jobs
     #[prost(uint64, optional, tag = "3")]
     pub done: ::core::option::Option<u64>,
-    /// it failed, or its caller left
+    /// the action failed, or its caller disconnected
     #[prost(bool, tag = "4")]
     pub interrupted: bool,
 }
-/// The share of a user is set to these limits, or what the user holds is freed.
+/// Sets a user's share to these limits, or frees what the user holds.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5535,7 +5569,7 @@ pub struct PeerConnected {
 pub struct PeerDisconnected {
     #[prost(uint64, tag = "1")]
     pub peer: u64,
-    /// empty: this node closed it, because it stops or the peer is no longer a member
+    /// empty if this node closed the link because it is stopping or the peer was removed
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
@@ -5555,7 +5589,7 @@ pub struct SentMessage {
     pub to: u64,
     #[prost(uint64, tag = "5")]
     pub group: u64,
-    /// of a vote or its request: the term of the election
+    /// for a vote or vote request, the term of the election
     #[prost(uint64, tag = "6")]
     pub term: u64,
     #[prost(uint64, tag = "7")]
@@ -5565,23 +5599,23 @@ pub struct SentMessage {
     /// see `MessageKind`
     #[prost(uint64, tag = "9")]
     pub index: u64,
-    /// of an append
+    /// the number of entries in an append
     #[prost(uint32, tag = "10")]
     pub entries: u32,
-    /// of a vote; none: granted
+    /// for a vote; NONE if granted
     #[prost(enumeration = "VoteRefusal", tag = "11")]
     pub refusal: i32,
     /// as in `VoteCast`
     #[prost(uint64, tag = "12")]
     pub refused_for: u64,
-    /// by `timing.message_delay_ms` and by a fault of the link
+    /// the delay added by `timing.message_delay_ms` and by link faults
     #[prost(uint32, tag = "13")]
     pub delay_ms: u32,
-    /// the sender has dropped it: by a fault, or for lack of a connection
+    /// the sender dropped the message, because of a fault or a missing connection
     #[prost(bool, tag = "14")]
     pub lost: bool,
 }
-/// What a log entry is for. It has no data of users.
+/// What a log entry is for. Contains no user data.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5593,7 +5627,7 @@ pub struct EntrySummary {
     #[prost(enumeration = "EntryPurpose", tag = "3")]
     pub purpose: i32,
 }
-/// The kinds of release 0.1.0, and the fields of `Observation` that each uses.
+/// The observation kinds of release 0.1.0. Each comment lists the `Observation` fields that the kind uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ObservationKind {
@@ -5791,11 +5825,11 @@ pub enum Reason {
     Transfer = 10,
     /// the follower acknowledged or refused an append
     Answer = 11,
-    /// messages without an answer count as lost
+    /// unanswered messages are presumed lost
     NoAnswer = 12,
     NewLeader = 13,
     NewMember = 14,
-    /// the follower needs entries that have left the log
+    /// the follower needs entries that have been compacted
     LogCompacted = 15,
 }
 impl Reason {
@@ -5850,7 +5884,7 @@ impl Reason {
 #[repr(i32)]
 pub enum Replication {
     Unspecified = 0,
-    /// looks for the last entry that both logs have
+    /// looking for the last entry that both logs share
     Probing = 1,
     Streaming = 2,
     Snapshot = 3,
@@ -5888,11 +5922,11 @@ pub enum MessageError {
     TermTooHigh = 2,
     /// another node leads the term
     SecondLeader = 3,
-    /// another entry is committed here
+    /// a different entry is committed at this index
     Contradiction = 4,
     /// a newer release may have written it
     UnreadableEntry = 5,
-    /// the sender's log descends from another founding of the group
+    /// the sender's log comes from a different bootstrap of the group
     OtherOrigin = 6,
 }
 impl MessageError {
@@ -5925,7 +5959,7 @@ impl MessageError {
         }
     }
 }
-/// Each comment says what `SentMessage.index` is.
+/// Each comment gives the meaning of `SentMessage.index` for that kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum MessageKind {
@@ -5936,7 +5970,7 @@ pub enum MessageKind {
     /// the candidate's last entry
     VoteRequest = 3,
     Vote = 4,
-    /// its last entry; without entries, the one that both logs should have
+    /// the last entry sent or, if there is none, the entry that both logs should have
     Append = 5,
     /// the last entry that is on the follower's disk
     AppendAccepted = 6,
@@ -5989,7 +6023,7 @@ impl MessageKind {
         }
     }
 }
-/// An entry with several calls has the first of their purposes, in this order.
+/// An entry with several calls gets whichever of their purposes comes first in this list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum EntryPurpose {
@@ -6059,14 +6093,14 @@ pub struct FindKeysRequest {
     /// the first key to look at
     #[prost(bytes = "bytes", tag = "1")]
     pub from: ::prost::bytes::Bytes,
-    /// at most 16 of 256 bytes; each is in the first 400 bytes of a row's name or value, in any case
+    /// At most 16 words of 256 bytes. Each must occur in the first 400 bytes of a row's name or value, ignoring case.
     #[prost(string, repeated, tag = "2")]
     pub words: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// only locks and leases
     #[prost(bool, tag = "3")]
     pub without_keys: bool,
 }
-/// Each list has at most 100 rows; its `more_` field counts what it leaves out. Keys and values are shortened and escaped.
+/// Each list has at most 100 rows, and its `more_` field counts the rest. Keys and values are truncated and escaped.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6078,15 +6112,15 @@ pub struct KeysSummary {
     pub compacted: i64,
     #[prost(uint64, tag = "3")]
     pub key_count: u64,
-    /// by lock, then in the order of its queue
+    /// sorted by lock, then by position in the lock's queue
     #[prost(message, repeated, tag = "4")]
     pub locks: ::prost::alloc::vec::Vec<LockRow>,
     #[prost(uint64, tag = "5")]
     pub more_locks: u64,
-    /// too many keys have a lease to search them for locks
+    /// there are too many leased keys to search them for locks
     #[prost(bool, tag = "6")]
     pub locks_unknown: bool,
-    /// without those of locks
+    /// excluding the keys of locks
     #[prost(message, repeated, tag = "7")]
     pub keys: ::prost::alloc::vec::Vec<KeyRow>,
     #[prost(uint64, tag = "8")]
@@ -6106,7 +6140,7 @@ pub struct KeysSummary {
     #[prost(bool, tag = "70")]
     pub guarded: bool,
 }
-/// A client that holds a lock or waits for it. An election is a lock, too.
+/// A client that holds or waits for a lock. Elections count as locks.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6117,7 +6151,7 @@ pub struct LockRow {
     pub holds: bool,
     #[prost(int64, tag = "3")]
     pub token: i64,
-    /// the value of its key
+    /// the value of the client's key
     #[prost(string, tag = "4")]
     pub client: ::prost::alloc::string::String,
     #[prost(int64, tag = "5")]
@@ -6143,7 +6177,7 @@ pub struct KeyRow {
     /// `FindKeys` only, up to 4096 bytes
     #[prost(bytes = "bytes", tag = "5")]
     pub whole_key: ::prost::bytes::Bytes,
-    /// likewise
+    /// `FindKeys` only, up to 4096 bytes
     #[prost(bytes = "bytes", optional, tag = "6")]
     pub whole_value: ::core::option::Option<::prost::bytes::Bytes>,
 }
@@ -6176,20 +6210,20 @@ pub struct WatchRow {
 pub struct ReloadRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReloadReply {
-    /// these three name handlers
+    /// this and the next two fields hold handler names
     #[prost(string, repeated, tag = "1")]
     pub added: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "2")]
     pub changed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "3")]
     pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// settings that differ from those at the start, such as `executor.concurrency`
+    /// settings that changed since startup, such as `executor.concurrency`
     #[prost(string, repeated, tag = "4")]
     pub needs_restart: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// settings of the cluster that take effect once the files of a majority of the voters agree
+    /// Cluster settings that take effect once a majority of the voters' files agree.
     #[prost(string, repeated, tag = "70")]
     pub needs_majority: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// settings of the cluster on which the file has no effect since `config apply`
+    /// Cluster settings for which the file has been ignored since `config apply` was used.
     #[prost(string, repeated, tag = "71")]
     pub needs_apply: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -6220,7 +6254,7 @@ pub struct SearchAuditRequest {
     pub user: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub outcome: ::prost::alloc::string::String,
-    /// a part of the entry's description, in any case
+    /// a substring of the entry's description, ignoring case
     #[prost(string, tag = "5")]
     pub text: ::prost::alloc::string::String,
     #[prost(uint64, tag = "6")]
@@ -6228,7 +6262,7 @@ pub struct SearchAuditRequest {
     /// inclusive
     #[prost(uint64, tag = "7")]
     pub until_ms: u64,
-    /// also events, and ranges of keys that applications have deleted
+    /// include events, and key ranges deleted by applications
     #[prost(bool, tag = "8")]
     pub with_applications: bool,
 }
@@ -6236,14 +6270,14 @@ pub struct SearchAuditRequest {
 pub struct AuditReply {
     #[prost(message, repeated, tag = "1")]
     pub requests: ::prost::alloc::vec::Vec<Observation>,
-    /// older entries match, too. A page also ends at 2 MiB
+    /// there are older matches; a page also ends at 2 MiB
     #[prost(bool, tag = "70")]
     pub more: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {
-    /// If present, `queues` has the next 200 queues after this name, by name, instead of the busiest. After the last queue it is
-    /// empty. The first page comes after the empty name.
+    /// If set, `queues` in the reply holds the next 200 queues after this name, in name order, instead of the busiest
+    /// queues. Pass an empty name for the first page. The page after the last queue is empty.
     #[prost(string, optional, tag = "1")]
     pub queues_after: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -6257,10 +6291,10 @@ pub struct NodeStatus {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub cluster_id: ::prost::alloc::string::String,
-    /// new at every start of the process
+    /// changes every time the process starts
     #[prost(string, tag = "4")]
     pub boot_id: ::prost::alloc::string::String,
-    /// of the data directory
+    /// identifies the data directory
     #[prost(string, tag = "5")]
     pub storage_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "6")]
@@ -6274,10 +6308,10 @@ pub struct NodeStatus {
     pub uptime_ms: u64,
     #[prost(bool, tag = "10")]
     pub faults_enabled: bool,
-    /// a debug build, whose speed says little
+    /// a debug build, so its performance is not representative
     #[prost(bool, tag = "11")]
     pub unoptimized: bool,
-    /// only in the first status of `Observe`: its reader, as this node sees it
+    /// only in the first status of `Observe`: the reader, as this node sees it
     #[prost(message, optional, tag = "12")]
     pub caller: ::core::option::Option<Origin>,
     /// only from `Status`: the version of SQLite and its compile options, separated by spaces
@@ -6296,28 +6330,28 @@ pub struct NodeStatus {
     /// 0: none known
     #[prost(uint64, tag = "24")]
     pub leader: u64,
-    /// of the log
+    /// the first index in the log
     #[prost(uint64, tag = "25")]
     pub first: u64,
     #[prost(uint64, tag = "26")]
     pub last: u64,
-    /// on this node's disk
+    /// the last index on this node's disk
     #[prost(uint64, tag = "27")]
     pub durable: u64,
     #[prost(uint64, tag = "28")]
     pub commit: u64,
     #[prost(uint64, tag = "29")]
     pub applied: u64,
-    /// of the job state at `applied`
+    /// the hash of the job state at `applied`
     #[prost(uint64, tag = "30")]
     pub state_hash: u64,
-    /// of the membership below; in a joint one, of both sets
+    /// the voters in `membership`; both sets if it is joint
     #[prost(uint64, repeated, tag = "31")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
-    /// since the last message of a leader, since its process ended, or since this node led
+    /// time since a leader's last message, its process's exit, or this node's leadership
     #[prost(uint64, tag = "32")]
     pub heard_ms: u64,
-    /// until this node would start a pre-vote
+    /// time until this node would start a pre-vote
     #[prost(uint64, tag = "33")]
     pub election_left_ms: u64,
     /// drawn at random for each election
@@ -6329,7 +6363,7 @@ pub struct NodeStatus {
     /// the last entries, oldest first
     #[prost(message, repeated, tag = "36")]
     pub log_tail: ::prost::alloc::vec::Vec<LogCell>,
-    /// of the entry `last`; 0 from releases before 0.3.0
+    /// the term of entry `last`; 0 from releases before 0.3.0
     #[prost(uint64, tag = "37")]
     pub last_term: u64,
     /// only from `Observe`: the last 12 entries, except for large ones
@@ -6342,64 +6376,64 @@ pub struct NodeStatus {
     #[prost(message, optional, tag = "40")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock: ::core::option::Option<ClusterClock>,
-    /// those that are paused and the 200 with most live jobs, by name
+    /// the paused queues and the 200 with the most live jobs, sorted by name
     #[prost(message, repeated, tag = "50")]
     pub queues: ::prost::alloc::vec::Vec<QueueStatus>,
-    /// the sum of all others, without a name; also of queues that are no longer known
+    /// the unnamed sum of all other queues, including forgotten ones
     #[prost(message, optional, tag = "62")]
     pub other_queues: ::core::option::Option<QueueStatus>,
     #[prost(uint64, tag = "63")]
     pub other_queue_count: u64,
     #[prost(uint64, tag = "51")]
     pub live_jobs: u64,
-    /// jobs that this node's executor runs
+    /// the number of jobs that this node's executor is running
     #[prost(uint64, tag = "52")]
     pub executing: u64,
-    /// active
+    /// the active faults
     #[prost(message, repeated, tag = "53")]
     pub faults: ::prost::alloc::vec::Vec<Fault>,
-    /// newest
+    /// the `seq` of the newest observation
     #[prost(uint64, tag = "54")]
     pub observation_seq: u64,
     /// the applied index of the state database
     #[prost(uint64, tag = "55")]
     pub remembered: u64,
-    /// the disk lost acknowledged entries, and is being refilled
+    /// the disk lost acknowledged entries and is being resynced
     #[prost(bool, tag = "56")]
     pub damaged: bool,
     /// how often the group was recovered
     #[prost(uint32, tag = "90")]
     pub generation: u32,
-    /// it has halted, because the group was founded before its log began
+    /// the replica has halted, because the group was bootstrapped before its log began
     #[prost(bool, tag = "91")]
     pub second_copy: bool,
-    /// by how much this node's clock is ahead of the majority's; 0: less than 2 s
+    /// how far this node's clock is ahead of the majority's; 0 if off by less than 2 s
     #[prost(sint64, tag = "60")]
     pub clock_ahead_ms: i64,
     #[prost(message, optional, tag = "64")]
     pub disk_space: ::core::option::Option<DiskSpace>,
-    /// of the selected group; absent from releases before 0.3.0
+    /// for the selected group; absent from releases before 0.3.0
     #[prost(message, optional, tag = "92")]
     pub memory: ::core::option::Option<Memory>,
-    /// of this node, of its connections to peers, and of the groups that it leads
+    /// problems of this node, its peer connections, and the groups that it leads
     #[prost(message, repeated, tag = "93")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
-    /// it was asked to stop, and its executor still needs the cluster
+    /// the node is stopping, but its executor still needs the cluster
     #[prost(bool, tag = "94")]
     pub finishing_jobs: bool,
-    /// in this node's log
+    /// the latest in this node's log
     #[prost(message, optional, tag = "57")]
     pub membership: ::core::option::Option<Membership>,
     /// leaders only: from the proposal of an entry to its commit
     #[prost(message, optional, tag = "70")]
     pub commit_latency: ::core::option::Option<Latency>,
-    /// of a write of this node's log, with its fsync
+    /// the time to write and fsync this node's log
     #[prost(message, optional, tag = "71")]
     pub fsync_latency: ::core::option::Option<Latency>,
     /// when the last complete backup was stored; 0 if this node knows of none
     #[prost(uint64, tag = "120")]
     pub last_backup_ms: u64,
-    /// corrupt records that this replica has rewritten from a peer since its start
+    /// corrupt records that this replica has repaired from a peer since startup
     #[prost(uint64, tag = "95")]
     pub repaired_records: u64,
     /// the last 32 of this boot, oldest first
@@ -6408,28 +6442,28 @@ pub struct NodeStatus {
     /// every node with a known address, including this one
     #[prost(message, repeated, tag = "58")]
     pub known: ::prost::alloc::vec::Vec<MemberAddress>,
-    /// The fields above are about the group that the call has selected. These are empty in a cluster with one group.
+    /// The fields above describe the group that the call selected. The following are empty in a single-group cluster.
     ///
     /// all groups, by id
     #[prost(message, repeated, tag = "80")]
     pub groups: ::prost::alloc::vec::Vec<GroupStatus>,
-    /// nodes that an operator wants empty
+    /// nodes that an operator has asked to drain
     #[prost(uint64, repeated, tag = "81")]
     pub draining: ::prost::alloc::vec::Vec<u64>,
-    /// nodes that were silent for so long that they are replaced
+    /// nodes that have been silent long enough to be replaced
     #[prost(uint64, repeated, tag = "82")]
     pub dead: ::prost::alloc::vec::Vec<u64>,
     #[prost(string, tag = "83")]
     pub zone: ::prost::alloc::string::String,
-    /// the 20 busiest of the groups that this node leads, up to a second old
+    /// the 20 busiest queues in the groups that this node leads, up to 1 s old
     #[prost(message, repeated, tag = "84")]
     pub led_queues: ::prost::alloc::vec::Vec<QueueStatus>,
     /// The progress of the selected group.
     ///
-    /// the members that store no entries: this node and, at a leader, its followers
+    /// members that are not storing entries: this node and, on a leader, its followers
     #[prost(uint64, repeated, tag = "96")]
     pub stalled_nodes: ::prost::alloc::vec::Vec<u64>,
-    /// for how long it has waited in vain for a commit or a leader; 0: not unusually long
+    /// how long it has been waiting for a commit or a leader; 0 if not unusually long
     #[prost(uint64, tag = "97")]
     pub commit_stalled_ms: u64,
 }
@@ -6437,17 +6471,17 @@ pub struct NodeStatus {
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Memory {
-    /// of the whole node
+    /// for the whole node
     #[prost(uint64, tag = "1")]
     pub budget_bytes: u64,
-    /// by the jobs and keys of the group, and by a log that cannot be compacted
+    /// used by the group's jobs and keys, and by log entries that cannot be compacted
     #[prost(uint64, tag = "2")]
     pub used_bytes: u64,
-    /// from here on, the group refuses new jobs and keys; that of its smallest member
+    /// the group refuses new jobs and keys above this; set by its smallest member
     #[prost(uint64, tag = "3")]
     pub limit_bytes: u64,
 }
-/// Something that an operator should mend.
+/// Something that an operator should fix.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6455,36 +6489,36 @@ pub struct Problem {
     /// unspecified for a `kind` that release 0.3.0 did not have
     #[prost(enumeration = "ProblemCause", tag = "1")]
     pub cause: i32,
-    /// that it concerns; for a problem of jobs, the leader that has found it
+    /// the affected node; for a problem with jobs, the leader that found it
     #[prost(uint64, tag = "2")]
     pub node: u64,
-    /// what was seen, in words
+    /// a description of what was observed
     #[prost(string, tag = "3")]
     pub detail: ::prost::alloc::string::String,
-    /// a cause of docs/reference/problems.md; if empty, `cause` names it
+    /// a cause listed in docs/reference/problems.md; if empty, see `cause`
     #[prost(string, tag = "4")]
     pub kind: ::prost::alloc::string::String,
     /// unix time at which it began; 0: unknown
     #[prost(uint64, tag = "5")]
     pub since_ms: u64,
-    /// 0: it concerns the whole node, or there is only one group
+    /// 0 if it affects the whole node, or there is only one group
     #[prost(uint64, tag = "6")]
     pub group: u64,
-    /// these three name its object, if that is no node
+    /// this and the next two fields name the subject, if that is not a node
     #[prost(string, tag = "7")]
     pub queue: ::prost::alloc::string::String,
     #[prost(string, tag = "8")]
     pub handler: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
     pub schedule: ::prost::alloc::string::String,
-    /// these three: what the affected work has in common, if anything
+    /// this and the next two fields say what the affected work has in common, if anything
     #[prost(string, tag = "10")]
     pub worker: ::prost::alloc::string::String,
     #[prost(uint64, tag = "11")]
     pub job: u64,
     #[prost(string, tag = "12")]
     pub user: ::prost::alloc::string::String,
-    /// absent: the severity of its cause
+    /// if absent, the cause determines the severity
     #[prost(bool, optional, tag = "13")]
     pub critical: ::core::option::Option<bool>,
     /// for a series of events, the unix time of the last one
@@ -6556,7 +6590,7 @@ pub mod problem {
         }
     }
 }
-/// Of the last 5 to 10 seconds. What is under way counts as if it ended now. Absent if there was nothing to measure.
+/// Latency over the last 5 to 10 seconds. Operations in flight count as if they ended now. Absent if there were none.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6577,25 +6611,25 @@ pub struct PeerStatus {
     pub match_index: u64,
     #[prost(uint64, tag = "3")]
     pub next_index: u64,
-    /// leaders only: looks for the last entry that both logs have
+    /// leaders only: still looking for the last entry that both logs share
     #[prost(bool, tag = "4")]
     pub probing: bool,
-    /// batches without an answer
+    /// unacknowledged batches
     #[prost(uint32, tag = "5")]
     pub in_flight: u32,
-    /// since its last message; absent: none in this boot
+    /// time since the peer's last message; absent if none since startup
     #[prost(uint64, optional, tag = "6")]
     pub heard_ms: ::core::option::Option<u64>,
     #[prost(enumeration = "LinkState", tag = "7")]
     #[serde(with = "link")]
     pub link: i32,
-    /// leaders only: of the snapshot that it receives
+    /// leaders only: the snapshot that the peer is receiving
     #[prost(message, optional, tag = "8")]
     pub snapshot: ::core::option::Option<SnapshotProgress>,
-    /// leaders only: its disk is being refilled
+    /// leaders only: the peer's disk is being resynced
     #[prost(bool, tag = "9")]
     pub damaged: bool,
-    /// leaders only: its state differs from the leader's as of this entry; 0: it does not
+    /// leaders only: the entry at which the peer's state differs from the leader's, or 0
     #[prost(uint64, tag = "10")]
     pub differs_at: u64,
 }
@@ -6606,7 +6640,7 @@ pub struct SnapshotProgress {
     /// bytes
     #[prost(uint64, tag = "1")]
     pub stored: u64,
-    /// of the whole
+    /// the total size
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
 }
@@ -6625,7 +6659,7 @@ pub struct LogCell {
 pub struct QueueStatus {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// For consoles of release 0.1; a state that is added later is in `counts` only.
+    /// These per-state fields are for release 0.1 consoles. States added since then appear only in `counts`.
     #[prost(uint64, tag = "2")]
     pub scheduled: u64,
     #[prost(uint64, tag = "3")]
@@ -6640,24 +6674,24 @@ pub struct QueueStatus {
     pub cancelled: u64,
     #[prost(uint64, tag = "8")]
     pub discarded: u64,
-    /// workers get none of its jobs; it may be a queue that never had any
+    /// workers get none of its jobs; even a queue that never had a job can be paused
     #[prost(bool, tag = "9")]
     pub paused: bool,
     /// jobs in each state: JOB_STATE_SCHEDULED first, then by number
     #[prost(uint64, repeated, tag = "10")]
     pub counts: ::prost::alloc::vec::Vec<u64>,
-    /// leaders only, at most 20; those that have waiting jobs or had some lately
+    /// leaders only: up to 20 handlers that have or recently had waiting jobs
     #[prost(message, repeated, tag = "11")]
     pub handlers: ::prost::alloc::vec::Vec<HandlerFigures>,
 }
-/// What happened to the jobs of one queue and one handler, as the leader has seen it.
+/// Statistics for the jobs of one queue and handler, as seen by the leader.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HandlerFigures {
     #[prost(string, tag = "1")]
     pub handler: ::prost::alloc::string::String,
-    /// unix time since when it was measured: at most two minutes ago
+    /// the start of the measurement in unix time, at most two minutes ago
     #[prost(uint64, tag = "2")]
     pub since_ms: u64,
     #[prost(uint64, tag = "3")]
@@ -6675,17 +6709,17 @@ pub struct HandlerFigures {
     pub run_p50_ms: u64,
     #[prost(uint64, tag = "8")]
     pub run_p99_ms: u64,
-    /// unix time since when the oldest available job waits
+    /// the unix time since which the oldest available job has been waiting
     #[prost(uint64, optional, tag = "9")]
     pub waiting_since_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObserveRequest {
-    /// The first observation to send, of the boot below; 0 for all. If absent, or beyond the newest one, only new
-    /// observations are sent.
+    /// The first observation to send, within the boot given by `boot_id`, or 0 for all. If this is absent or beyond the
+    /// newest observation, only new observations are sent.
     #[prost(uint64, optional, tag = "1")]
     pub from_seq: ::core::option::Option<u64>,
-    /// if the node has restarted since, all observations of its present boot are sent
+    /// if the node has restarted since, it sends all observations of its current boot
     #[prost(string, tag = "2")]
     pub boot_id: ::prost::alloc::string::String,
     /// the filter of release 0.1.0; empty: all
@@ -6694,10 +6728,10 @@ pub struct ObserveRequest {
     /// empty: all
     #[prost(enumeration = "Topic", repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<i32>,
-    /// leaves out the fields of `Observation` that repeat `what` for release 0.1.0
+    /// omit the `Observation` fields that duplicate `what` for release 0.1.0
     #[prost(bool, tag = "5")]
     pub typed_only: bool,
-    /// Also reports the Raft messages that the node sends from now on: all of an election, and a sample of the others.
+    /// Also report the Raft messages that the node sends from now on: all election messages, and a sample of the rest.
     #[prost(bool, tag = "6")]
     pub with_messages: bool,
 }
@@ -6715,13 +6749,13 @@ pub mod observe_event {
         Snapshot(super::NodeStatus),
         #[prost(message, tag = "2")]
         Status(super::NodeStatus),
-        /// in the order of seq; those of 20 ms are sent together
+        /// in `seq` order, batched over 20 ms
         #[prost(message, tag = "3")]
         Observations(super::Observations),
-        /// so many observations were lost here, because the reader was too slow
+        /// this many observations were lost here, because the reader was too slow
         #[prost(uint64, tag = "4")]
         Dropped(u64),
-        /// nothing else was sent for 300 to 400 ms; this node's clock
+        /// this node's clock, sent after 300 to 400 ms of silence
         #[prost(uint64, tag = "5")]
         StillHere(u64),
     }
@@ -6746,7 +6780,7 @@ pub struct LogRangeRequest {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LogRangeReply {
-    /// of the log
+    /// the first index in the log
     #[prost(uint64, tag = "1")]
     pub first: u64,
     #[prost(uint64, tag = "2")]
@@ -6769,7 +6803,7 @@ pub struct LogRow {
     pub payload_bytes: u64,
     #[prost(bytes = "bytes", tag = "6")]
     pub payload: ::prost::bytes::Bytes,
-    /// only if `limit` is 1: its calls and their jobs in words, in at most 500 lines
+    /// only if `limit` is 1: up to 500 lines describing the entry's calls and jobs
     #[prost(string, repeated, tag = "7")]
     pub details: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -6777,7 +6811,7 @@ pub struct LogRow {
 pub struct InjectFaultRequest {
     #[prost(message, optional, tag = "1")]
     pub spec: ::core::option::Option<FaultSpec>,
-    /// at most 10 minutes; 0 takes the default of 60 s. The node itself ends the fault
+    /// at most 10 minutes; 0 means 60 s. The node ends the fault by itself
     #[prost(uint64, tag = "2")]
     pub ttl_ms: u64,
     /// shown in the console, such as the name of a test. At most 200 bytes
@@ -6804,14 +6838,14 @@ pub struct HealFaultsReply {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRequest {
-    /// the copy has everything up to this entry, such as the index of a MembersReply
+    /// the copy includes at least this entry, such as the index from a MembersReply
     #[prost(uint64, tag = "1")]
     pub min_index: u64,
-    /// For a group without a quorum: the copy also has the effect of all entries in this node's log, committed or not. Some
-    /// of them may have been acknowledged.
+    /// For a group without a quorum: also apply all entries in this node's log to the copy, committed or not. Some of them
+    /// may have been acknowledged.
     #[prost(bool, tag = "2")]
     pub with_log: bool,
-    /// Only with `with_log`: a corrupt job is left out. Without this, the call fails with DATA_LOSS.
+    /// Only with `with_log`: skip corrupt jobs instead of failing with DATA_LOSS.
     #[prost(bool, tag = "3")]
     pub without_corrupt_jobs: bool,
     /// only with `with_log`: as in RecoverRequest
@@ -6820,7 +6854,7 @@ pub struct BackupRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndHoldRequest {
-    /// only tells whether the group is held
+    /// only report whether the group is on hold
     #[prost(bool, tag = "1")]
     pub trial: bool,
 }
@@ -6831,7 +6865,7 @@ pub struct EndHoldReply {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadTailRequest {
-    /// if the log begins later, the reply does too
+    /// if the log starts later, the reply starts there
     #[prost(uint64, tag = "1")]
     pub after: u64,
 }
@@ -6858,7 +6892,7 @@ pub struct BackupPart {
 pub mod backup_part {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Part {
-        /// first
+        /// sent first
         #[prost(message, tag = "1")]
         Header(super::BackupHeader),
         /// in order; about 1 MiB
@@ -6874,7 +6908,7 @@ pub struct BackupHeader {
     /// the name of the node that made the copy
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
-    /// of that node
+    /// that node's version
     #[prost(string, tag = "3")]
     pub version: ::prost::alloc::string::String,
     /// that node's clock
@@ -6885,38 +6919,38 @@ pub struct BackupHeader {
     pub index: u64,
     #[prost(uint64, tag = "6")]
     pub jobs: u64,
-    /// of the cluster
+    /// the number of voters in the cluster
     #[prost(uint32, tag = "7")]
     pub voters: u32,
-    /// of the database
+    /// the size of the database
     #[prost(uint64, tag = "8")]
     pub bytes: u64,
     /// the first 16 bytes of its BLAKE3 hash
     #[prost(bytes = "bytes", tag = "9")]
     pub checksum: ::prost::bytes::Bytes,
-    /// 0 in a cluster with one group. With more, a file has a header and a database for each group.
+    /// 0 in a single-group cluster. Otherwise a backup file has a header and a database for each group.
     #[prost(uint64, tag = "10")]
     pub group: u64,
     #[prost(uint32, tag = "11")]
     pub groups: u32,
-    /// of each group
+    /// the number of replicas per group
     #[prost(uint32, tag = "12")]
     pub replicas: u32,
-    /// of the cluster
+    /// the number of nodes in the cluster
     #[prost(uint32, tag = "13")]
     pub nodes: u32,
     #[prost(enumeration = "BackupSource", tag = "14")]
     pub source: i32,
-    /// only with group 1: the settings with which the node runs, as TOML; empty before release 0.3.0
+    /// group 1 only: the node's running settings as TOML; empty before release 0.3.0
     #[prost(string, tag = "15")]
     pub cluster_file: ::prost::alloc::string::String,
-    /// how many jobs were left out because they cannot be read
+    /// how many jobs were skipped because they are unreadable
     #[prost(uint64, tag = "16")]
     pub corrupt_jobs: u64,
-    /// the first 1,000 of them, as far as their ids can be read
+    /// the ids of the first 1,000 of them, where readable
     #[prost(uint64, repeated, tag = "17")]
     pub corrupt_ids: ::prost::alloc::vec::Vec<u64>,
-    /// the other tables that may lack rows
+    /// other tables that may be missing rows
     #[prost(string, repeated, tag = "21")]
     pub corrupt_tables: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// changes when the group starts empty or is recovered; 0 if unknown
@@ -6935,13 +6969,13 @@ pub struct MembersReply {
     /// the node that answers
     #[prost(uint64, tag = "3")]
     pub leader: u64,
-    /// the entry that has this membership
+    /// the index of the entry with this membership
     #[prost(uint64, tag = "4")]
     pub changed_at: u64,
-    /// no change is under way
+    /// no change is in progress
     #[prost(bool, tag = "5")]
     pub settled: bool,
-    /// of the leader's log
+    /// the last index in the leader's log
     #[prost(uint64, tag = "6")]
     pub last: u64,
     #[prost(message, repeated, tag = "7")]
@@ -6963,19 +6997,19 @@ pub struct Member {
     /// learners: becomes a voter when it has caught up
     #[prost(bool, tag = "6")]
     pub promote: bool,
-    /// of its data directory; empty until the leader has heard it
+    /// identifies its data directory; empty until the leader has learned it
     #[prost(string, tag = "7")]
     pub storage_id: ::prost::alloc::string::String,
     /// the last entry that it has on disk
     #[prost(uint64, tag = "8")]
     pub match_index: u64,
-    /// since its last message; absent: none in this boot of the leader
+    /// time since its last message; absent if none since the leader's process started
     #[prost(uint64, optional, tag = "9")]
     pub heard_ms: ::core::option::Option<u64>,
-    /// its disk is being refilled
+    /// its disk is being resynced
     #[prost(bool, tag = "10")]
     pub damaged: bool,
-    /// of the snapshot that it receives
+    /// the snapshot that it is receiving
     #[prost(message, optional, tag = "11")]
     pub snapshot: ::core::option::Option<SnapshotProgress>,
 }
@@ -6991,7 +7025,7 @@ pub struct AddMemberRequest {
     pub peer: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub api: ::prost::alloc::string::String,
-    /// it does not become a voter
+    /// do not promote the node to a voter
     #[prost(bool, tag = "5")]
     pub learner_only: bool,
     /// empty if it has no such port
@@ -7004,7 +7038,7 @@ pub struct AddMemberRequest {
 pub struct RemoveMemberRequest {
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// begin it even if nothing commits until more voters return
+    /// proceed even if nothing can commit until more voters return
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
@@ -7027,16 +7061,16 @@ pub mod check_member_change_request {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckMemberChangeReply {
-    /// why the change could not commit, and is refused unless forced
+    /// why the change could not commit; it is then refused unless forced
     #[prost(string, optional, tag = "1")]
     pub no_quorum: ::core::option::Option<::prost::alloc::string::String>,
-    /// false until all nodes are upgraded: a new majority of files could then change a setting
+    /// False until all nodes are upgraded. Until then, a new majority of cluster files could change a setting.
     #[prost(bool, tag = "2")]
     pub keeps_settings: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeReply {
-    /// of the entry that began the change
+    /// the index of the entry that started the change
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
@@ -7048,7 +7082,7 @@ pub struct TransferLeadershipRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeadershipReply {
-    /// in which the target leads
+    /// the term in which the target became leader
     #[prost(uint64, tag = "1")]
     pub term: u64,
 }
@@ -7056,7 +7090,7 @@ pub struct TransferLeadershipReply {
 pub struct SnapshotRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotReply {
-    /// of the log, now
+    /// the new first index in the log
     #[prost(uint64, tag = "1")]
     pub first: u64,
     /// entries removed; 0: there was nothing to remove
@@ -7075,7 +7109,7 @@ pub enum ProblemCause {
     NoAnswer = 4,
     /// one end does not accept the certificate of the other
     Certificate = 5,
-    /// only one end uses TLS, or the other is no node
+    /// only one end uses TLS, or the other end is not a node
     TlsMismatch = 6,
     /// the address belongs to another cluster or another node
     OtherCluster = 7,
@@ -7087,7 +7121,7 @@ pub enum ProblemCause {
     AwaitsFounder = 10,
     /// a group is near its memory limit
     Memory = 11,
-    /// the data directory has files that the node has given up
+    /// the data directory has files that the node has set aside
     SetAside = 12,
 }
 impl ProblemCause {
@@ -7137,9 +7171,9 @@ impl ProblemCause {
 pub enum LinkState {
     Unspecified = 0,
     Up = 1,
-    /// the stream to it is not open
+    /// the stream to the peer is not open
     Down = 2,
-    /// by a fault of this node, at least for messages to the peer
+    /// cut by a fault on this node, at least for outgoing messages
     Cut = 3,
 }
 impl LinkState {
@@ -7171,7 +7205,7 @@ impl LinkState {
 pub enum BackupSource {
     /// the copy has everything that was acknowledged
     Quorum = 0,
-    /// the group had no quorum: the copy has what one replica had
+    /// the group had no quorum, so this is one replica's data
     Replica = 1,
     /// no replica was found: the database is empty
     None = 2,
@@ -7209,7 +7243,7 @@ pub enum MemberRole {
     Voter = 1,
     /// receives the log and does not vote
     Learner = 2,
-    /// votes until the change under way is complete
+    /// votes until the current change is complete
     Outgoing = 3,
 }
 impl MemberRole {
@@ -7333,9 +7367,9 @@ pub mod admin_client {
         ) -> std::result::Result<tonic::Response<super::NodeStatus>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Status", request.into_request()).await
         }
-        /// Sends a status first, then observations in the order of `seq`, and a new status when something changed, at most 10 a
-        /// second. A node that has nothing to send sends `still_here`, so that a reader can distinguish an idle node from one
-        /// that has stopped. A reader that is too slow loses observations and is told how many; it never slows the node.
+        /// Streams a status first, then observations in `seq` order, and a new status whenever it changes (at most 10 per
+        /// second). An idle node sends `still_here`, so that the reader can tell it from a stopped node. A slow reader never
+        /// slows down the node: it loses observations and is told how many.
         pub async fn observe(
             &mut self,
             request: impl tonic::IntoRequest<super::ObserveRequest>,
@@ -7359,9 +7393,9 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Observe"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Returns log entries from an index on, up to the limit. A reply with payloads ends after about 2 MiB of them, but has
-        /// at least one row. The caller asks again from the row after the last one, until a reply has no rows. The largest
-        /// entry, a bulk of 4 MiB, makes a reply of up to 6 MiB, which the receiver must accept.
+        /// Returns up to `limit` log entries, starting at `from`. A reply with payloads ends after about 2 MiB, but has at
+        /// least one row. To continue, ask for the index after the last row, until a reply is empty. The caller must accept
+        /// replies of up to 6 MiB, since the largest entry is a 4 MiB bulk submission.
         pub async fn log_range(
             &mut self,
             request: impl tonic::IntoRequest<super::LogRangeRequest>,
@@ -7384,15 +7418,16 @@ pub mod admin_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/HealFaults", request.into_request()).await
         }
-        /// Sets this node's copy of the cluster's clock, unless it has a newer setting. The caller sends the same to every node.
-        /// This call and the next are refused with ABORTED unless the node runs in slow motion, with faults enabled.
+        /// Sets this node's copy of the cluster clock, unless it has a newer setting. Send the same setting to every node.
+        /// This call and `DropMessage` fail with ABORTED unless the node runs in slow motion with faults enabled.
         pub async fn set_clock(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterClock>,
         ) -> std::result::Result<tonic::Response<super::SetClockReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/SetClock", request.into_request()).await
         }
-        /// Drops a message that this node has reported as sent, and reports it again as lost. NOT_FOUND: it is not in flight.
+        /// Drops a message that this node reported as sent, and reports it again as lost. Fails with NOT_FOUND if the message
+        /// is not in flight.
         pub async fn drop_message(
             &mut self,
             request: impl tonic::IntoRequest<super::SentMessage>,
@@ -7402,23 +7437,23 @@ pub mod admin_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/DropMessage", request.into_request()).await
         }
-        /// The last requests of operators that this node has carried out, also before its last start. Oldest first.
+        /// Returns the most recent operator requests that this node executed, oldest first. They survive restarts.
         pub async fn audit(
             &mut self,
             request: impl tonic::IntoRequest<super::AuditRequest>,
         ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Audit", request.into_request()).await
         }
-        /// The last matching entries that this node has: its own, and those of its replicas. Oldest first. Merge the replies of all nodes
-        /// by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
+        /// Returns the most recent matching audit entries from this node and its replicas, oldest first. Merge the replies of
+        /// all nodes by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
         pub async fn search_audit(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchAuditRequest>,
         ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/SearchAudit", request.into_request()).await
         }
-        /// Sends a copy of this node's state as of one entry: a header, then the bytes of the database. Any node can do it; the
-        /// caller asks a follower, so that the leader has no work. One backup at a time.
+        /// Streams a copy of this node's state as of one log entry: a header, then the database. Any node can serve this, so
+        /// ask a follower to spare the leader. Only one backup runs at a time.
         pub async fn backup(
             &mut self,
             request: impl tonic::IntoRequest<super::BackupRequest>,
@@ -7440,7 +7475,8 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("raftdeck.v1.Admin", "Backup"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Tells this node that the caller has just stored a complete backup. Only the caller knows that, because it collects the groups.
+        /// Tells this node that a complete backup has just been stored. Only the caller knows this, because it collects the
+        /// groups.
         pub async fn record_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::RecordBackupRequest>,
@@ -7450,21 +7486,21 @@ pub mod admin_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/RecordBackup", request.into_request()).await
         }
-        /// Summarizes the keys as this node has applied them, and the watches of this node.
+        /// Summarizes the keys as applied on this node, and this node's watches.
         pub async fn summarize_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::SummarizeKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/SummarizeKeys", request.into_request()).await
         }
-        /// The same, with the locks, keys and leases that match. Its rows have their keys unchanged, too.
+        /// Like `SummarizeKeys`, but returns only matching locks, keys and leases. The rows also include their unescaped keys.
         pub async fn find_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::FindKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/FindKeys", request.into_request()).await
         }
-        /// The last lines that this process has written to its own log: at most 2000, of at most 2000 bytes each.
+        /// Returns the last lines of this process's own log: at most 2000 lines of at most 2000 bytes each.
         pub async fn process_log(
             &mut self,
             request: impl tonic::IntoRequest<super::ProcessLogRequest>,
@@ -7474,26 +7510,27 @@ pub mod admin_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/ProcessLog", request.into_request()).await
         }
-        /// Makes this node read its own cluster file and certificates again. ABORTED: a file is bad, and nothing has changed.
+        /// Makes this node reread its cluster file and certificates. If a file is invalid, fails with ABORTED and changes
+        /// nothing.
         pub async fn reload(
             &mut self,
             request: impl tonic::IntoRequest<super::ReloadRequest>,
         ) -> std::result::Result<tonic::Response<super::ReloadReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Reload", request.into_request()).await
         }
-        /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
-        /// `raftdeck-leader`, as the job service does. The codes mean:
-        /// - FAILED_PRECONDITION: not done; another node, or this one a moment later, may do it.
-        /// - ABORTED: not done, and the same request would fail again.
-        /// - UNKNOWN: the outcome is unknown; Members shows whether it was done.
+        /// Only the leader answers the requests below. As in the job service, other nodes refuse them with FAILED_PRECONDITION
+        /// and the header `raftdeck-leader`. The codes mean:
+        /// - FAILED_PRECONDITION: not executed. Try another node, or this node a moment later.
+        /// - ABORTED: not executed, and a retry would fail too.
+        /// - UNKNOWN: the outcome is unknown. Call `Members` to find out.
         pub async fn members(
             &mut self,
             request: impl tonic::IntoRequest<super::MembersRequest>,
         ) -> std::result::Result<tonic::Response<super::MembersReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Members", request.into_request()).await
         }
-        /// Begins a change, and answers when its first entry is committed. The leader then completes the change by itself;
-        /// Members shows its progress. ABORTED if too few voters respond to commit it.
+        /// Starts a membership change, and replies once its first entry is committed. The leader then completes the change by
+        /// itself, and `Members` shows the progress. Fails with ABORTED if too few voters respond to commit the change.
         pub async fn add_member(
             &mut self,
             request: impl tonic::IntoRequest<super::AddMemberRequest>,
@@ -7506,8 +7543,8 @@ pub mod admin_client {
         ) -> std::result::Result<tonic::Response<super::ChangeReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/RemoveMember", request.into_request()).await
         }
-        /// The dry run of both: fails as they would, except for what its reply reports. With several groups, it assumes that a node
-        /// is drained before its removal.
+        /// A dry run of `AddMember` or `RemoveMember`. Fails as they would, except for the conditions that the reply reports.
+        /// With several groups, assumes that a node is drained before it is removed.
         pub async fn check_member_change(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckMemberChangeRequest>,
@@ -7517,7 +7554,7 @@ pub mod admin_client {
         > {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/CheckMemberChange", request.into_request()).await
         }
-        /// Answers when the target leads, or when the transfer has failed.
+        /// Replies once the target is the leader, or the transfer has failed.
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
@@ -7534,14 +7571,14 @@ pub mod admin_client {
         ) -> std::result::Result<tonic::Response<super::SnapshotReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/Snapshot", request.into_request()).await
         }
-        /// Lets a group that was restored with a hold begin to work. Its leader answers.
+        /// Lets a group that was restored with a hold start working. The group's leader answers.
         pub async fn end_hold(
             &mut self,
             request: impl tonic::IntoRequest<super::EndHoldRequest>,
         ) -> std::result::Result<tonic::Response<super::EndHoldReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Admin/EndHold", request.into_request()).await
         }
-        /// Only between nodes: entries of this node's log, committed or not, for a node that salvages the group.
+        /// Only between nodes. Returns entries from this node's log, committed or not, to a node that is salvaging the group.
         pub async fn read_tail(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadTailRequest>,
@@ -7573,16 +7610,16 @@ pub mod admin_server {
             >
             + std::marker::Send
             + 'static;
-        /// Sends a status first, then observations in the order of `seq`, and a new status when something changed, at most 10 a
-        /// second. A node that has nothing to send sends `still_here`, so that a reader can distinguish an idle node from one
-        /// that has stopped. A reader that is too slow loses observations and is told how many; it never slows the node.
+        /// Streams a status first, then observations in `seq` order, and a new status whenever it changes (at most 10 per
+        /// second). An idle node sends `still_here`, so that the reader can tell it from a stopped node. A slow reader never
+        /// slows down the node: it loses observations and is told how many.
         async fn observe(
             &self,
             request: tonic::Request<super::ObserveRequest>,
         ) -> std::result::Result<tonic::Response<Self::ObserveStream>, tonic::Status>;
-        /// Returns log entries from an index on, up to the limit. A reply with payloads ends after about 2 MiB of them, but has
-        /// at least one row. The caller asks again from the row after the last one, until a reply has no rows. The largest
-        /// entry, a bulk of 4 MiB, makes a reply of up to 6 MiB, which the receiver must accept.
+        /// Returns up to `limit` log entries, starting at `from`. A reply with payloads ends after about 2 MiB, but has at
+        /// least one row. To continue, ask for the index after the last row, until a reply is empty. The caller must accept
+        /// replies of up to 6 MiB, since the largest entry is a 4 MiB bulk submission.
         async fn log_range(
             &self,
             request: tonic::Request<super::LogRangeRequest>,
@@ -7596,15 +7633,16 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::HealFaultsRequest>,
         ) -> std::result::Result<tonic::Response<super::HealFaultsReply>, tonic::Status>;
-        /// Sets this node's copy of the cluster's clock, unless it has a newer setting. The caller sends the same to every node.
-        /// This call and the next are refused with ABORTED unless the node runs in slow motion, with faults enabled.
+        /// Sets this node's copy of the cluster clock, unless it has a newer setting. Send the same setting to every node.
+        /// This call and `DropMessage` fail with ABORTED unless the node runs in slow motion with faults enabled.
         async fn set_clock(
             &self,
             request: tonic::Request<super::ClusterClock>,
         ) -> std::result::Result<tonic::Response<super::SetClockReply>, tonic::Status> {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// Drops a message that this node has reported as sent, and reports it again as lost. NOT_FOUND: it is not in flight.
+        /// Drops a message that this node reported as sent, and reports it again as lost. Fails with NOT_FOUND if the message
+        /// is not in flight.
         async fn drop_message(
             &self,
             request: tonic::Request<super::SentMessage>,
@@ -7614,13 +7652,13 @@ pub mod admin_server {
         > {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// The last requests of operators that this node has carried out, also before its last start. Oldest first.
+        /// Returns the most recent operator requests that this node executed, oldest first. They survive restarts.
         async fn audit(
             &self,
             request: tonic::Request<super::AuditRequest>,
         ) -> std::result::Result<tonic::Response<super::AuditReply>, tonic::Status>;
-        /// The last matching entries that this node has: its own, and those of its replicas. Oldest first. Merge the replies of all nodes
-        /// by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
+        /// Returns the most recent matching audit entries from this node and its replicas, oldest first. Merge the replies of
+        /// all nodes by `OperatorRequest.id`. Releases before 0.4.0 answer UNIMPLEMENTED.
         async fn search_audit(
             &self,
             request: tonic::Request<super::SearchAuditRequest>,
@@ -7633,13 +7671,14 @@ pub mod admin_server {
             >
             + std::marker::Send
             + 'static;
-        /// Sends a copy of this node's state as of one entry: a header, then the bytes of the database. Any node can do it; the
-        /// caller asks a follower, so that the leader has no work. One backup at a time.
+        /// Streams a copy of this node's state as of one log entry: a header, then the database. Any node can serve this, so
+        /// ask a follower to spare the leader. Only one backup runs at a time.
         async fn backup(
             &self,
             request: tonic::Request<super::BackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
-        /// Tells this node that the caller has just stored a complete backup. Only the caller knows that, because it collects the groups.
+        /// Tells this node that a complete backup has just been stored. Only the caller knows this, because it collects the
+        /// groups.
         async fn record_backup(
             &self,
             request: tonic::Request<super::RecordBackupRequest>,
@@ -7649,43 +7688,44 @@ pub mod admin_server {
         > {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// Summarizes the keys as this node has applied them, and the watches of this node.
+        /// Summarizes the keys as applied on this node, and this node's watches.
         async fn summarize_keys(
             &self,
             request: tonic::Request<super::SummarizeKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status>;
-        /// The same, with the locks, keys and leases that match. Its rows have their keys unchanged, too.
+        /// Like `SummarizeKeys`, but returns only matching locks, keys and leases. The rows also include their unescaped keys.
         async fn find_keys(
             &self,
             request: tonic::Request<super::FindKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::KeysSummary>, tonic::Status> {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// The last lines that this process has written to its own log: at most 2000, of at most 2000 bytes each.
+        /// Returns the last lines of this process's own log: at most 2000 lines of at most 2000 bytes each.
         async fn process_log(
             &self,
             request: tonic::Request<super::ProcessLogRequest>,
         ) -> std::result::Result<tonic::Response<super::ProcessLogReply>, tonic::Status> {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// Makes this node read its own cluster file and certificates again. ABORTED: a file is bad, and nothing has changed.
+        /// Makes this node reread its cluster file and certificates. If a file is invalid, fails with ABORTED and changes
+        /// nothing.
         async fn reload(
             &self,
             request: tonic::Request<super::ReloadRequest>,
         ) -> std::result::Result<tonic::Response<super::ReloadReply>, tonic::Status> {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// The leader answers the requests below. Any other node refuses them with FAILED_PRECONDITION and the header
-        /// `raftdeck-leader`, as the job service does. The codes mean:
-        /// - FAILED_PRECONDITION: not done; another node, or this one a moment later, may do it.
-        /// - ABORTED: not done, and the same request would fail again.
-        /// - UNKNOWN: the outcome is unknown; Members shows whether it was done.
+        /// Only the leader answers the requests below. As in the job service, other nodes refuse them with FAILED_PRECONDITION
+        /// and the header `raftdeck-leader`. The codes mean:
+        /// - FAILED_PRECONDITION: not executed. Try another node, or this node a moment later.
+        /// - ABORTED: not executed, and a retry would fail too.
+        /// - UNKNOWN: the outcome is unknown. Call `Members` to find out.
         async fn members(
             &self,
             request: tonic::Request<super::MembersRequest>,
         ) -> std::result::Result<tonic::Response<super::MembersReply>, tonic::Status>;
-        /// Begins a change, and answers when its first entry is committed. The leader then completes the change by itself;
-        /// Members shows its progress. ABORTED if too few voters respond to commit it.
+        /// Starts a membership change, and replies once its first entry is committed. The leader then completes the change by
+        /// itself, and `Members` shows the progress. Fails with ABORTED if too few voters respond to commit the change.
         async fn add_member(
             &self,
             request: tonic::Request<super::AddMemberRequest>,
@@ -7694,8 +7734,8 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::RemoveMemberRequest>,
         ) -> std::result::Result<tonic::Response<super::ChangeReply>, tonic::Status>;
-        /// The dry run of both: fails as they would, except for what its reply reports. With several groups, it assumes that a node
-        /// is drained before its removal.
+        /// A dry run of `AddMember` or `RemoveMember`. Fails as they would, except for the conditions that the reply reports.
+        /// With several groups, assumes that a node is drained before it is removed.
         async fn check_member_change(
             &self,
             request: tonic::Request<super::CheckMemberChangeRequest>,
@@ -7705,7 +7745,7 @@ pub mod admin_server {
         > {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// Answers when the target leads, or when the transfer has failed.
+        /// Replies once the target is the leader, or the transfer has failed.
         async fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
@@ -7718,14 +7758,14 @@ pub mod admin_server {
             &self,
             request: tonic::Request<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<super::SnapshotReply>, tonic::Status>;
-        /// Lets a group that was restored with a hold begin to work. Its leader answers.
+        /// Lets a group that was restored with a hold start working. The group's leader answers.
         async fn end_hold(
             &self,
             request: tonic::Request<super::EndHoldRequest>,
         ) -> std::result::Result<tonic::Response<super::EndHoldReply>, tonic::Status> {
             Err(tonic::Status::unimplemented("this server does not have the call"))
         }
-        /// Only between nodes: entries of this node's log, committed or not, for a node that salvages the group.
+        /// Only between nodes. Returns entries from this node's log, committed or not, to a node that is salvaging the group.
         async fn read_tail(
             &self,
             request: tonic::Request<super::ReadTailRequest>,
@@ -8032,18 +8072,18 @@ pub mod admin_server {
 pub struct GetConfigRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetConfigReply {
-    /// those in effect, as TOML with the tables of the cluster file
+    /// the settings in effect, as TOML in the layout of the cluster file
     #[prost(string, tag = "1")]
     pub settings: ::prost::alloc::string::String,
-    /// how often settings were applied; 0: these are from the files of a majority
+    /// how often settings were applied; 0 means they come from a majority of the files
     #[prost(uint64, tag = "2")]
     pub version: u64,
     #[prost(message, repeated, tag = "3")]
     pub members: ::prost::alloc::vec::Vec<MemberConfig>,
-    /// each node's space for completed jobs while `jobs.keep_finished_mb` is not set; 0: no limit
+    /// Each node's space for completed jobs while `jobs.keep_finished_mb` is not set, or 0 for no limit.
     #[prost(uint64, tag = "4")]
     pub default_finished_bytes: u64,
-    /// how many groups on a node share the space for finished jobs; 0 from releases before 0.7.0
+    /// How many groups on a node share the space for finished jobs; 0 from releases before 0.7.0.
     #[prost(uint64, tag = "5")]
     pub finished_parts: u64,
 }
@@ -8051,7 +8091,7 @@ pub struct GetConfigReply {
 pub struct MemberConfig {
     #[prost(message, optional, tag = "1")]
     pub address: ::core::option::Option<MemberAddress>,
-    /// missing if it has not connected, or runs an older release
+    /// absent if the member has not connected, or runs an older release
     #[prost(message, optional, tag = "2")]
     pub file: ::core::option::Option<NodeConfig>,
 }
@@ -8063,7 +8103,7 @@ pub struct ApplyConfigRequest {
     #[prost(string, tag = "2")]
     pub settings: ::prost::alloc::string::String,
 }
-/// An address that is not set stays as it is. An empty `etcd` or `http` means that the node has no such port.
+/// Unset addresses are left unchanged. An empty `etcd` or `http` means that the node has no such port.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAddressesRequest {
     #[prost(uint64, tag = "1")]
@@ -8174,7 +8214,7 @@ pub mod configuration_client {
         ) -> std::result::Result<tonic::Response<super::GetConfigReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Configuration/GetConfig", request.into_request()).await
         }
-        /// Replaces all settings of the cluster. It cannot define a handler.
+        /// Replaces all cluster settings. Handlers cannot be defined this way.
         pub async fn apply_config(
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyConfigRequest>,
@@ -8206,7 +8246,7 @@ pub mod configuration_server {
             &self,
             request: tonic::Request<super::GetConfigRequest>,
         ) -> std::result::Result<tonic::Response<super::GetConfigReply>, tonic::Status>;
-        /// Replaces all settings of the cluster. It cannot define a handler.
+        /// Replaces all cluster settings. Handlers cannot be defined this way.
         async fn apply_config(
             &self,
             request: tonic::Request<super::ApplyConfigRequest>,
@@ -8347,7 +8387,7 @@ pub mod configuration_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// An empty request begins with the oldest record, and so does one from before a restart of the node.
+/// An empty request starts at the oldest record. So does a request whose `boot_id` is from before the node restarted.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JournalRequest {
     #[prost(string, tag = "1")]
@@ -8364,14 +8404,14 @@ pub struct JournalPage {
     /// about 512 KiB at most
     #[prost(message, repeated, tag = "3")]
     pub records: ::prost::alloc::vec::Vec<JournalRecord>,
-    /// asks for the records that follow
+    /// the request for the next page
     #[prost(message, optional, tag = "4")]
     pub next: ::core::option::Option<JournalRequest>,
-    /// some of those exist already
+    /// the next page already has records
     #[prost(bool, tag = "5")]
     pub more: bool,
 }
-/// It has one of the fields after the time. A reader skips a record of which it knows none.
+/// Exactly one of the fields after `at_ms` is set. A reader should skip a record if it does not know that field.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JournalRecord {
     #[prost(uint64, tag = "1")]
@@ -8395,12 +8435,12 @@ pub struct ProblemChange {
     #[prost(bool, tag = "2")]
     pub ended: bool,
 }
-/// A time in which this node's replica had no leader. It is recorded at its start, and again at its end.
+/// A period in which this node's replica had no leader. It is recorded when it starts, and again when it ends.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderGap {
     #[prost(uint64, tag = "1")]
     pub group: u64,
-    /// the last contact with the leader or, as the leader, with a majority; or the node's start
+    /// The last contact with the leader, or with a majority if this node led. Otherwise the time when the node started.
     #[prost(uint64, tag = "2")]
     pub since_ms: u64,
     #[prost(uint64, optional, tag = "3")]
@@ -8413,25 +8453,25 @@ pub struct LeaderGap {
     #[prost(uint64, tag = "6")]
     pub term_after: u64,
 }
-/// This node did not run.
+/// A period in which this node was not running.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Downtime {
-    /// its last record; after a crash, it may have run for 5 s more
+    /// the time of its last record; after a crash, it may have run up to 5 s longer
     #[prost(uint64, tag = "1")]
     pub since_ms: u64,
     #[prost(uint64, tag = "2")]
     pub until_ms: u64,
-    /// it was neither stopped nor killed on request
+    /// the node was neither stopped nor killed on request
     #[prost(bool, tag = "3")]
     pub crashed: bool,
 }
-/// A sample. There is one for every 5 s of the last hour, and one for each minute of the last day.
+/// A sample of statistics. The journal keeps one per 5 s for the last hour, and one per minute for the last day.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Figures {
-    /// of which this node has a replica
+    /// the groups that this node has a replica of
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<GroupFigures>,
-    /// of the groups that this node leads
+    /// across the groups that this node leads
     #[prost(uint64, optional, tag = "2")]
     pub commit_p99_us: ::core::option::Option<u64>,
 }
@@ -8439,19 +8479,19 @@ pub struct Figures {
 pub struct GroupFigures {
     #[prost(uint64, tag = "1")]
     pub group: u64,
-    /// of two samples of one time, that with the higher index is right
+    /// of two samples for the same time, trust the one with the higher index
     #[prost(uint64, tag = "2")]
     pub applied: u64,
-    /// jobs in this state
+    /// the number of available jobs
     #[prost(uint64, tag = "3")]
     pub available: u64,
     /// jobs that have ever reached a final state
     #[prost(uint64, tag = "4")]
     pub finished: u64,
-    /// those among the node's 20 with most available jobs
+    /// only queues among the node's 20 with the most available jobs
     #[prost(message, repeated, tag = "5")]
     pub queues: ::prost::alloc::vec::Vec<QueueFigures>,
-    /// those of `finished` that have failed for good
+    /// how many of `finished` were discarded
     #[prost(uint64, tag = "6")]
     pub discarded: u64,
 }
@@ -8553,8 +8593,8 @@ pub mod journal_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Returns the next records, of all groups. A reader may get a record more than once. Releases before 0.4.0 answer
-        /// UNIMPLEMENTED or, with TLS, PERMISSION_DENIED.
+        /// Returns the next records, across all groups. A reader may receive a record more than once. Releases before 0.4.0
+        /// answer UNIMPLEMENTED or, with TLS, PERMISSION_DENIED.
         pub async fn read_journal(
             &mut self,
             request: impl tonic::IntoRequest<super::JournalRequest>,
@@ -8576,8 +8616,8 @@ pub mod journal_server {
     /// Generated trait containing gRPC methods that should be implemented for use with JournalServer.
     #[async_trait]
     pub trait Journal: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns the next records, of all groups. A reader may get a record more than once. Releases before 0.4.0 answer
-        /// UNIMPLEMENTED or, with TLS, PERMISSION_DENIED.
+        /// Returns the next records, across all groups. A reader may receive a record more than once. Releases before 0.4.0
+        /// answer UNIMPLEMENTED or, with TLS, PERMISSION_DENIED.
         async fn read_journal(
             &self,
             request: tonic::Request<super::JournalRequest>,
@@ -8713,7 +8753,7 @@ pub struct Share {
     pub user: ::prost::alloc::string::String,
     #[prost(uint64, optional, tag = "2")]
     pub memory_bytes: ::core::option::Option<u64>,
-    /// unfinished ones
+    /// unfinished jobs
     #[prost(uint64, optional, tag = "3")]
     pub jobs: ::core::option::Option<u64>,
 }
@@ -8757,7 +8797,7 @@ pub struct FreeShareRequest {
     /// also terminate its unfinished jobs
     #[prost(bool, tag = "2")]
     pub jobs: bool,
-    /// from the last reply
+    /// from the previous reply
     #[prost(bytes = "bytes", tag = "3")]
     pub cursor: ::prost::bytes::Bytes,
 }
@@ -8877,7 +8917,7 @@ pub mod shares_client {
         ) -> std::result::Result<tonic::Response<super::SetShareReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Shares/SetShare", request.into_request()).await
         }
-        /// Forgets the idempotency keys and the unique periods of a user. One call works for less than a second.
+        /// Forgets a user's idempotency keys and unique periods. Each call does less than a second of work.
         pub async fn free_share(
             &mut self,
             request: impl tonic::IntoRequest<super::FreeShareRequest>,
@@ -8907,7 +8947,7 @@ pub mod shares_server {
             &self,
             request: tonic::Request<super::Share>,
         ) -> std::result::Result<tonic::Response<super::SetShareReply>, tonic::Status>;
-        /// Forgets the idempotency keys and the unique periods of a user. One call works for less than a second.
+        /// Forgets a user's idempotency keys and unique periods. Each call does less than a second of work.
         async fn free_share(
             &self,
             request: tonic::Request<super::FreeShareRequest>,

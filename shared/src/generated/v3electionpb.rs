@@ -22,7 +22,7 @@ pub struct LeaderKey {
     /// exists while the client leads
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// the revision that created it: greater for each later leader
+    /// the revision that created the key; increases with each new leader
     #[prost(int64, tag = "3")]
     pub rev: i64,
     #[prost(int64, tag = "4")]
@@ -163,7 +163,7 @@ pub mod election_client {
         > {
             crate::unary::call(&mut self.inner, "/v3electionpb.Election/Campaign", request.into_request()).await
         }
-        /// Changes the value of the leader.
+        /// Changes the value that the leader publishes.
         pub async fn proclaim(
             &mut self,
             request: impl tonic::IntoRequest<super::ProclaimRequest>,
@@ -179,7 +179,7 @@ pub mod election_client {
         ) -> std::result::Result<tonic::Response<super::LeaderResponse>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/v3electionpb.Election/Leader", request.into_request()).await
         }
-        /// Sends the leader, and each later one.
+        /// Streams the current leader and each subsequent leader.
         pub async fn observe(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaderRequest>,
@@ -233,7 +233,7 @@ pub mod election_server {
             tonic::Response<super::CampaignResponse>,
             tonic::Status,
         >;
-        /// Changes the value of the leader.
+        /// Changes the value that the leader publishes.
         async fn proclaim(
             &self,
             request: tonic::Request<super::ProclaimRequest>,
@@ -251,7 +251,7 @@ pub mod election_server {
             >
             + std::marker::Send
             + 'static;
-        /// Sends the leader, and each later one.
+        /// Streams the current leader and each subsequent leader.
         async fn observe(
             &self,
             request: tonic::Request<super::LeaderRequest>,

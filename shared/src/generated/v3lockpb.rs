@@ -3,7 +3,7 @@
 pub struct LockRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub name: ::prost::bytes::Bytes,
-    /// 0: the node grants one of 60 s, which no one renews
+    /// if 0, the node grants a 60 s lease that is never renewed
     #[prost(int64, tag = "2")]
     pub lease: i64,
 }
@@ -116,7 +116,7 @@ pub mod lock_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Waits until the lock is free. The lock ends with the lease, or with Unlock.
+        /// Waits for the lock and acquires it. The lock is held until the lease ends or Unlock is called.
         pub async fn lock(
             &mut self,
             request: impl tonic::IntoRequest<super::LockRequest>,
@@ -144,7 +144,7 @@ pub mod lock_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LockServer.
     #[async_trait]
     pub trait Lock: std::marker::Send + std::marker::Sync + 'static {
-        /// Waits until the lock is free. The lock ends with the lease, or with Unlock.
+        /// Waits for the lock and acquires it. The lock is held until the lease ends or Unlock is called.
         async fn lock(
             &self,
             request: tonic::Request<super::LockRequest>,

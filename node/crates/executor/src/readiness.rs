@@ -36,7 +36,8 @@ fn check_user(handler: &Handler) -> Result<(), String> {
     let account = sandbox::Account::find(user)?;
     let parent = public_temp_dir();
     let probe = parent.join(format!("raftdeck-probe-{}", uuid::Uuid::new_v4().simple()));
-    fs::create_dir(&probe).map_err(|error| format!("user {user:?} needs a folder in {}: {error}", parent.display()))?;
+    fs::create_dir(&probe)
+        .map_err(|error| format!("user {user:?} needs a directory in {}: {error}", parent.display()))?;
     let given = chown(&probe, Some(account.uid), Some(account.gid));
     let _ = fs::remove_dir(&probe); // Leaving an empty directory behind is harmless.
     given.map_err(|error| format!("to run as user {user:?} needs root: {error}"))

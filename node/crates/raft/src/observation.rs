@@ -138,8 +138,5 @@ pub enum Cause {
     /// The leader was removed from the group.
     Removed,
     /// The leader asked this node to take over.
-    TransferAsked {
-        from: NodeId,
-        message: u64,
-    },
+    TransferAsked { from: NodeId, message: u64 },
 }

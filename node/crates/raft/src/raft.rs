@@ -33,9 +33,7 @@ pub enum ProposeError {
     /// The uncommitted entries exceed their size limit.
     TooManyUncommitted { limit_bytes: usize },
     /// The leader is transferring leadership to another node.
-    Transferring {
-        target: NodeId,
-    },
+    Transferring { target: NodeId },
 }
 
 impl Raft {

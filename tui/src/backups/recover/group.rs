@@ -17,12 +17,12 @@ use raftdeck_cluster::{
         groups::{Group, State},
         reports,
     },
-    snapshot::Snapshot,
+    snapshot::{Snapshot, Status},
 };
 use raftdeck_replica::storage::rescue::salvage::Losses;
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::{GroupStatus, NodeStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},
+    wire::{GroupStatus, RecoverReply, RecoverRequest, RecoverySource, groups_client::GroupsClient},
 };
 use raftdeck_text::count;
 use serde::Serialize;
@@ -238,7 +238,7 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
 }
 
 /// Ranks a replica as a source. Between equal logs, prefers the replica that the group would keep anyway.
-fn preference(group: &Group, status: &NodeStatus, own: &GroupStatus) -> impl Ord + use<> {
+fn preference(group: &Group, status: &Status, own: &GroupStatus) -> impl Ord + use<> {
     let is_placed = group.replicas.iter().any(|node| node.0 == status.node);
     (rank(own), own.leader == status.node, is_placed, !status.draining.contains(&status.node))
 }

@@ -43,7 +43,8 @@ impl Temporary {
     pub fn create(verb: &str, parent: Option<&Path>, file: &ClusterFile) -> Result<Temporary, String> {
         let parent = parent.map_or_else(env::temp_dir, Path::to_owned);
         let dir = tempfile::Builder::new().prefix(&prefix(verb)).tempdir_in(&parent);
-        let dir = dir.map_err(|e| format!("{verb}: cannot create a directory in {}: {}", parent.display(), cause(&e)))?;
+        let dir =
+            dir.map_err(|e| format!("{verb}: cannot create a directory in {}: {}", parent.display(), cause(&e)))?;
         let directory = ClusterDirectory::create(dir.path(), file)?;
         let owner = Owner::take(dir.path())?;
         Ok(Temporary { directory, dir, _owner: owner })
