@@ -31,7 +31,7 @@ fn settle(replicas: &mut [Replica; 2], from: usize, effects: Effects) {
     }
 }
 
-/// Two replicas, the first of which leads.
+/// Returns two replicas, of which the first is the leader.
 fn with_leader() -> [Replica; 2] {
     let mut replicas = [replica(1), replica(2)];
     while replicas[0].raft().role() != RoleKind::Leader {
@@ -41,7 +41,7 @@ fn with_leader() -> [Replica; 2] {
     replicas
 }
 
-/// The second transfer is requested in the round in which the first one times out, before its outcome was taken.
+/// The second transfer is requested in the same round as the first times out, before the first outcome is collected.
 #[test]
 fn a_transfer_that_ends_in_the_round_of_the_next_one_is_answered() {
     let mut replicas = with_leader();
@@ -84,7 +84,7 @@ fn a_read_above_the_limit_is_refused() {
     assert_eq!(replicas[0].handle(0, [Input::Read(Ticket(6))]).answers, [], "there is room for another read");
 }
 
-/// The console measures the time without a leader by this.
+/// The console uses this value to show how long there has been no leader.
 #[test]
 fn a_follower_reports_the_time_since_the_last_sign_of_its_leader() {
     let [_, mut follower] = with_leader();
@@ -98,7 +98,7 @@ fn a_follower_reports_the_time_since_the_last_sign_of_its_leader() {
     assert_eq!(ticks(&[Input::PeerGone(NodeId(1))]), 20, "the leader's process was reported as gone just before");
 }
 
-/// The answer to a submit that a leader takes just before it is replaced, and the milliseconds from then until the answer.
+/// Replaces a leader just after it has accepted a submit. Returns the answer, and how many milliseconds it took.
 fn answer_of_replaced_leader(replace: impl FnOnce(&mut Cluster, NodeId)) -> (Result<(), Refused>, u64) {
     let mut cluster = Cluster::new(Options::calm(3, 5)).unwrap();
     cluster.run_for(1_000_000).unwrap();
@@ -134,7 +134,7 @@ fn a_leader_that_is_not_heard_releases_its_callers_when_it_is_deposed() {
 #[test]
 fn a_leader_that_hands_over_waits_for_a_slow_successor() {
     let (answer, after_ms) = answer_of_replaced_leader(|cluster, leader| {
-        // The entry reaches the successor alone, and is on no second disk for a while.
+        // Only the successor gets the entry, and for a while it is not on any second disk.
         let [successor, other] = [0, 1].map(|after| NodeId((leader.0 + after) % 3 + 1));
         cluster.cut_one_way(leader, other, Traffic::Entries);
         cluster.slow_disk(leader, 150_000);

@@ -1,4 +1,4 @@
-//! Steps of the clocks: delays follow them, and what must last for some time does not.
+//! Tests jumps of the wall clocks. Delays follow a jump, but leases, attempts and sessions keep their full duration.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ impl Busy {
         self.machine().service().jobs.job(job).unwrap().state
     }
 
-    /// Whether the lease, the attempt and the lease on keys still last.
+    /// Whether the job lease, the attempt and the key lease are each still active.
     fn lasts(&self) -> [bool; 3] {
         let runs = |job| self.state(job) == JobState::Running;
         [runs(LEASED), runs(TIMED), self.machine().service().keys.lease_time(LeaseId(7)).is_some()]

@@ -17,7 +17,7 @@ use raftdeck_sim::{
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use script::{Location, Script, run};
 
-/// A kind of crash, by the part of the unsynced writes that survives.
+/// The kinds of crash, which differ in how many unsynced writes survive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Crash {
     /// The process ended, the machine keeps running.
@@ -32,7 +32,7 @@ enum Crash {
 const ALL_CRASHES: [Crash; 7] =
     [Crash::Killed, Crash::NothingSurvives, Crash::AllSurvives, Crash::Drawn, Crash::Drawn, Crash::Drawn, Crash::Twice];
 
-/// A node that ran a script until its process ended. `returned` calls were complete.
+/// A node that was killed while it ran a script. `returned` is the number of calls that had completed.
 struct Killed<'a> {
     script: &'a Script,
     drive: Drive,
@@ -74,8 +74,8 @@ impl Killed<'_> {
     }
 }
 
-/// Crashes a script after each of its operations, from a drive that ran the calls before. Returns the number of
-/// recoveries.
+/// Crashes the rest of a script after each disk operation in turn. `base` has already run the first `done` calls.
+/// Returns the number of recoveries.
 fn crash_everywhere(base: &Drive, script: &Script, done: usize, crashes: &[Crash], seed: u64) -> usize {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut recoveries = 0;
@@ -89,7 +89,7 @@ fn crash_everywhere(base: &Drive, script: &Script, done: usize, crashes: &[Crash
             killed.returned += run(open, &script.calls[done..]).0;
         }
         let is_over = !killed.drive.is_dead();
-        // SQLite writes when a connection is closed; a process that has ended does not.
+        // Kill the drive first. SQLite writes when it closes a connection, which a dead process could not do.
         killed.drive.kill();
         drop(open);
         recoveries += killed.recover_all(crashes, &mut rng, point);
@@ -100,7 +100,7 @@ fn crash_everywhere(base: &Drive, script: &Script, done: usize, crashes: &[Crash
     unreachable!("a script is finite")
 }
 
-/// The files of a drive after the rest of a script.
+/// Runs the rest of a script, and returns the drive's files.
 fn finish(base: &Drive, script: &Script, done: usize) -> Image {
     let drive = base.fork();
     drive.reopen();
@@ -205,7 +205,7 @@ fn copy_files(from: &Path, to: &Path) {
     }
 }
 
-/// What storage finds in a directory, except for the random id.
+/// Returns the state found in a directory, except for the random storage id.
 fn found_state(open: &Opened) -> impl PartialEq + std::fmt::Debug {
     (open.found.hard, open.found.entries.clone(), open.machine.applied(), open.machine.state_hash())
 }
@@ -240,7 +240,7 @@ fn equal_seeds_write_equal_bytes() {
     assert!(one["log.db-wal"] != other["log.db-wal"], "another seed gives other salts");
 }
 
-/// The drive of a node that ran a whole script before its process ended.
+/// Returns the drive of a node that was killed after it ran a whole script.
 fn full(script: &Script, seed: u64) -> Drive {
     let drive = Drive::new(seed);
     let mut open = Location::Drive(&drive).open().unwrap();
@@ -300,7 +300,7 @@ fn flip_bits(flips: u32) {
             Ok(open) => {
                 let (hard, entries) = &script.logs[script.calls.len()];
                 let when = format!("bit {bit} of byte {byte} of {name}");
-                // The log may begin behind a corrupt entry that the state has.
+                // The log may start after a corrupt entry, if the state already includes that entry.
                 let start = open.found.start.index.0;
                 if start > 0 {
                     detected += 1;
@@ -351,8 +351,8 @@ fn fail_writes_and_syncs(stride: usize) {
     assert!(failures > 50 / stride, "only {failures} calls failed");
 }
 
-/// After a failed sync, pages are read as if they were on the disk. A process that finds them must write them again
-/// before it relies on them, because a power failure may come much later.
+/// After a failed sync, reads still return pages that never reached the disk. A new process must write such pages again
+/// before it relies on them, because a power failure could lose them much later.
 #[test]
 fn data_found_after_a_failed_sync_is_written_again() {
     let script = Script::draw(14, 24, 4);

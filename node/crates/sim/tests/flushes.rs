@@ -19,7 +19,7 @@ use raftdeck_sim::{
 /// The write-ahead log of the log's database, which a commit writes and syncs.
 const WAL: &str = "log.db-wal";
 
-/// The operations on the log and the mark; repetitions count as one.
+/// Returns the operations on the log and the mark, with consecutive duplicates merged.
 fn steps(drive: &Drive) -> Vec<(Operation, String)> {
     let mut steps = drive.watched();
     steps.retain(|(_, name)| name != "state.db-wal");
@@ -110,7 +110,7 @@ fn answered(cluster: &mut Cluster) -> Vec<Index> {
     done.collect()
 }
 
-/// The disks have very different speeds, so that each node is the last one now and then, the leader too.
+/// The disks' speeds vary widely, so that every node, including the leader, is sometimes the slowest.
 #[test]
 fn an_acknowledged_job_is_on_the_disks_of_a_majority() {
     let mut kept_by = BTreeMap::<usize, usize>::new();
@@ -152,8 +152,8 @@ fn simultaneous_calls_share_their_flushes() {
     let mut cluster = Cluster::new(Options::calm(3, 7)).unwrap();
     cluster.run_for(2_000_000).unwrap();
     let leader = cluster.leader().unwrap();
-    // The leader writes the first call at once, and the others together after it. A follower may get those in two
-    // parts, because the number of unanswered messages is limited.
+    // The leader writes the first call immediately, and the rest in one batch. A follower may get that batch in two
+    // parts, because the number of appends in flight is limited.
     for (calls, of_the_leader, of_followers) in [(1, 1, 1..=1), (50, 2, 2..=3), (1, 1, 1..=1)] {
         let when = format!("{calls} calls");
         cluster.take_events();

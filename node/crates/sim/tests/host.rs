@@ -1,4 +1,4 @@
-//! One scheduler whose tasks on the state database end only when the test says so.
+//! A test host for one scheduler, whose state database tasks only complete when the test says so.
 
 use std::collections::BTreeMap;
 
@@ -134,7 +134,7 @@ impl Host {
         self.scheduler.replica().raft().log().last().0.0
     }
 
-    /// Asks for a backup, and returns the result of its seal, which the scheduler does not know yet.
+    /// Requests a backup. Returns the result of sealing it, which has not been passed to the scheduler yet.
     pub(crate) fn begin_backup(&mut self) -> (Ticket, Done) {
         let ticket = self.ask(Request::Backup);
         self.end_state_tasks();

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-/// The name, if it should exist and does not.
+/// Returns the name if it refers to something that does not exist.
 fn missing(root: &Path, name: &str) -> Option<String> {
     let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
     let exists = if let Some(invariant) = name.strip_prefix("Violation::") {

@@ -125,7 +125,7 @@ fn the_default_bound_counts_and_deletes_only_completed_jobs_without_their_own_re
     assert!((26..=29).contains(&kept(host, &completed)), "{}", kept(host, &completed));
     assert_eq!(host.scheduler.health().jobs_deleted_early, 0);
 
-    // The same size as a setting covers all jobs, so they are counted again.
+    // Unlike the default, an explicit bound of the same size covers all jobs, so the jobs are counted again.
     configure(host, Some(1));
     run_jobs(host, 2, "backlog", End::Waiting);
     let left: usize = [&completed, &cancelled, &audited, &newer].map(|jobs| kept(host, jobs)).iter().sum();

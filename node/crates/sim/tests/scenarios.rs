@@ -1,4 +1,5 @@
-//! Every scenario gives the transcript in its file. `UPDATE_SCENARIOS=1` writes the files again: read the difference.
+//! Checks that every scenario produces the transcript in its file. `UPDATE_SCENARIOS=1` rewrites the files. Review the
+//! diff afterwards.
 
 use std::{fs, path::Path};
 

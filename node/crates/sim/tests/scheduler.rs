@@ -184,7 +184,7 @@ fn jobs_in_flight_are_not_all_written_twice() {
     assert!((3_000..7_000).contains(&writes.iter().sum::<usize>()), "{writes:?}");
 }
 
-/// Counts the writes of the state in 5 s, at a load so low that only the interval makes them due.
+/// Counts the state writes in 5 s, at a load so low that only the timer triggers them.
 fn writes_at_low_load(in_flight: u64) -> usize {
     let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     let mut writes = 0;
@@ -209,7 +209,8 @@ fn many_jobs_in_flight_lengthen_the_interval_between_writes() {
     assert!(few >= 18 && (5..=8).contains(&many), "{few} writes with few jobs in flight, {many} with many");
 }
 
-/// Submits so many jobs to each queue. Returns how many each claim gets, if all arrive in one round, ask for 8, and wait only 1 ms.
+/// Submits the given number of jobs to each queue, and returns how many each claim gets. All claims arrive in one
+/// round, ask for 8 jobs, and wait only 1 ms.
 fn shares(jobs: &[(&str, usize)], claimed_queues: [&str; 4]) -> [usize; 4] {
     let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
     for (queue, count) in jobs {

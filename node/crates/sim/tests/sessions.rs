@@ -13,10 +13,10 @@ const CLIENTS: usize = 3;
 /// A client that sends one call at a time, until it is answered.
 #[derive(Default)]
 struct Client {
-    /// The present call; `None` until a session is open.
+    /// The current call, or `None` until a session is open.
     call: Option<SessionCall>,
     op: Option<Op>,
-    /// The call before, which may still arrive.
+    /// The previous call, which may still arrive.
     before: Option<(SessionCall, Op)>,
 }
 

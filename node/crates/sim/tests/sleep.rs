@@ -9,7 +9,7 @@ use raftdeck_sim::{Cluster, ClusterEvent, Options};
 
 const TICK_MS: u64 = 10;
 
-/// The heartbeats are so rare that a deadline would be visibly late if it had to wait for one.
+/// Makes heartbeats so rare that a deadline would be visibly late if it waited for the next one.
 fn rare_heartbeats() -> Timing {
     Timing { heartbeat_ms: 500, election_min_ms: 2_000, election_max_ms: 3_000, ..Timing::default() }
 }

@@ -1,4 +1,4 @@
-//! Links that are slow, but deliver often enough that no election timeout ends.
+//! Tests links that are slow, but deliver often enough that no election timeout expires.
 
 use bytes::Bytes;
 use raftdeck_jobs::{NewJob, Op, Submit};
@@ -49,7 +49,7 @@ fn run(cluster: &mut Cluster, slow: &[NodeId], steps: usize, act: fn(&mut Cluste
 fn a_leader_behind_a_slow_link_hands_over_and_is_unfit_until_the_link_recovers() {
     for nodes in [3, 5] {
         let (mut cluster, old) = elect(nodes);
-        // Of five nodes, the one that is next in turn is slow too.
+        // With five nodes, also slow down the node that is next in line.
         let slow = if nodes == 3 { vec![old] } else { vec![old, NodeId(old.0 % nodes + 1)] };
         load(&mut cluster, &slow, 32);
         let new = cluster.leader().unwrap();

@@ -114,7 +114,7 @@ fn a_follower_whose_disk_hangs_is_reported_and_catches_up_afterwards() {
 
 #[test]
 fn a_corrupt_follower_keeps_its_state_while_it_has_the_only_good_copy_of_a_job() {
-    // The leader would find its own corruption only in its next pass, ten seconds later.
+    // The leader's scrubbing would only find its own corruption in the next pass, ten seconds later.
     let mut cluster = Cluster::new(Options::calm(3, 1)).unwrap();
     cluster.time_out(NodeId(1)).unwrap();
     cluster.run_for(50_000).unwrap();

@@ -47,7 +47,7 @@ fn a_seed_repeats_an_answer_during_a_change_of_members() {
     assert_eq!(run_seed(270_104_133, &options).violation, None, "raftdeck sim --seed 270104133 --seconds 20");
 }
 
-/// The placement wants a leader for group 2 that has the whole log, but needs 12 s to apply it.
+/// The preferred leader for group 2 has the whole log, but needs 12 s to apply it.
 #[test]
 #[ignore = "a long seed"]
 fn a_seed_keeps_serving_with_a_slow_disk_at_the_preferred_leader() {
@@ -57,7 +57,7 @@ fn a_seed_keeps_serving_with_a_slow_disk_at_the_preferred_leader() {
     assert!(outcome.counts.faults.contains_key("lasting-slow-disk"), "{:?}", outcome.counts);
 }
 
-/// The follower's next append would take more than its whole state, and the snapshot after the purge much less.
+/// The follower's next append would be larger than its whole state, while a snapshot after the purge is much smaller.
 #[test]
 #[ignore = "a long seed"]
 fn a_follower_with_a_small_state_returns_after_a_purge() {
@@ -77,7 +77,8 @@ fn a_write_that_deletes_and_shrinks_stays_within_its_bound() {
     assert!(outcome.counts.faults.contains_key("lasting-full-disk"), "{:?}", outcome.counts);
 }
 
-/// A voter hears the leader of a recovered group, restarts before it has the snapshot, and meets a voter that was taken for lost.
+/// A voter hears from the leader of a recovered group, and restarts before it has the snapshot. It then meets a voter
+/// that was given up as lost.
 #[test]
 #[ignore = "a long seed"]
 fn a_superseded_replica_elects_nobody_after_a_restart() {
@@ -161,7 +162,7 @@ fn a_learner_that_has_just_died_gets_no_vote_that_the_quorum_would_need() {
         Steer::GuardedChange(Change::Add { node: learner, address: Vec::new().into(), promote }, ChangeMode::Apply)
     };
     let has_vote = |cluster: &Cluster| cluster.replica(leader).unwrap().raft().membership().is_voter(learner);
-    // With a slow disk, the leader measures the learner between the request and its commit.
+    // The slow disk makes the leader check the learner's progress between the request and its commit.
     let mut cluster = Cluster::new(Options { disk_us: 30_000..=30_000, ..Options::calm(1, 1) }).unwrap();
     cluster.join(learner).unwrap();
     cluster.run_for(2_000_000).unwrap();

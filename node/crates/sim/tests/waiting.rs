@@ -140,7 +140,7 @@ fn claims_with_many_long_names_are_split_into_several_entries() {
     assert!(largest < Some(256 << 10), "an entry of {largest:?} bytes");
 }
 
-/// The first answer was lost. The job goes to the repeated claim, and the first one does not wait any more.
+/// The answer to the first claim was lost. The job goes to the retry, and the first claim stops waiting.
 #[test]
 fn a_repeated_claim_replaces_the_first() {
     check_that_call_1_is_replaced_by(1);
@@ -247,7 +247,7 @@ fn a_waiting_claim_gets_a_retried_job() {
     assert_eq!(claimed(&mut cluster), [(ticket, Ok(1))]);
 }
 
-/// The jobs of a queue without workers must not make a crowd of claims race for the one job that is theirs.
+/// Jobs that no worker wants must not make many claims race for the one job that they can take.
 #[test]
 fn a_job_wakes_one_claim_however_many_other_jobs_there_are() {
     let (mut cluster, leader) = cluster();

@@ -1,4 +1,5 @@
-//! Counts what a job costs one node, from its submit to both databases. No figure depends on the machine. `--nocapture` prints them.
+//! Counts what one job costs a node, from its submit until both databases have it. The figures are independent of the
+//! machine. Run with `--nocapture` to see them.
 //!
 //! The allocations are those of Rust code, the simulated disk included. SQLite's own are not counted.
 
@@ -20,7 +21,7 @@ use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::host::{DISK, Host};
 
-/// So many jobs share each request.
+/// The number of jobs in each request.
 const BATCH: usize = 8;
 
 #[derive(Debug)]
@@ -30,7 +31,7 @@ struct Cost {
     allocations: f64,
 }
 
-/// The size of the payloads, the number of jobs, and the maximum for one of them.
+/// Each budget is a payload size, a number of jobs, and the maximum cost per job.
 const BUDGETS: [(usize, usize, Cost); 4] = [
     (200, 2_048, Cost { pages: 1.0, flushes: 0.42, allocations: 36.0 }),
     (2 << 10, 1_024, Cost { pages: 3.2, flushes: 0.43, allocations: 47.0 }),
@@ -100,7 +101,7 @@ fn cost_of(payload_bytes: usize, jobs: usize) -> Cost {
     let payloads = random_payloads(vec![payload_bytes; jobs]);
     let mut host = node();
     let allocations = allocation_counter::measure(|| run_jobs(&mut host, &payloads)).count_total;
-    // Watching the disk allocates, so it needs a run of its own.
+    // Recording disk operations allocates memory, so it needs a separate run.
     let mut host = node();
     host.drive.watched();
     run_jobs(&mut host, &payloads);
@@ -109,7 +110,7 @@ fn cost_of(payload_bytes: usize, jobs: usize) -> Cost {
     for (operation, file) in host.drive.watched() {
         match operation {
             Operation::Sync => cost.flushes += share,
-            // In a write-ahead log, each page has a header with a write of its own.
+            // A write-ahead log takes two writes per page: the header and the page itself.
             Operation::Write if file.ends_with("-wal") => cost.pages += share / 2.0,
             Operation::Write if file == LOG || file == STATE => cost.pages += share,
             _ => {}

@@ -17,15 +17,15 @@ struct Cost {
     wakeups: f64,
 }
 
-/// The maximum for one second. These are the heartbeats and their replies, and the leader's timer that sends them.
+/// The maximum cost of an idle second: the heartbeats, their replies, and the leader's timer that sends them.
 const IDLE_SECOND: Cost = Cost { entries: 0.0, messages: 80.0, flushes: 0.0, wakeups: 100.0 };
 
-/// The maximum for one of 20 jobs a second, including the heartbeats of that time. The submit and the claim share an entry, and
-/// the result has another. Each entry takes two appends, two replies and three flushes. The other flushes are those of the marks
-/// and the state databases.
+/// The maximum cost per job at 20 jobs per second, including heartbeats. The submit and the claim share one entry, and
+/// the result needs another. Each entry takes two appends, two replies and three flushes. The remaining flushes are for
+/// the marks and the state databases.
 const LIGHT_JOB: Cost = Cost { entries: 2.0, messages: 12.0, flushes: 8.0, wakeups: 23.5 };
 
-/// A cluster with the pacing of a server. It has run a job, so the entries that a log needs only once are written.
+/// Starts a cluster with a real server's pacing, and runs one job so that the log's one-off entries are written.
 fn cluster() -> (Cluster, NodeId) {
     let options = Options { pacing: Pacing::DEFAULT, is_state_instant: false, ..Options::calm(3, 1) };
     let mut cluster = Cluster::new(options).unwrap();
@@ -36,7 +36,7 @@ fn cluster() -> (Cluster, NodeId) {
     (cluster, leader)
 }
 
-/// Takes 50 ms. A worker is waiting when the job is submitted, and works on it for 25 ms.
+/// Runs one job in 50 ms. A worker is already waiting when the job is submitted, and works on it for 25 ms.
 fn run_job(cluster: &mut Cluster, leader: NodeId, job: JobId) {
     let handlers = vec!["echo".into()];
     let claim =
@@ -50,7 +50,7 @@ fn run_job(cluster: &mut Cluster, leader: NodeId, job: JobId) {
     cluster.run_for(25_000).unwrap();
 }
 
-/// The entries, messages, flushes and wake-ups since the start. The flushes are only those since the last call.
+/// Returns the entries, messages and wake-ups since the start, and the flushes since the last call.
 fn totals(cluster: &Cluster) -> [u64; 4] {
     let mut totals = [cluster.committed().0, 0, 0, 0];
     for node in cluster.ids() {
@@ -63,7 +63,7 @@ fn totals(cluster: &Cluster) -> [u64; 4] {
     totals
 }
 
-/// Returns the average cost of a step, which gets its number from 0.
+/// Runs `step` repeatedly, passing its number from 0, and returns the average cost.
 fn cost_of(cluster: &mut Cluster, steps: u64, mut step: impl FnMut(&mut Cluster, u64)) -> Cost {
     let before = totals(cluster);
     (0..steps).for_each(|number| step(cluster, number));

@@ -1,6 +1,6 @@
-//! A write that fails changes nothing: each disk operation in turn fails in a transaction that is larger than the page cache.
+//! Tests that a failed write changes nothing, by failing each disk operation of a transaction in turn.
 //!
-//! SQLite then writes pages before the commit, also while a statement only reads.
+//! The transactions are larger than the page cache, so SQLite spills pages before the commit, even during reads.
 
 use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
 use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
@@ -19,7 +19,7 @@ const PAGE_BYTES: u64 = 4096;
 const JOBS: u64 = 8;
 const PAYLOAD_BYTES: usize = 20_000;
 
-/// Makes the calls of a node that keeps no payload in memory.
+/// Builds the storage calls of a node that keeps no payloads in memory.
 struct History {
     machine: Machine,
     voters: u64,
@@ -83,7 +83,7 @@ fn open_with_small_caches(drive: &Drive) -> Opened {
     opened
 }
 
-/// Ends the process, and returns each row of both databases as the next one finds them.
+/// Kills the process, and returns all rows of both databases as the next process finds them.
 fn rows_after_exit(drive: &Drive) -> Vec<(String, Vec<Value>)> {
     drive.kill();
     let copy = drive.fork();
@@ -103,7 +103,7 @@ fn rows_after_exit(drive: &Drive) -> Vec<(String, Vec<Value>)> {
     all
 }
 
-/// Makes all calls but the last. Then makes the last one again and again, each time with another fault.
+/// Makes all calls but the last, and then repeats the last call with a different fault each time.
 fn assert_last_call_is_atomic(calls: &[Call]) {
     let (earlier, last) = calls.split_at(calls.len() - 1);
     let base = Drive::new(1);
@@ -150,7 +150,7 @@ fn assert_last_call_is_atomic(calls: &[Call]) {
 
 #[test]
 fn the_cancel_of_a_backlog_is_stored_whole_or_not_at_all() {
-    // A single voter writes on after a corrupt payload, which a failed read must not pass for.
+    // A single voter continues after finding a corrupt payload, so it must not mistake a failed read for corruption.
     for voters in [1, 3] {
         let mut history = History::new(voters);
         history.commit((1..=JOBS).map(|id| Op::Cancel(Cancel { job: JobId(id) })));

@@ -1,4 +1,4 @@
-//! The log that all groups of a node share. No group loses what it has acknowledged without knowing it.
+//! Tests the log that all groups of a node share. No group may lose acknowledged data without noticing.
 
 use raftdeck_raft::{Entry, EntryKind, GroupId, HardState, Index, NodeId, Term, Write, WriteSeq};
 use raftdeck_replica::storage::{self, Found, GroupFiles, Identity, OpenedNode, StorageError, snapshot};
@@ -71,7 +71,7 @@ fn terms(found: &Found) -> Vec<u64> {
     found.entries.iter().map(|entry| entry.term.0).collect()
 }
 
-/// Lets the power fail after each of a series of faults, until a fault comes too late to matter.
+/// Injects a fault at each point in turn, followed by a power failure, until the fault comes too late to matter.
 fn survives(fault: impl Fn(&Drive, u64)) {
     for point in 1.. {
         let (drive, done) = run(|drive| fault(drive, point));

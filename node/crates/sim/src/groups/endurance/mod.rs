@@ -33,7 +33,7 @@ use crate::{
 /// The memory budget for each group.
 const BUDGET_BYTES: u64 = 2 << 20;
 
-/// How many bytes the log retains. Also the backlog of unwritten state at which the state database counts as behind.
+/// How many bytes the log retains. The state database also counts as behind once its next write exceeds this size.
 const KEPT_BYTES: usize = 16 << 10;
 
 /// The disk capacity for one replica. The two write-ahead logs take 4 MiB each.
