@@ -260,7 +260,7 @@ async fn observations_have_no_gap_and_can_be_resumed() {
         again.extend(next_observations(&mut resumed).await);
     }
     assert_eq!(again[..10], seen[10..20]);
-    // A client that knows another run of the node gets all observations of this one.
+    // A client whose position is from an earlier run of the node gets all observations of the current run.
     let other_run =
         wire::ObserveRequest { from_seq: Some(seen[10].seq), boot_id: "other".into(), ..Default::default() };
     let mut from_start = admin.observe(other_run).await.unwrap().into_inner();
@@ -299,7 +299,7 @@ async fn past_observations_are_sent_at_once_on_an_idle_node() {
             }
         }
     }
-    // A number beyond the newest observation means: only new ones.
+    // Starting beyond the newest observation returns only new ones.
     let mut events = observe(u64::MAX).await;
     node.client().submit(job("echo", "y"), TIMEOUT).await.unwrap();
     assert!(next_observations(&mut events).await[0].seq > newest.observation_seq);

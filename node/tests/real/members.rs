@@ -37,7 +37,7 @@ impl Node {
         let cluster = ClusterFile {
             cluster_id: "test".into(),
             enable_faults: true,
-            // A transfer of leadership has one election timeout, also on a busy machine.
+            // A leadership transfer must finish within one election timeout, even on a busy machine.
             timing: raftdeck_test_support::cluster::timing(),
             executor: ExecutorSettings { concurrency: 0, ..ExecutorSettings::default() },
             nodes: file.to_vec(),
@@ -164,7 +164,7 @@ async fn a_new_node_becomes_leader_and_replaces_the_first_one() {
 
     let transferred = n1.transfer(2).await.unwrap();
     assert!(transferred.term > members.term);
-    // The first node names the new one although its file does not have it.
+    // The first node redirects to the new one, although its cluster file does not list it.
     let refusal = n1.members().await.unwrap_err();
     assert_eq!(header(&refusal, LEADER_HEADER), n2.api());
     n2.remove(1).await.unwrap();

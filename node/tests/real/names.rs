@@ -1,5 +1,5 @@
-//! Real processes whose addresses are names. They see a hosts file of their own, which needs the right to mount one: without
-//! it, that test is skipped.
+//! Tests real processes whose addresses are host names. Each sees a private hosts file. The test that needs this is
+//! skipped if we lack permission to mount one.
 
 use std::{
     fs,

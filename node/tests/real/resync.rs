@@ -42,7 +42,7 @@ async fn start_nodes(nodes: usize, keep_entries: u64) -> Cluster {
     cluster
 }
 
-/// The place of the leader.
+/// Returns the leader's index in the cluster file.
 async fn leader_of(cluster: &Cluster) -> usize {
     cluster.wait_for_leader().await.node as usize - 1
 }
@@ -143,10 +143,10 @@ async fn a_follower_receives_a_snapshot_over_a_link_that_breaks() {
     assert!(!cluster.log_of(follower).contains("damaged"), "{}", cluster.log_of(follower));
 }
 
-/// Submits jobs, and corrupts the payload of the first at the leader. Returns the place of that node, which leads again.
+/// Submits jobs, and corrupts the first job's payload on the leader. Returns that node's index once it leads again.
 async fn corrupt_first_payload(cluster: &mut Cluster) -> usize {
     let (leader, client) = (leader_of(cluster).await, cluster.client(None));
-    cluster.wait_until_equal().await; // Payloads get rows of their own when the leader knows the formats of all nodes.
+    cluster.wait_until_equal().await; // Payloads only get separate rows once the leader knows every node's format.
     submit(cluster, 8, LARGE).await;
     until(cluster, leader, "compacted beyond the first job", |s| s.first + 7 > s.last).await;
     cluster.kill(leader);
@@ -169,7 +169,7 @@ async fn claim(cluster: &Cluster, max_jobs: u32) -> Vec<wire::ClaimedJob> {
     cluster.client(None).claim(wire::ClaimRequest { wait_ms: 10_000, ..claim }).await.unwrap().jobs
 }
 
-/// Neither a start nor a claim's write reads a large payload. Scrubbing or the claim finds it.
+/// A large payload is not read at startup or when a claim is stored, so only scrubbing or the claim itself finds it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_corrupt_payload_gets_it_from_a_peer() {
     let mut cluster = start(4).await;
@@ -281,8 +281,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A stopped cluster in which `restored` and `misled` acknowledged jobs while `leader` was down. Then the directory of `restored`
-/// was replaced by a copy from before. Returns `[leader, restored, misled]`, and the term of these jobs.
+/// Builds a stopped cluster in which `restored` and `misled` acknowledged jobs while `leader` was down. The directory
+/// of `restored` is then replaced by an older copy. Returns `[leader, restored, misled]`, and the term of these jobs.
 async fn with_old_copy() -> (Cluster, [usize; 3], u64) {
     // No log is compacted, because a snapshot would hide the difference.
     let mut cluster = start(1_000).await;
@@ -299,7 +299,8 @@ async fn with_old_copy() -> (Cluster, [usize; 3], u64) {
     cluster.kill(leader);
     submit(&cluster, 2, 1).await;
     let NodeStatus { term, applied, .. } = until(&cluster, misled, "all jobs", |s| s.live_jobs == 3).await;
-    // After a restart, a node knows only of the entries in its state database that they are committed. A backup waits for that.
+    // After a restart, a node only knows that entries are committed if they are in its state database. Requesting a
+    // backup waits until they are.
     let backup = cluster.admin(misled).backup(wire::BackupRequest { min_index: applied, ..Default::default() }).await;
     backup.unwrap().into_inner().message().await.unwrap();
     cluster.kill(restored);
@@ -321,16 +322,19 @@ async fn an_old_copy_of_a_directory_does_not_vote_and_is_resynced() {
     equal(&cluster, misled, restored).await;
 }
 
-/// A cluster in which an undetected old copy elected another leader together with a node that was down; and the node that missed
-/// this. The second leader may have the term of the first, because the copy has lost its vote. `None` if that is not as wanted.
+/// Builds a cluster with two conflicting histories: an undetected old copy and the node that was down elect a second
+/// leader. Returns the cluster and the node that missed this election.
+///
+/// The second leader can have the same term as the first, because the copy has lost its vote. Returns `None` if that
+/// does not match `in_one_term`.
 async fn two_histories(in_one_term: bool) -> Option<(Cluster, usize)> {
     let (mut cluster, [leader, restored, misled], term) = with_old_copy().await;
-    // As after a snapshot of the whole machine was restored.
+    // Hide that the copy is old, as restoring a snapshot of the whole machine would.
     fs::remove_file(cluster.data(restored).with_extension("generation")).unwrap();
     cluster.spawn(restored);
     cluster.spawn(leader);
     submit(&cluster, 4, 2).await;
-    // Each restart raises the term. After split votes in the first history, one is not enough.
+    // Each restart raises the term. If the first history had split votes, we need several restarts.
     while !in_one_term && cluster.status(restored).await.unwrap().term <= term {
         cluster.kill(restored);
         cluster.kill(leader);

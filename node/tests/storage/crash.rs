@@ -163,7 +163,8 @@ fn an_interrupted_write_is_not_reported_as_damage() {
     }
 }
 
-/// Only the mark has the last write of group 2. Group 1 has installed a snapshot, so its start lowers the mark of all groups.
+/// The last write of group 2 is recorded only in the mark. Group 1 has installed a snapshot, so startup has to lower
+/// the mark, which all groups share.
 #[test]
 fn an_interrupted_start_keeps_what_only_the_mark_knows() {
     let (_leader, _open, source, meta) = taken(8);

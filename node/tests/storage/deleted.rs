@@ -85,7 +85,7 @@ fn stored(node: &Opened) -> u64 {
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Keeps so many jobs for a day, and for some queues another number of jobs and days.
+/// Builds settings that keep `keep_finished` jobs for a day, with other numbers of jobs and days for some queues.
 fn keep(keep_finished: u64, queues: &[(&str, u64, u32)]) -> Arc<JobSettings> {
     let own = |&(name, jobs, days): &(&str, _, _)| {
         (name.to_owned(), QueueSettings { keep_finished: Some(jobs), keep_finished_days: Some(days) })

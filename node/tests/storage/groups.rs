@@ -21,7 +21,7 @@ fn number(log: &Connection, sql: &str) -> i64 {
     log.query_row(sql, [], |row| row.get(0)).unwrap()
 }
 
-/// Gives a group a state as of this entry, so that its log may begin there.
+/// Writes a group's state up to this entry, so that its log may start there.
 fn persist(node: &mut OpenedNode, group: usize, index: u64, term: u64) {
     let own = &mut node.groups[group];
     (own.machine.applied() + 1..=index).for_each(|index| own.machine.apply_nothing(index));
@@ -34,7 +34,7 @@ fn every_group_finds_its_log_after_appends_overwrites_and_compactions() {
     let (mut node, mut term, mut compactions) = (open(&home), 1, 0);
     let mut logs: [(u64, Vec<Entry>); GROUPS] = Default::default();
     for step in 1..=1_500 {
-        // The first group is nearly idle, and must not keep the rows of the others.
+        // The first group is nearly idle. That must not prevent the other groups' rows from being deleted.
         let group = if step % 300 == 1 { 0 } else { rng.random_range(1..GROUPS) };
         let (begins, log) = &mut logs[group];
         let end = *begins + log.len() as u64;

@@ -71,7 +71,7 @@ fn a_compacted_log_survives_a_restart() {
     persist(&mut opened, 12, 3);
     let cut = |index| Write { start: Some(start(index, 3)), ..write(3, vec![], 21) };
     append(&mut opened, &[cut(5), Write { entries: vec![entry(21, 3)], ..cut(12) }]);
-    // A truncation back to the start, and a start in the same transaction as one.
+    // Truncate back to the start of the log, and move the start in the same transaction as a truncation.
     let copy = home.copy();
     drop(opened);
     for home in [&home, &copy] {

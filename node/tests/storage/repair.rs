@@ -28,7 +28,7 @@ fn apply(node: &mut Opened, op: impl Into<group::Op>) {
     node.machine.evict(&changes, 0);
 }
 
-/// A short and a long one of each: live job, finished job, and value. `more` bytes make them other records.
+/// Stores a short and a long live job, finished job and value. `more` adds bytes, to produce different records.
 fn filled(format: LogFormat, more: usize) -> (Home, Opened) {
     let (home, mut node) = with_entries(0);
     apply(&mut node, group::Op::Upgrade(format));
@@ -43,7 +43,7 @@ fn filled(format: LogFormat, more: usize) -> (Home, Opened) {
     (home, node)
 }
 
-/// A pass with one row in each step.
+/// Runs a scrubbing pass, one row per step.
 fn scrubbed(node: &Opened) -> Vec<Record> {
     let (mut next, mut corrupt) = (Some(Cursor::default()), Vec::new());
     while let Some(cursor) = next {
@@ -200,7 +200,7 @@ fn the_jobs_of_a_lost_page_are_repaired_after_a_rewrite() {
 #[test]
 fn scrubbing_finds_an_index_that_lacks_a_job() {
     let (home, mut node) = filled(LogFormat::NEWEST, 0);
-    // The header of a leaf with one cell, in the place of two.
+    // Write a leaf header that claims one cell instead of two.
     overwrite_root(&home, &node, "finished_badly", &[10, 0, 0, 0, 1]);
     let error = scrub::step(&node.state, Cursor::default(), u64::MAX, false).unwrap_err();
     assert!(error.to_string().contains("an index lacks job 4"), "{error}");

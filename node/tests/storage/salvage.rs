@@ -202,7 +202,7 @@ fn a_bad_byte_in_the_write_ahead_log_costs_no_later_job() {
         let path = copy.data().join("state.db-wal");
         let mut wal = fs::read(&path).unwrap();
         let payload = format!("payload {job:>200}");
-        // Each version of the job's page has it.
+        // Corrupt every version of the job's page.
         for at in 0..wal.len() {
             if wal[at..].starts_with(payload.as_bytes()) {
                 wal[at] ^= 1;
@@ -224,7 +224,8 @@ fn a_bad_byte_in_the_write_ahead_log_costs_no_later_job() {
     }
 }
 
-/// Zeroes each of some blocks of a write-ahead log in turn, the first one included, and returns the fewest jobs that a salvage saved.
+/// Zeroes several blocks of a write-ahead log, one at a time and including the first. Returns the smallest number of
+/// jobs that a salvage saved.
 fn fewest_jobs_after_a_zeroed_block(intact: &Home, wal: &str) -> usize {
     let blocks = fs::metadata(intact.data().join(wal)).unwrap().len() / 4096;
     let saved_jobs = [0, blocks / 4, blocks / 2].map(|block| {

@@ -1,4 +1,4 @@
-//! What a node has set aside stays whole, whatever its next starts find.
+//! Tests that files which a node has set aside as damaged stay intact across later starts.
 
 use std::{collections::BTreeSet, fs, os::unix::fs::MetadataExt as _, sync::atomic::Ordering};
 
@@ -26,7 +26,7 @@ use super::{
     home::{Home, append, entries, entry, hard, identity, persist, start, with_entries, write},
 };
 
-/// The last entry of what a group has set aside, and the number of jobs in a backup of it.
+/// Returns the last index in the data that a group has set aside, and the number of jobs in a backup of that data.
 fn kept(home: &Home, group: u64) -> Option<(u64, u64)> {
     let copy = Home::new();
     let [from, to] = [home, &copy].map(|home| Directory::open(&home.data()).unwrap());
@@ -34,8 +34,8 @@ fn kept(home: &Home, group: u64) -> Option<(u64, u64)> {
     Some((last, backup::seal(&to).unwrap().1.jobs))
 }
 
-/// A node of three groups that has just ended because of the state of the last one. That state has 5 jobs as of entry 6, and the
-/// compacted log has 4 more.
+/// Builds a node with three groups that has just exited and set aside the state of group 3. That state has 5 jobs as of
+/// entry 6, and the compacted log has 4 more.
 fn ended() -> Home {
     let home = Home::new();
     let directory = Directory::open(&home.data()).unwrap();
@@ -97,7 +97,7 @@ fn the_log_of_other_groups_is_not_removed_for_a_group_without_its_state() {
         open_groups(&Failing::after(&home, steps), 3, &identity(1)).unwrap_err();
         home
     };
-    // The start ends with a new log, before the mark agrees with it.
+    // Interrupt the start after it has created a new log, but before it has updated the mark.
     let has_new_log = |home: &Home| ["log.db", "log.db.damaged"].iter().all(|name| home.data().join(name).exists());
     let home = (0..).map(interrupted).find(has_new_log).unwrap();
     fs::hard_link(home.data().join("log.db"), home.data().join("link")).unwrap();

@@ -1,4 +1,4 @@
-//! A node starts without its volume, on a stand-in directory, and then gets the volume back.
+//! A node starts while its volume is unmounted, and uses the empty mount point (the stand-in). Then the volume returns.
 
 use std::{fs, sync::atomic::Ordering};
 
@@ -10,7 +10,7 @@ use super::{
     home::{Home, damage, entries, hard, identity, start, write},
 };
 
-/// Group 1 has bound the node to its volume. Group 2 counts any directory.
+/// Group 1 has bound the node to its volume. Group 2 accepts any directory.
 const GROUPS: usize = 2;
 
 fn open(home: &Home) -> OpenedNode {
@@ -58,7 +58,7 @@ fn swap(home: &Home) {
     fs::rename(moving, hidden).unwrap();
 }
 
-/// The state of a node that gives no vote in this term.
+/// Returns the hard state of a node that cannot vote for another node in this term.
 fn without_vote(term: u64) -> HardState {
     HardState { voted_for: Some(NodeId(1)), ..hard(term) }
 }
@@ -132,7 +132,7 @@ fn both_directories_open_wherever_the_start_of_the_stand_in_is_killed() {
     }
 }
 
-/// Starts on a drive that fails after some steps. Returns whether the start needed fewer.
+/// Starts the node on a drive that fails after `steps` steps. Returns whether the start finished before that.
 fn start_killed(home: &Home, steps: usize) -> bool {
     let files = Failing::after(home, steps);
     drop(open_groups(&files, GROUPS, &identity(1)));

@@ -1,4 +1,4 @@
-//! `backup`, `restore` and `recover` with what cannot be used.
+//! Tests `backup`, `restore` and `recover` with unusable input.
 
 use std::fs;
 

@@ -39,7 +39,7 @@ async fn a_list_goes_through_all_pages_and_an_older_node_gets_no_query() {
         ..ListReply::default()
     };
     let fake = fake_leader(|script| {
-        // The middle of a long list has no match.
+        // The middle page has no matching job.
         script.pages = vec![page(&[9, 8], 8), page(&[], 5), page(&[3], 0)];
     });
     let listed: serde_json::Value =

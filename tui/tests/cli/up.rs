@@ -216,7 +216,7 @@ fn fake_terminals(dir: &Path) -> std::path::PathBuf {
     };
     let run = "(exec \"$@\" >/dev/null 2>&1 </dev/null &)";
     fake("kitty", &format!("if [ $2 = launch ]; then shift 4; export KITTY_WINDOW_ID=7; {run}; fi"));
-    // This one becomes the terminal, so it does not return.
+    // `foot` is itself the terminal, so it does not return.
     fake("foot", "exec \"$@\"");
     // Version 0.44 has no `--no-focus`.
     fake(

@@ -1,4 +1,4 @@
-//! The list of who has access, and the commands that warn by it.
+//! Tests the list of who has access, and the warnings that commands derive from it.
 
 use std::{fs, time::Duration};
 
@@ -44,7 +44,7 @@ async fn a_reissued_certificate_hides_no_other() {
     cluster.run("up");
     assert_eq!(roles(&cluster, "alice"), json!([["viewer"], ["admin"]]));
 
-    // The next certificate takes the earlier ones into the log, so that the list no longer needs their files.
+    // Issuing another certificate records the earlier ones in the log, so the list no longer needs their files.
     let issue = async || wanted(call(&cluster, "cert client bob --role worker"), |output| output.err.is_empty());
     wait_for("a record", Duration::from_secs(30), issue).await;
     fs::remove_dir_all(cluster.path("certs/replaced")).unwrap();

@@ -1,4 +1,4 @@
-//! Several groups behave as one: for callers that name no group, and for what crosses groups.
+//! Tests that several groups behave as one, for callers that name no group and for features that span groups.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -88,7 +88,7 @@ async fn a_worker_for_one_group_works_through_any_node() {
         let claim = claim(0, next());
         let jobs = one.claim(claim.clone()).await.unwrap().into_inner().jobs;
         let mut repeated = two.claim(claim).await.unwrap().into_inner().jobs;
-        // A deadline is shown in log time, so it moves when log time skips to follow the wall clock, if only by a rounded millisecond.
+        // Deadlines are in log time, so they shift when log time catches up with the wall clock, even by a millisecond.
         assert!(repeated[0].deadline_ms >= jobs[0].deadline_ms);
         repeated[0].deadline_ms = jobs[0].deadline_ms;
         assert_eq!(repeated, jobs, "a repeated claim gets the same jobs");
@@ -143,7 +143,7 @@ async fn forwarded_claims_that_wait_hold_up_no_other_call_and_end_with_their_cal
     let claim = |wait_ms| wire::ClaimRequest { queues: vec![queue(2)], ..claim(wait_ms, None) };
     let submit = wire::SubmitRequest { job: Some(job("own", 2)), session: None };
 
-    // More than one stream has room for. One of them takes the job of the submit behind them.
+    // Send more claims than one stream has room for, followed by a submit. One of the claims takes that job.
     let mut streams = Vec::new();
     for _ in 0..2 {
         let requests =
@@ -218,7 +218,7 @@ async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
     let idle = call::Request::Claim(wire::ClaimRequest { handlers: vec!["idle".into()], ..claim.clone() });
     let submit = |delay_ms| wire::SubmitRequest { job: Some(NewJob { delay_ms, ..job("own", 2) }), session: None };
 
-    // With so small a window, a few unread answers stop the node's side of the stream.
+    // The flow control window is so small that a few unread answers block the node's side of the stream.
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.file.nodes[0].api)).unwrap();
     let mut stalled = JobsClient::new(endpoint.initial_stream_window_size(64).connect().await.unwrap());
     let frame = |numbers: std::ops::Range<u64>, request: call::Request| {
@@ -229,7 +229,7 @@ async fn a_client_that_reads_no_answers_keeps_no_other_worker_waiting() {
     frames.send(frame(1..300, idle)).await.unwrap();
     let _unread = stalled.calls(ReceiverStream::new(sent)).await.unwrap();
 
-    // Each submit makes all idle claims look for a job, so the stream stops while some of them have their turn.
+    // Each submit wakes all idle claims, so the stream blocks while some of them are looking for a job.
     let mut other = cluster.jobs("n1");
     for number in 300..320 {
         frames.send(frame(number..number + 1, call::Request::Submit(submit(3_600_000)))).await.unwrap();
@@ -442,7 +442,7 @@ async fn a_parent_counts_for_as_long_as_it_exists() {
         parents.push(client.submit(job("echo", 2), TIMEOUT).await.unwrap().id);
         until(&client, parents[parents.len() - 1], JobState::Completed).await;
     }
-    // They expire at once, and push the parents out of the last 10,000.
+    // These jobs expire at once, and push the parents out of the 10,000 most recently finished jobs.
     let many = vec![NewJob { expires_ms: Some(1), ..job("own", 2) }; 1000];
     let mut last = 0;
     for _ in 0..11 {

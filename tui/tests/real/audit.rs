@@ -1,4 +1,4 @@
-//! The audit log: it has each change with its outcome, whatever becomes of the caller and the leader.
+//! Tests that the audit log records each change and its outcome, even if the caller or the leader fails.
 
 use futures_util::future::try_join_all;
 use raftdeck_shared::wire;

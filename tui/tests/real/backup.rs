@@ -33,7 +33,7 @@ fn later(payload: &str) -> NewJob {
 
 async fn job(cluster: &Cluster, id: u64) -> Job {
     let job = cluster.client(None).get(JobId(id), 0, TIMEOUT).await.unwrap().job.unwrap();
-    // The reason is not stored: it follows from the workers of the cluster.
+    // Ignore the wait reason, which is not stored but derived from the cluster's workers.
     Job { wait_reason: Default::default(), ..job }
 }
 
@@ -176,7 +176,7 @@ async fn the_last_node_of_three_becomes_a_new_cluster_that_grows() {
     assert_eq!(now[0].voters, [1, 4]);
 }
 
-/// As on machines without a common folder: each node is prepared with its own call.
+/// Restores each node with a separate command, as on machines that share no directory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_is_restored_node_by_node_and_one_of_them_recovered() {
     let old = Cluster::start(1, HANDLERS);
@@ -265,7 +265,7 @@ async fn compact(cluster: &Cluster, node: u64, until: u64) {
 #[tokio::test]
 async fn a_corrupt_job_in_the_newest_replica_costs_no_other() {
     let cluster = Cluster::start(5, "");
-    cluster.wait_until_equal().await; // Payloads get rows of their own when the leader knows the formats of all nodes.
+    cluster.wait_until_equal().await; // Payloads only get separate rows once the leader knows every node's format.
     cluster.run("kill n2 --hard"); // Its replica is sound, but has no job.
     let payloads = ["a", "b", "c"].map(|letter| letter.repeat(600));
     payloads.iter().for_each(|payload| drop(cluster.run(&format!("submit echo {payload} --delay 1h"))));
@@ -353,7 +353,7 @@ async fn a_recovery_passes_over_a_replica_that_fails_unless_that_costs_a_job() {
     corrupt(&cluster, "n3", 1);
     cluster.run("restart n2");
     cluster.run("restart n3");
-    // A folder is in the way of the copy of n2.
+    // Put a directory where n2 would write its copy.
     fs::create_dir(cluster.path("n2/installing.db.0")).unwrap();
     let output = cluster.call(&["recover", "--group", "1", "--accept-data-loss"]);
     assert!(output.err.contains("n3 has 1 corrupt job, and an equal replica failed: n2: "), "{output:?}");

@@ -128,7 +128,7 @@ async fn bench_does_not_count_a_job_as_lost_when_its_lease_ends() {
         ..ClaimRequest::default()
     };
     let client = cluster.client(None);
-    // The first job tests the queue. The second belongs to the load.
+    // The first job is the benchmark's initial check. The second is part of the load.
     for _ in 0..2 {
         assert_eq!(client.claim(claim.clone()).await.unwrap().jobs.len(), 1);
     }

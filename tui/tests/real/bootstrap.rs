@@ -1,4 +1,4 @@
-//! A group is founded once, and continues after any loss only by the decision of an operator.
+//! Tests that a group is bootstrapped only once. After it loses its data, only an operator can make it continue.
 
 use std::fs;
 
@@ -64,7 +64,7 @@ async fn new_disks_of_drained_founders_begin_no_second_copy() {
     let founders = holders(&cluster, 2).await;
     let job = submit(&cluster, 2, "old");
     founders.iter().for_each(|node| drop(cluster.run(&format!("drain {node}"))));
-    // Until then, the leader would send a new disk the log with the news of its removal.
+    // Wait for the deletion. Before that, the leader would still send its log, with the removal, to a new disk.
     cluster.all_until("the deletion of the replicas", |s| !founders.contains(&s.name) || s.groups[1].last == 0).await;
     founders.iter().for_each(|node| lose_disk(&cluster, node));
     cluster.up();
@@ -272,7 +272,7 @@ async fn a_wrong_state_of_one_group_costs_no_other() {
     cluster.run(&format!("kill {node} --hard"));
     submit(&cluster, 2, "missed");
     {
-        // Its state database gets another entry in the place of the one that it has missed.
+        // Apply a different entry to its state database in place of the one it missed.
         let directory = Directory::open(&cluster.path(&node.to_string())).unwrap();
         let identity = Identity { cluster_id: cluster.file.cluster_id.clone(), node };
         let own = &mut storage::open_groups(&directory, 3, &identity).unwrap().groups[1];
@@ -308,7 +308,7 @@ async fn a_volume_gets_its_vote_back_from_the_stand_in() {
     let mut jobs = vec![submit(&cluster, 2, "kept")];
     settled(&cluster, |_| true).await;
     fs::create_dir(cluster.path("hidden")).unwrap();
-    // The volume of n3 is missing twice, and the files of the stand-in stay under the mount point.
+    // Unmount and remount the volume of n3 twice. The files written meanwhile stay hidden under the mount point.
     for _ in 0..4 {
         cluster.run("kill n3 --hard");
         for (from, to) in [("n3", "moving"), ("hidden", "n3"), ("moving", "hidden")] {

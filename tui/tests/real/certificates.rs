@@ -1,4 +1,4 @@
-//! `cert` and `check` with the authority of others, renewals, and `init`.
+//! Tests `cert` and `check` with an external certificate authority, with renewals, and with `init`.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Command};
 

@@ -1,4 +1,4 @@
-//! Thousands of idle connections to real processes, each with a client that answers: nothing else is kept out.
+//! Tests that thousands of idle but responsive connections do not lock out other clients or nodes.
 
 use futures_util::{StreamExt as _, stream};
 use raftdeck_shared::{
@@ -9,10 +9,10 @@ use raftdeck_test_support::cluster::{Cluster, kill_9};
 
 use super::TIMEOUT;
 
-/// More than a listener serves.
+/// More connections than a listener will serve at once.
 const IDLE: usize = 1200;
 
-/// Opens connections that have no call after their first one.
+/// Opens connections that each make one call and then stay idle.
 async fn idle(address: &str) -> Vec<JobsClient<Channel>> {
     let clients = (0..IDLE).map(|_| JobsClient::new(channel(address).unwrap()));
     let connected = stream::iter(clients).map(async |mut client| {

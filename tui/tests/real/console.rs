@@ -46,7 +46,8 @@ async fn the_terminal_is_restored_however_the_console_ends() {
                     terminal.resize(size);
                     terminal.keys(&["z", "Tab"]);
                 }
-                // A new width shows that the last change was handled: crossterm reads a key that comes with one only after the next key.
+                // Resize to a new width, so that we can see when the last resize was handled. If a key arrives together
+                // with a resize, crossterm only reads it after the next key.
                 terminal.resize((104, 30));
                 let is_border = |line: &str| line.chars().count() == 104 && line.ends_with('╮');
                 terminal.until("the console in its last size", |screen| {

@@ -1,4 +1,5 @@
-//! Commands in the console of a real cluster: a yes does only what the question has shown, and the terminal stays the console's.
+//! Tests console commands on a real cluster. Confirming does only what the prompt showed, and no command takes over the
+//! terminal.
 
 use std::{future::pending, time::Duration};
 
@@ -182,7 +183,7 @@ fn the_demo_opens_with_a_hint_and_the_jobs_of_a_shop() {
     terminal.until("the end", |screen| screen.contains("ended 0"));
 }
 
-/// Otherwise a leader without a majority would append a new session, and never the job.
+/// If each submit opened a session, a leader without a majority would append only the session, and never the job.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn later_submits_append_only_their_job() {
     for groups in [1, 3] {
@@ -193,7 +194,7 @@ async fn later_submits_append_only_their_job() {
         for _ in 0..10 {
             indexes.push(submission::with_retries(&target.clone(), job.clone()).await.unwrap().index);
         }
-        // The node appends entries of its own between some of them.
+        // The node appends its own entries between some of the jobs, so only require one adjacent pair.
         assert!(indexes.windows(2).any(|pair| pair[1] == pair[0] + 1), "{groups} groups: {indexes:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! The lists of the console in a real terminal, while the cluster has work: they follow it, and agree with `--json`.
+//! Tests that the console's lists follow a busy cluster and agree with `--json`, in a real terminal.
 
 use std::{
     ffi::OsStr,

@@ -153,7 +153,7 @@ async fn the_ledger_tells_a_lost_job_from_a_purged_one_and_needs_a_quorum() {
     let clean = Tally { acknowledged: 1, completed: 1, ..Tally::default() };
     assert_eq!(ledger.final_check(&reader, TIMEOUT).await, clean);
 
-    // To the ledger, a job that the cluster has never had is one that it has lost.
+    // Add a job that the cluster never had. The ledger must report it as lost.
     ledger.add(job.id + 1, job.index);
     let planted = Tally { acknowledged: 2, lost: 1, ..clean };
     assert_eq!(ledger.final_check(&reader, TIMEOUT).await, planted);

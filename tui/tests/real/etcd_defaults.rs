@@ -1,4 +1,4 @@
-//! What etcd answers with its default settings: bursts, many streams, large replies, and requests without a quorum.
+//! Tests that we answer like etcd with default settings: bursts, many streams, large replies, and a lost quorum.
 
 use std::{fs, time::Duration};
 

@@ -23,7 +23,7 @@ fn key(number: usize) -> String {
     format!("k{number:03}")
 }
 
-/// Later keys have smaller values. Every other one is too short for a row of its own.
+/// Returns a key's value. Later keys have smaller values, and every second value is too short for a separate row.
 fn value(number: usize) -> String {
     format!("{:05}", KEYS_MAX - number).repeat(if number.is_multiple_of(2) { 40_000 } else { 40 })
 }
@@ -44,7 +44,7 @@ async fn forty_megabytes_of_values_live_in_a_budget_for_seventeen() {
     values_live_on_disk(3).await;
 }
 
-/// Writes 100 keys with 10 MB for the calls to each node, and 100 more.
+/// Writes 100 keys (10 MB) per node for the calls to that node, plus another 100.
 async fn values_live_on_disk(nodes: usize) {
     let cluster = Cluster::of_file(|ports| {
         let node = |id| {

@@ -1,4 +1,4 @@
-//! Whatever makes a leader hand over, it passes over a follower that may not lead.
+//! Tests that a leader never hands over to a follower that must not lead, whatever causes the handover.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use raftdeck_test_support::{
 
 use super::{TIMEOUT, stopping::terminate};
 
-/// `first_choice` is the position, among the followers, of the one that gets leadership when their logs are equal.
+/// `first_choice` is the index of the follower that would normally take over when the logs are equal.
 async fn passes_over_a_full_disk(first_choice: usize, cause: impl FnOnce(&Cluster, &NodeStatus)) {
     let cluster = Cluster::with_options("--nodes 3 --enable-faults");
     let leader = cluster.wait_for_leader().await;

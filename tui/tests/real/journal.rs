@@ -1,4 +1,4 @@
-//! A console in a real terminal that is opened after the fact.
+//! Tests a console that is opened after the events it should show, in a real terminal.
 
 use raftdeck_test_support::cluster::Cluster;
 

@@ -170,7 +170,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
     let leader = cluster.wait_for_leader().await.name;
     let follower = if leader == "n1" { "n2" } else { "n1" };
     run(&format!("transfer {follower}"));
-    // After the transfer: a node that asks for pre-votes does not take over.
+    // This must come after the transfer, because a pre-candidate does not accept leadership.
     run(&format!("timeout {leader}"));
     run(&format!("kill {follower}"));
     run(&format!("restart {follower}"));

@@ -1,4 +1,4 @@
-//! Requests that are far too large or too many cost only themselves.
+//! Tests that oversized or excessive requests fail without affecting anything else.
 
 use raftdeck_shared::{
     calls::{CALLS_MAX, ERROR_TEXT_BYTES_MAX},

@@ -30,13 +30,13 @@ async fn with_budgets(budgets: &[u32]) -> (Cluster, KvClient<raftdeck_shared::cl
     (cluster, keys)
 }
 
-/// A value that stays in memory, as that of a lock for several holders does. Others would be left to the disk.
+/// Builds a put whose value stays in memory, because it looks like a shared lock's. Other values would be evicted.
 fn put(key: impl std::fmt::Display, bytes: usize) -> PutRequest {
     let value = "v".repeat(bytes.saturating_sub(8)) + " limit=2";
     PutRequest { key: key.to_string().into(), value: value.into(), ..PutRequest::default() }
 }
 
-/// Submits jobs that take 1 MB. Payloads would be left to the disk; the names of events are not.
+/// Submits jobs that take 1 MB of memory. We use event names for that, because payloads would be evicted to disk.
 async fn submit_to(queue: &str, client: &Client, timeout: Duration) -> Result<Vec<u64>, ClientError> {
     let events = (0..100).map(|number| format!("{number:0128}")).collect();
     let job = NewJob { handler: "bench".into(), queue: queue.into(), events, ..NewJob::default() };
@@ -110,9 +110,9 @@ async fn a_queue_gets_the_memory_that_other_groups_leave() {
     while accepted < 20 && submit_to("full", &client, Duration::from_secs(3)).await.is_ok() {
         accepted += 1;
     }
-    // Seven groups share 13.1 MB, and each keeps a quarter of its 1.9 MB.
+    // Seven groups share 13.1 MB. Each reserves a quarter of its 1.9 MB, and the queue can use the rest.
     assert_eq!(accepted, 11);
-    cluster.run("submit bench x --queue a"); // It is in another group.
+    cluster.run("submit bench x --queue a"); // This queue is in another group.
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Every node finds its state database corrupt at its start, each in another place.
+//! Every node finds its state database corrupt at startup, each in a different place.
 
 use std::{fs, os::unix::fs::FileExt as _, time::Duration};
 
@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const JOBS: u64 = 100;
 
 fn payload(job: u64) -> String {
-    // A payload of this length has pieces, and is too short to be compressed.
+    // A 1000-byte payload is stored in pieces, but is too short to be compressed.
     if job.is_multiple_of(10) { format!("{job:01000}") } else { format!("{job:0200}") }
 }
 
@@ -126,7 +126,7 @@ fn an_export_needs_no_member_and_says_if_acknowledged_entries_are_missing() {
     };
     assert!(!export("whole.backup").contains("INCOMPLETE"));
 
-    // With a later mark, the copy looks as if its databases had lost their ends.
+    // Give the copy a newer mark, so that its databases appear to have lost their last entries.
     cluster.up();
     for line in ["submit echo second --wait", "down"] {
         cluster.run(line);

@@ -1,4 +1,5 @@
-//! Walks every changing command: its dry run changes nothing and ends as the real run does, and its undo restores the state.
+//! Tests every command that changes something. Its dry run must change nothing and have the same outcome as the real
+//! run, and its undo must restore the state.
 
 use std::{fs, time::Duration};
 
@@ -39,7 +40,7 @@ enum Part {
 
 const LEASE: i64 = 0x1f;
 
-/// Each part is in the order in which its steps need each other. The parts that stop nodes come last.
+/// The steps within a part depend on each other's order. The parts that stop nodes come last.
 const WALK: &[(Part, &[Step])] = &[
     (
         Part::Rows("workers", &["name", "state"]),

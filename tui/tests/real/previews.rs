@@ -1,4 +1,4 @@
-//! A change shows what it does: in a dry run, in its reply, and in a question to a person who has left something out.
+//! Tests that a change shows its effect: in a dry run, in its reply, and in a prompt if the user omitted an option.
 
 use raftdeck_test_support::{
     cluster::Cluster,

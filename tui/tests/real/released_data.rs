@@ -1,6 +1,7 @@
-//! Clusters and backups that a release has stored, and what it answered about them. `../released/record_data.py` made them.
+//! Tests clusters and backups written by past releases, against the answers those releases gave. They were recorded by
+//! `../released/record_data.py`.
 //!
-//! The nodes were killed, so part of the data is only in their logs. The recordings are tested with their reader.
+//! The nodes were killed, so some of the data is only in their logs. Console recordings are tested with their reader.
 
 use std::{
     collections::BTreeSet,
@@ -183,7 +184,7 @@ async fn keep_finished_counts_for_each_group_of_a_cluster_of_0_2_0_until_its_fil
         listed["jobs"].as_array().unwrap().iter().filter(|job| !job["finished_at_ms"].is_null()).count()
     };
     for _start in 0..2 {
-        // No event shows that nothing is deleted. This is the time of two rounds of deletion.
+        // There is no event to wait for, so wait for two rounds of deletion and check that nothing was deleted.
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(finished(), 6);
         cluster.run("down");
@@ -254,7 +255,7 @@ async fn no_metric_or_http_route_disappears() {
     let mut metrics = BTreeSet::new();
     for name in ["one-group.tar.gz", "four-groups.tar.gz"] {
         let cluster = opened(&files(name)[0]);
-        // A metric without a series is left out. These need a problem, and a job that the current leader has seen.
+        // Metrics without a series are omitted. So create a problem, and run a job on the current leader.
         fs::write(cluster.data(0).join("mark.damaged"), "set aside").unwrap();
         let scrape = async || {
             cluster.run("submit echo counted --wait");

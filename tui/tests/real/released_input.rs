@@ -1,4 +1,4 @@
-//! Input that a release has accepted with a right result is still accepted, with a warning if it is doubtful.
+//! Tests that input which a past release handled correctly is still accepted, with a warning if it is questionable.
 
 use std::fs;
 

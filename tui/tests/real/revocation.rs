@@ -23,11 +23,12 @@ use super::{
     users::add_user,
 };
 
-/// How long a call may stay unanswered before it counts as not served. With the timing of the tests, a node that is cut
-/// off waits 3 s for a leader before it answers some calls itself, so a shorter time would hide those.
+/// How long a call may stay unanswered before it counts as not served. A node that is cut off waits 3 s for a leader
+/// before it answers some calls itself, so a shorter time would miss those answers.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// What a node answers from its own state, so that it can be seen and repaired while it is cut off. `docs/operations/security.md` lists them.
+/// The calls that a node answers from its own state, so that it can be inspected and repaired while it is cut off. They
+/// are listed in `docs/operations/security.md`.
 const OF_ONE_NODE: &[&str] = &[
     "Admin.Status",
     "Admin.Observe",
@@ -56,7 +57,7 @@ const OF_ONE_NODE: &[&str] = &[
     "Maintenance.Snapshot",
 ];
 
-/// What is still open to the narrowed user: it concerns no queue or only its own leases, or the reply leaves out the rest.
+/// The calls still open to the narrowed user. They involve no queue or only its own leases, or filter their replies.
 const OF_ANY_QUEUE: &[&str] = &[
     "Admin.Status",
     "Admin.Members",
@@ -212,7 +213,7 @@ async fn walk(groups: usize) {
     let revoked = add_user(&cluster, "revoked", "admin", &[]);
     let narrowed = add_user(&cluster, "narrowed", "admin", &[]);
     cluster.run("cert client revoked --role admin");
-    // From elsewhere, so that the process of the node goes on.
+    // Connect by address instead of by directory, so that the removed node's process keeps running.
     let api = cluster.file.nodes[0].api.to_string();
     let certificate = cluster.path("certs/client.admin.crt");
     let removal =

@@ -1,4 +1,4 @@
-//! Puts marked secrets everywhere, and searches for them in all that a reader gets and in the files that people pass on.
+//! Plants marked secrets everywhere, and searches for them in every reply to a reader and in files that people share.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -70,7 +70,7 @@ impl Decoder for Raw {
     }
 }
 
-/// The requests that ask for most. Every other call gets an empty one.
+/// Returns the request that asks for the most data from a call. For most calls, that is the empty request.
 fn widest_request(path: &str, job: u64) -> Vec<u8> {
     let all = Bytes::from_static(b"\0");
     match path.rsplit_once('.').unwrap().1 {
@@ -169,7 +169,7 @@ async fn no_reader_and_no_report_gets_a_secret_that_it_may_not_read() {
     let recording = record_keys(&cluster);
     cluster.leader_until("the full queue", |status| status.problems.iter().any(|problem| problem.queue == QUEUE)).await;
 
-    // The search can find something: so far, a viewer may read all jobs and keys.
+    // Check that the search works: at this point a viewer may still read all jobs and keys.
     let open = all_replies(connect(&cluster, &viewer), job).await;
     assert_eq!([KEY, VALUE, PAYLOAD, QUEUE].map(|mark| open.contains(mark)), [true; 4]);
     let of_prefix = all_replies(connect(&cluster, &by_prefix), job).await;

@@ -66,7 +66,7 @@ async fn commands_find_the_certificate_of_their_cluster() {
         let mode = path.metadata().unwrap().permissions().mode() & 0o777;
         assert!(path.extension().is_none_or(|kind| kind != "key") || mode == 0o600, "{}: {mode:o}", path.display());
     }
-    // From elsewhere, with a certificate of one's own.
+    // Connect by address, with a personal certificate.
     let made = cluster.call(&["cert", "client", "alice", "--role", "submitter", "--json"]).json();
     assert_eq!(made["files"][0], "client.alice.crt");
     let (api, certificate) = (cluster.file.nodes[0].api.to_string(), cluster.path("certs/client.alice.crt"));
@@ -95,7 +95,7 @@ async fn each_call_is_open_to_the_roles_that_the_table_names() {
     let anonymous = Credentials::anonymous(&authorities).unwrap().channel(&api).unwrap();
     let token = add_user(&cluster, "limited", "admin", &["mail"]);
     let limited = Credentials::with_token(&authorities, &token).unwrap().channel(&api).unwrap();
-    // The calls on keys are open to this user only for the folder of its queue.
+    // This user may only access keys under its queue's prefix.
     cluster.run("keys put other v");
     for (line, code) in [
         ("keys put celery/queues/mail/k v", 0),
@@ -210,7 +210,7 @@ async fn callers_with_wrong_certificates_change_nothing_and_are_named_in_the_log
     for address in [&api, &peer] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(&[b'x'; 4096]).await.unwrap();
-        let _ = stream.read_to_end(&mut Vec::new()).await; // It is closed, in order or not.
+        let _ = stream.read_to_end(&mut Vec::new()).await; // The node closes the connection, cleanly or not.
         let (mut stream, mut answer) = (TcpStream::connect(address).await.unwrap(), Vec::new());
         stream.write_all(&hello_of_tls_1_2()).await.unwrap();
         let _ = stream.read_to_end(&mut answer).await;

@@ -1,4 +1,4 @@
-//! An action on jobs is as wide as what was chosen, and says what else it does.
+//! Tests that an action on jobs affects exactly the selected jobs, and reports any side effects.
 
 use raftdeck_test_support::cluster::Cluster;
 use serde_json::Value;

@@ -1,6 +1,7 @@
-//! The demonstrations of the guide to faults: by keys alone, on real nodes in slow motion, in a terminal of 80x24.
+//! Plays the demonstrations from the faults guide by keyboard alone, on real nodes in slow motion, in an 80x24
+//! terminal.
 //!
-//! Time stands whenever a key acts on the cluster, and advances only in steps, so no key races a timer.
+//! The clock is stopped whenever a key acts on the cluster, and only advances in steps, so that no key races a timer.
 
 use std::fs;
 
@@ -63,7 +64,7 @@ impl Stage {
         self.until(text, |screen| screen.contains(text))
     }
 
-    /// Steps the clock until a screen fits, and returns that screen when time stands again.
+    /// Steps the clock until the screen meets the condition, and returns the screen once the clock has stopped again.
     #[track_caller]
     fn step_until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
         let found = self.until(what, |screen| {
@@ -193,7 +194,7 @@ fn a_node_with_a_stale_log_is_refused_votes() {
     stage.submit_to(&old);
     stage.step_to("committed, on 2 of 3");
     stage.kill(&old);
-    // While the other node cannot send, it cannot win before the stale one has asked.
+    // Stop the up-to-date node from sending, so that it cannot win before the stale node has asked for votes.
     stage.on(&current, "X");
     stage.terminal.keys(&["Enter"]);
     stage.confirm();
@@ -217,7 +218,7 @@ fn a_one_way_cut_deposes_the_leader_and_time_runs_again_when_the_console_dies() 
     assert_ne!(stage.leader_and_follower().0, old);
     stage.step_to(&format!("{old} follower"));
 
-    // The console dies while time stands. The next job needs the clock, which runs again by itself.
+    // Kill the console while the clock is stopped. The clock must restart by itself, or the next job cannot run.
     stage.terminal.keys(&["H"]);
     stage.until("the end of the cut", |screen| !screen.contains("cannot send"));
     kill_process(stage.terminal.child(), Signal::KILL).unwrap();

@@ -1,4 +1,4 @@
-//! A node that is asked to stop lets its jobs finish, and costs the others no attempt.
+//! Tests that a stopping node lets its jobs finish, and returns unfinished ones without using up an attempt.
 
 use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
 
@@ -76,7 +76,7 @@ async fn a_job_that_takes_too_long_is_given_back_without_an_attempt() {
     }
 }
 
-/// systemd does that with its default `KillMode`.
+/// With its default `KillMode`, systemd signals both processes.
 #[tokio::test]
 async fn a_program_that_is_signalled_together_with_its_node_does_not_fail() {
     let cluster = with_drain(1, 60_000, "");

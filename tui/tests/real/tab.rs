@@ -18,7 +18,7 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     let expected = ["term 2  commit", "becomes leader of T2", "runs job 1"];
     terminal.until("the state and the job", |screen| expected.iter().all(|text| screen.contains(text)));
 
-    // A terminal that takes no output holds up nothing.
+    // Stop the terminal's output, which must not block the node.
     terminal.keys(&["C-s"]);
     cluster.run("freeze n1 --for 5m");
     cluster.run("heal");

@@ -111,7 +111,7 @@ async fn a_call_whose_reply_was_lost_is_executed_once() {
     let sent = entries(&node, "cancel job 3").await;
     assert_eq!((cancelled.state(), cancelled.index, sent.len()), (JobState::Cancelled, sent[0], 1));
 
-    // A second attempt that finds no jobs gets those of the first.
+    // A retried claim that finds no new jobs returns the jobs of the first attempt.
     let last = client.submit(job("echo", "last"), TIMEOUT).await.unwrap();
     proxy.lose_next_reply();
     let claimed = client.claim(claim).await.unwrap();
