@@ -86,7 +86,7 @@ class Programs:
 
 
 def free_etcd_ports(nodes: int) -> list[int]:
-    """Returns the ports that `up --etcd-port` takes for so many nodes, all of them free."""
+    """Returns the ports that `up --etcd-port` takes for this many nodes, all of them free."""
     for first in random.sample(PORTS, len(PORTS)):
         ports = [first + node * ETCD_STEP for node in range(nodes)]
         try:

@@ -151,7 +151,7 @@ class Site(Cluster):
             pytest.fail(f"{what}\n{self.call('status')}\n{logs}")
 
     def leader(self, count=3):
-        """Waits until so many nodes follow one leader."""
+        """Waits until this many nodes follow one leader."""
 
         def look():
             status = json.loads(self.call("status", "--json").stdout or '{"nodes": []}')

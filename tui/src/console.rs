@@ -73,7 +73,7 @@ impl Execute for Record {
         let text = format!(
             "{facts} events of {} recorded; to replay: raftdeck replay {}",
             count(nodes, "node"),
-            values::shell_path(&self.file)
+            raftdeck_text::shell_path(&self.file)
         );
         Ok(Outcome::new(&Recorded { file, facts, nodes }, text))
     }

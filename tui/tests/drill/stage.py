@@ -16,7 +16,7 @@ from local_cluster import Cluster, until
 NODES = ["n1", "n2", "n3"]
 PORTS = {"api": 7000, "peer": 7100, "http": 7200, "metrics": 7300}
 
-# The first screen names a problem within so many seconds, and drops it as soon after the remedy.
+# The first screen names a problem within this many seconds, and drops it as soon after the remedy.
 DEADLINE = 30
 TREND_DEADLINE = 120
 PAUSE = 0.5

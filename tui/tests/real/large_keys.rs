@@ -129,7 +129,7 @@ async fn submit(client: Client, pause: Duration, mut stopped: oneshot::Receiver<
     }
 }
 
-/// Deletes so many keys on a new cluster, beside a submit at each `pause`.
+/// Deletes this many keys on a new cluster, beside a submit at each `pause`.
 pub(super) async fn measure(keys: usize, end: End, pause: Duration) -> Measured {
     let cluster = Cluster::with_etcd(3);
     fill(&cluster, keys, if end == End::Expiry { 3 } else { 3600 }).await;

@@ -58,7 +58,7 @@ def parse(words: list[str] | None = None) -> argparse.Namespace:
     parser = Parser(description=__doc__)
     add = parser.add_argument
     add("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: those on the page)")
-    add("--rounds", type=int, default=ROUNDS, help=f"report the medians of so many rounds (default: {ROUNDS})")
+    add("--rounds", type=int, default=ROUNDS, help=f"report the medians of this many rounds (default: {ROUNDS})")
     windows = f"{WINDOW_S}, for keys {PARTS['keys'].seconds}"
     add("--seconds", type=float, help=f"set the length of a window (default: {windows}); less implies --print")
     add("--payload", metavar="BYTES", help="set the size of a payload (default: 200); implies --print")

@@ -4,14 +4,15 @@ pub mod abbreviation;
 pub mod cells;
 pub mod excerpt;
 pub mod nearest;
+mod shell_quoting;
 pub mod tone;
 pub mod values;
 pub mod zone;
 
 pub use self::{
     excerpt::{BytesField, excerpt},
+    shell_quoting::{shell_line, shell_path},
     values::{
-        clock, count, day, duration, format_duration, host, ms, now_ms, offset_ms, percent_ppm, shell_line, shell_path,
-        short_ms, span_ms,
+        clock, count, day, duration, format_duration, host, ms, now_ms, offset_ms, percent_ppm, short_ms, span_ms,
     },
 };

@@ -68,18 +68,6 @@ pub fn format_duration(duration: Duration) -> String {
     format!("{ms}ms")
 }
 
-/// Joins words into a shell command line, quoting them as needed.
-pub fn shell_line(words: &[String]) -> String {
-    let quoter = shlex::Quoter::new().allow_nul(true);
-    let mut line = Vec::new();
-    for word in words {
-        // shlex would also quote `n1,n2` and `--loss=5%`, which no shell needs.
-        let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c));
-        line.push(if is_plain { word.into() } else { quoter.quote(word).expect("only a NUL is an error") });
-    }
-    line.join(" ")
-}
-
 /// Parses a host name or an IP address.
 ///
 /// # Errors
@@ -97,12 +85,6 @@ pub fn host(text: &str) -> Result<String, String> {
         Err(_) if text.len() <= 253 && text.split('.').all(is_label) && !is_number => Ok(text.to_lowercase()),
         Err(_) => Err("expected a name or an IP address, without a user or a port".into()),
     }
-}
-
-/// Quotes a path as a single shell word.
-#[must_use]
-pub fn shell_path(path: &std::path::Path) -> String {
-    shell_line(&[path.display().to_string()])
 }
 
 /// Escapes a text for use in the content or an attribute of an HTML or SVG element.

@@ -1,6 +1,7 @@
-//! Chooses the facts to drop from a full history: routine traffic first, and facts near the moment shown last.
+//! Chooses which recorded events (*facts*) to drop when the console's history is full. Routine traffic is dropped
+//! first. Facts close to the time that the user is viewing are dropped last.
 //!
-//! A status holds its node's whole state, so a stretch stays viewable with just one status per node every few seconds.
+//! A status report holds its node's whole state, so one report per node every few seconds is enough to replay a period.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +10,13 @@ use raftdeck_shared::wire::observation::What;
 use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Slot};
 
-/// Facts within this time of a fault or an election count as part of it.
+/// Facts this close to a *turn* (a fault, an operator's command or an election) are kept longer.
 const AROUND_TURN_MS: u64 = 2_000;
 
-/// Facts within this time of the moment shown count as part of it.
+/// Facts this close to the time that the user is viewing are kept longer.
 pub(super) const AROUND_SHOWN_MS: u64 = 15_000;
 
-/// A thinned stretch keeps one status per node in each period of this length.
+/// Each node's first status report in an interval of this length is kept longer than its other reports.
 const SPARSE_STATUS_MS: u64 = 5_000;
 
 /// How much a fact is worth keeping. Facts are dropped in this order.
@@ -62,7 +63,7 @@ pub(super) fn choose(facts: &[Candidate<'_>], shown_ms: Option<u64>, mut excess_
 struct Ranking {
     turns_ms: Vec<u64>,
     shown_ms: Option<u64>,
-    /// The period of each node's last status; `None` after its connection was lost.
+    /// The number of the [`SPARSE_STATUS_MS`] interval in which each node last reported. `None` after a disconnect.
     last_periods: BTreeMap<Slot, Option<u64>>,
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Entry {
     /// Placeholder for the empty field. If there is no hint, the first completion is shown instead.
     pub(crate) hint: String,
     pub(crate) text: Field,
-    /// Which kind of name the field completes, such as `node`.
+    /// The kind of name to offer for autocompletion, such as `node`.
     pub(crate) kind: String,
     /// The option this field sets, such as `--delay`. Empty for a positional word.
     option: String,
@@ -46,6 +46,7 @@ pub(crate) struct Entry {
     /// True while the field holds its default value, which typing replaces.
     pub(crate) is_default: bool,
     is_required: bool,
+    /// True if the value may begin with `-`. Other fields reject such a value, because it would look like an option.
     takes_minus: bool,
     /// True for a payload or value, which keeps its whitespace and can be opened in an editor.
     pub(crate) is_verbatim: bool,
@@ -142,16 +143,20 @@ impl Form {
         let mut entries: Vec<Entry> = words.chain(options.map(|option| Entry::option(spec.verb(), option))).collect();
         for (at, entry) in entries.iter_mut().enumerate() {
             if let Some(text) = given(&entry.label.replace(' ', "-")) {
+                // A prefilled name may begin with `-` if it is the last positional word, which can go after `--`.
                 entry.takes_minus |= at + 1 == spec.words.len() && !entry.is_verbatim;
                 (entry.text, entry.is_default) = (Field::new(&text), false);
             }
         }
+        // A form that edits a row skips empty optional fields. If nothing is missing, the focus goes to the second
+        // field, because the first one names the row.
         let first_empty =
             entries.iter().position(|entry| entry.value().is_empty() && (entry.is_required || !spec.edits));
         let at = first_empty.unwrap_or(usize::from(spec.edits).min(entries.len() - 1));
         Form { spec, entries, at, wrong: String::new() }
     }
 
+    /// Builds the command line. Each `_` in the spec's template takes the next field's value, and the options follow.
     pub(crate) fn words(&self) -> Vec<String> {
         let mut entries = self.entries.iter();
         let mut words: Vec<String> = Vec::new();

@@ -1,7 +1,7 @@
 //! The clipboard. `y` copies the item under the cursor or the last command, and `c` copies a confirmation's command.
 
 use raftdeck_cluster::world::fact::Slot;
-use raftdeck_text::{cells::clean, tone::Tone, values::shell_line};
+use raftdeck_text::{cells::clean, shell_line, tone::Tone};
 
 use super::{commands, targets};
 use crate::{

@@ -1,4 +1,4 @@
-//! Tracks the purpose of the newest log entries, and whether each was committed or overwritten.
+//! Tracks what the newest log entries do (submit, claim and so on), and whether each was committed or overwritten.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub struct EntryId {
 #[derive(Clone, Copy, Debug)]
 struct Content {
     purpose: EntryPurpose,
-    /// A job gets its id when its entry is applied.
+    /// The jobs that the entry affected. `None` until we see the entry applied, since job ids are assigned only then.
     jobs: Option<JobIds>,
 }
 
@@ -61,6 +61,7 @@ impl Entries {
 
     fn learn(&mut self, id: EntryId, content: Content) -> Option<EntryId> {
         if let Some(known) = self.0.get_mut(&id) {
+            // An entry can hold several calls. We label it with the purpose that comes first in `EntryPurpose`.
             if content.purpose < known.purpose || (content.purpose == known.purpose && known.jobs.is_none()) {
                 *known = content;
             }
@@ -91,7 +92,8 @@ impl Entries {
         self.0.get(&id).is_some_and(|content| content.purpose == EntryPurpose::Keys)
     }
 
-    /// Returns "job" or "write" for the entries that captions follow, and `None` for any other entry.
+    /// Returns the word that the console uses for an entry: "job" for a submit, "write" for a change to the key-value
+    /// store, and `None` for any other entry.
     pub fn noun(&self, id: EntryId) -> Option<&'static str> {
         match self.0.get(&id)?.purpose {
             EntryPurpose::Submit => Some("job"),
@@ -105,7 +107,7 @@ impl Entries {
         self.0.iter().find(|(id, content)| id.index == index && content.jobs.is_some()).map(|(id, _)| *id)
     }
 
-    /// The entries with new jobs, by term and index.
+    /// Returns the entries that submit jobs, ordered by term and index.
     pub fn with_jobs(&self) -> impl DoubleEndedIterator<Item = EntryId> {
         self.0.iter().filter(|(_, content)| content.purpose == EntryPurpose::Submit).map(|(id, _)| *id)
     }

@@ -52,13 +52,13 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    /// Returns the part without its first rows.
+    /// Returns a sub-canvas that leaves out the top `rows` rows.
     pub(in crate::views) fn below(&mut self, rows: usize) -> Canvas<'_> {
         let rows = u16::try_from(rows).unwrap_or(u16::MAX).min(self.area.height);
         self.part(Rect { y: self.area.y + rows, height: self.area.height - rows, ..self.area })
     }
 
-    /// Returns the part without its last rows.
+    /// Returns a sub-canvas that leaves out the bottom `rows` rows.
     pub(in crate::views) fn above(&mut self, rows: usize) -> Canvas<'_> {
         self.part(Rect { height: self.area.height.saturating_sub(rows as u16), ..self.area })
     }
@@ -100,12 +100,12 @@ impl<'a> Canvas<'a> {
         self.line(row, self.skin.span(tone, text));
     }
 
-    /// Draws a text from a column on, over what is there.
+    /// Draws text starting at `column`. It replaces the existing characters and their style, except for the background.
     pub(in crate::views) fn text_at(&mut self, column: usize, row: usize, tone: Tone, text: &str) {
         self.overlay(column, row, self.skin.span(tone, text).into());
     }
 
-    /// As [`Canvas::text_at`], for a line of several tones.
+    /// Like [`Canvas::text_at`], but takes a line whose spans have their own styles.
     pub(in crate::views) fn overlay(&mut self, column: usize, row: usize, mut line: Line<'_>) {
         let column = (column as u16).min(self.area.width);
         let area = Rect { x: self.area.x + column, width: self.area.width - column, ..self.area };
@@ -113,7 +113,7 @@ impl<'a> Canvas<'a> {
         self.part(area).line(row, line);
     }
 
-    /// As [`Canvas::overlay`], so that the line ends this many columns before the right edge.
+    /// Like [`Canvas::overlay`], but aligns the line to the right, `margin` columns from the edge.
     pub(in crate::views) fn overlay_right(&mut self, margin: usize, row: usize, line: Line<'_>) {
         self.overlay(self.width().saturating_sub(line.width() + margin), row, line);
     }
@@ -129,7 +129,7 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    /// Adds a style, such as a background, to the whole part.
+    /// Applies a style, such as a background colour, to the whole canvas.
     pub(in crate::views) fn fill(&mut self, style: Style) {
         if style != Style::new() {
             self.buf.set_style(self.area, style);
@@ -156,7 +156,7 @@ impl<'a> Canvas<'a> {
         self.row(row).fill(selection);
     }
 
-    /// Draws a list with a mark in front of the row under the cursor. If not all rows fit, that row is in the middle.
+    /// Draws a list and marks the selected row. A list that does not fit scrolls to keep that row near the middle.
     pub(in crate::views) fn list<'l>(
         &mut self,
         count: usize,
@@ -175,7 +175,7 @@ impl<'a> Canvas<'a> {
     }
 }
 
-/// Returns the first of `rows` rows to show, so that the row under the cursor is among them.
+/// Returns the scroll offset for showing `rows` of `count` items, with the cursor as close to the middle as possible.
 pub(in crate::views) fn window(count: usize, rows: usize, cursor: usize) -> usize {
     cursor.saturating_sub(rows / 2).min(count.saturating_sub(rows))
 }
