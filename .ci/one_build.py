@@ -1,7 +1,7 @@
 """Builds the tests, and fails if a command of the README would compile a crate again that is already compiled.
 
-The usual cause is a feature that only one side turns on. Turn it on in node/crates/test-support/Cargo.toml if only the tests
-have it, in node/Cargo.toml if only the console has it, and in tui/Cargo.toml if only the node has it.
+The usual cause is a feature that only one side turns on. Turn it on in node/crates/test-support/Cargo.toml if only
+the tests have it, in node/Cargo.toml if only the console has it, and in tui/Cargo.toml if only the node has it.
 """
 
 import json
