@@ -8,8 +8,8 @@
 //!
 //! - `update` depends only on the model and a message, which carries its own timestamp. `view` depends only on the
 //!   model. Neither does IO, so replaying the same messages produces the same screens.
-//! - Everything the cluster reports is stored as facts (`history`), so the console can show the past and replay
-//!   recordings.
+//! - Everything the cluster reports is stored in the `history` as timestamped records, called *facts*. This lets the
+//!   console show the past and replay recordings.
 //! - The event loop waits for a message, drains the queue, and draws if something changed. It never waits for the
 //!   network. Key presses are drawn immediately, while messages from nodes are handled in batches, at most twenty times
 //!   a second. An idle console draws nothing, and its header shows the time of the last change.
@@ -80,7 +80,7 @@ pub async fn run(target: &Target, console_args: &ConsoleArgs) -> anyhow::Result<
     open(model(Some(target), console_args, sender.clock.now()), Some(rpc), None, (sender, inbox), console_args).await
 }
 
-/// Opens the console on a cluster that was started for a lesson, with the lesson below the views.
+/// Opens the console on a cluster that was started for a lesson. The lesson's text appears below the views.
 pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) -> anyhow::Result<()> {
     let (sender, inbox) = sender();
     let mut model = model(Some(target), console_args, sender.clock.now());
@@ -88,11 +88,13 @@ pub async fn learn(target: &Target, lesson: Lesson, console_args: &ConsoleArgs) 
     model.is_throwaway = lesson.is_slow_motion();
     let mut rpc = Rpc::open(target, &sender)?;
     let target = Target { caller: Caller::Silent, ..target.clone() };
+    // Keep `_interrupt` alive until the console exits, because dropping it stops the lesson.
     let (_interrupt, orders) = io::lesson::start(&target, console_args.verbs.clone(), lesson, sender.clone());
     rpc.lesson = Some(orders);
     open(model, Some(rpc), None, (sender, inbox), console_args).await
 }
 
+/// Opens the console on a recording, and plays it from the beginning.
 pub async fn replay(file: &Path, console_args: &ConsoleArgs) -> anyhow::Result<()> {
     let records = recording::read(file).map_err(anyhow::Error::msg)?;
     need_terminal("raftdeck replay FILE --svg PICTURE")?;
@@ -113,7 +115,7 @@ pub async fn simulate(simulation: Simulation, console_args: &ConsoleArgs) -> any
     open(model, None, Some(stretches), (sender, inbox), console_args).await
 }
 
-/// Shows a lesson in the simulator.
+/// Runs a lesson on a simulated cluster, and shows it in the console.
 pub async fn learn_simulated(
     simulation: Simulation,
     lesson: &Lesson,
@@ -140,6 +142,7 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
     let begun = Writer::begin(file, &model.live, &model.history);
     let mut writer = begun.with_context(|| format!("cannot write {}", file.display()))?;
     let mut until = std::pin::pin!(until);
+    // Run the console's usual `update` on each message, and append the new facts to the file.
     loop {
         let mut batch = Vec::new();
         tokio::select! {
@@ -168,6 +171,7 @@ pub fn keys(console_args: &ConsoleArgs) -> Result<(String, Vec<[String; 4]>), Ve
     }
 }
 
+/// Fails unless the console can use the terminal. The error suggests the command `instead`.
 pub fn need_terminal(instead: &str) -> anyhow::Result<()> {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
         bail!("the console needs a terminal; without one, use: {instead}");
@@ -178,7 +182,8 @@ pub fn need_terminal(instead: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sets up the terminal and runs the event loop.
+/// Sets up the terminal and runs the event loop. `rpc` is set for a real cluster, and `stretches` (the simulator's
+/// output) for a simulation that is still running.
 async fn open(
     model: Model,
     rpc: Option<Rpc>,
@@ -213,9 +218,11 @@ async fn open(
         console_args,
     };
     let ended = console.run().await;
+    // Restore the terminal first, so that the messages printed during shutdown stay visible.
     let EventLoop { mut model, screen, rpc, inbox, .. } = console;
     drop(screen);
     stuck.abort();
+    // If we have slowed or stopped the cluster's clock, return it to normal speed.
     if let (Some(rpc), Some(setting)) = (&rpc, clock::release(&mut model)) {
         let _ = rpc.set_clock(setting).await; // If this fails, time resumes when the last setting expires.
     }

@@ -56,6 +56,7 @@ struct File {
     contexts: BTreeMap<Spanned<String>, Context>,
 }
 
+/// A named cluster and the credentials for it, from a `[contexts.NAME]` table.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Context {
@@ -105,6 +106,7 @@ pub(crate) struct Config {
     pub(crate) is_unsafe: bool,
 }
 
+/// Returns the default path of the config file.
 pub(crate) fn usual_place() -> Option<PathBuf> {
     let home = |name: &str| env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
     let base = home("XDG_CONFIG_HOME").or_else(|| Some(home("HOME")?.join(".config")))?;
@@ -128,6 +130,7 @@ fn load(path: &Path) -> io::Result<String> {
     raftdeck_shared::text_file::read_source(path)
 }
 
+/// Parses the text of a config file. `name` is the file's path, used in errors and to resolve relative paths.
 fn parse(text: &str, name: &str) -> Config {
     let line =
         |span: &Range<usize>| 1 + text.as_bytes()[..span.start.min(text.len())].iter().filter(|b| **b == b'\n').count();

@@ -1,4 +1,4 @@
-//! Lets the operator change a text in their own editor.
+//! Lets the operator edit a form field in their own editor (`$VISUAL` or `$EDITOR`).
 
 use std::{
     env,
@@ -32,6 +32,7 @@ fn edit_with(editor: &str, text: &str) -> anyhow::Result<String> {
     let status = status.with_context(|| format!("cannot run the editor {program} (set $EDITOR)"))?;
     ensure!(status.success(), "{program} failed ({status})");
     let mut bytes = Vec::new();
+    // Read one byte more than the limit, to detect a text that is too long.
     File::open(&path)?.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() <= BYTES_MAX, "the text is longer than the limit of {BYTES_MAX} bytes");
     let mut edited = String::from_utf8(bytes).context("the text is not UTF-8")?;

@@ -20,9 +20,11 @@ pub(crate) enum End {
     Forced,
 }
 
+/// Waits for uninterruptible commands if necessary, and prints the outcome of each change that was still running.
 pub(crate) async fn finish(mut model: Model, mut inbox: mpsc::Receiver<Msg>, end: End) {
     leaving::begin(&mut model);
-    // Always wait on a throwaway cluster: a restart that outlived the cluster would leave a node running.
+    // After a normal quit, the operator has already waited or chosen not to. But always wait on a throwaway (demo)
+    // cluster: a restart that finished after the cluster was deleted would leave a node running.
     if (end == End::Forced || model.is_throwaway)
         && leaving::has_uninterruptible(&model)
         && let Ok(mut interrupt) = signal(SignalKind::interrupt())

@@ -49,9 +49,11 @@ use crate::{
     views,
 };
 
-/// Capacity of the message queue. When the queue is full, observations are dropped and counted.
+/// Capacity of the message queue. When it is full, the events that nodes report (*observations*) are dropped and
+/// counted.
 pub(crate) const QUEUE_MAX: usize = 4096;
 
+/// Capacity of the queue for terminal input.
 pub(crate) const KEYS_MAX: usize = 256;
 
 /// Lines per notch of the mouse wheel.
@@ -104,7 +106,7 @@ async fn after<T>(time: Instant, something: impl Future<Output = T>) -> T {
     something.await
 }
 
-/// Receives the next stretch of the simulation. Never returns if there is no simulation.
+/// Receives the simulator's next batch of output. Never returns if there is no simulation.
 async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch> {
     match stretches {
         Some(stretches) => stretches.recv().await,
@@ -115,7 +117,8 @@ async fn next(stretches: &mut Option<mpsc::Receiver<Stretch>>) -> Option<Stretch
 /// Returns true if the message requires a redraw. A status that repeats the previous one does not: the screen is still
 /// correct as of the time shown in its header.
 pub(crate) fn changes_screen(model: &Model, body: &Body) -> bool {
-    // A new sample only moves the graphs. Ignore it in other views, so that an idle cluster causes no redraws.
+    // A single new sample of metrics only moves the graphs of the queues view. Ignore it in other views, so that an
+    // idle cluster causes no redraws.
     if let Body::Journal(page) = body
         && matches!(&page.records[..], [record] if record.figures.is_some())
     {
@@ -155,7 +158,7 @@ pub(crate) fn in_order(live: &World, statuses: Vec<Msg>, queue: Vec<Msg>) -> Vec
 pub(crate) struct EventLoop {
     pub(crate) model: Model,
     pub(crate) screen: Screen,
-    /// None if the console shows a recording or a simulation.
+    /// The connections to the cluster. `None` if the console shows a recording or a simulation.
     pub(crate) rpc: Option<Rpc>,
     /// The simulator's output, if the console shows a simulation.
     pub(crate) stretches: Option<mpsc::Receiver<Stretch>>,
@@ -164,8 +167,11 @@ pub(crate) struct EventLoop {
     pub(crate) keys: mpsc::Receiver<Msg>,
     pub(crate) sender: EventSender,
     pub(crate) signals: Signals,
+    /// Fires when the process is continued after being suspended.
     pub(crate) continued: Signal,
+    /// Completes when the terminal's input ends.
     pub(crate) input_gone: oneshot::Receiver<()>,
+    /// The recording in progress, if any.
     pub(crate) writer: Option<Writer>,
     pub(crate) console_args: ConsoleArgs,
 }
@@ -214,6 +220,7 @@ impl EventLoop {
                 urgent |= self.model.playback.is_none() && self.model.is_picture_moving();
                 batch.push(self.msg(Body::Tick));
             }
+            // Apply the messages and run their effects. User input makes the next frame urgent.
             'batch: for mut msg in batch {
                 // Use the current size rather than the event's: we may already have drawn at the new size.
                 if let Body::Resize(columns, rows) = &mut msg.body {
@@ -243,6 +250,7 @@ impl EventLoop {
                 }
             }
             changed |= self.simulate();
+            // Tell the node tasks what the screen now needs: how often to poll the keys, and which group to watch.
             if let Some(rpc) = &self.rpc {
                 rpc.read_keys(self.model.keys_every());
             }
@@ -286,6 +294,7 @@ impl EventLoop {
             before.close().await;
         }
         let new = settings::model(Some(&target), &console_args, sender.clock.now());
+        // Start from a fresh model, but keep the appearance, the mouse setting and the command history.
         let Model { skin, mouse, typed, .. } = std::mem::replace(&mut self.model, new);
         (self.model.skin, self.model.mouse, self.model.typed) = (skin, mouse, typed);
         (self.sender, self.inbox, self.writer) = (sender, inbox, None);
@@ -324,6 +333,7 @@ impl EventLoop {
         Msg { at: self.sender.clock.now(), body }
     }
 
+    /// Runs an effect on the terminal or on local files. Passes any other effect to [`Rpc`].
     async fn execute(&mut self, effect: Effect) -> io::Result<()> {
         match effect {
             Effect::Suspend => self.suspend().await?,
@@ -371,6 +381,7 @@ impl EventLoop {
         self.tell(Body::Notice(outcome.map_err(|e| clean(&e.to_string()))));
     }
 
+    /// Applies a message to the model immediately, without going through the queue.
     fn tell(&mut self, body: Body) {
         let msg = self.msg(body);
         for effect in update(&mut self.model, msg) {
@@ -387,7 +398,8 @@ impl EventLoop {
         }
     }
 
-    /// Hands the terminal to the editor until the editor exits.
+    /// Hands the terminal to the editor until the editor exits. Returns `Some` if a signal told the console to exit
+    /// meanwhile.
     async fn edit(&mut self, text: String) -> io::Result<Option<End>> {
         signals::ignore_interrupt(true);
         terminal::leave();

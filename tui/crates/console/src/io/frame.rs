@@ -29,6 +29,7 @@ impl<W: Write> Write for FrameWriter<W> {
     }
 }
 
+/// Rewrites the colour escape sequences (`ESC [ ... m`) in a frame to use the basic codes where possible.
 fn with_basic_colours(frame: &str) -> String {
     let mut parts = frame.split("\x1b[");
     let mut text = String::with_capacity(frame.len()) + parts.next().unwrap_or_default();
@@ -45,6 +46,8 @@ fn with_basic_colours(frame: &str) -> String {
     text
 }
 
+/// Rewrites the parameters of one escape sequence. `38` sets the foreground and `48` the background. They are followed
+/// by `5;INDEX` for a palette colour, or by `2;R;G;B`.
 fn rewritten(mut parameters: &[&str]) -> Vec<String> {
     let mut all = Vec::new();
     while !parameters.is_empty() {
@@ -54,6 +57,7 @@ fn rewritten(mut parameters: &[&str]) -> Vec<String> {
             _ => 1,
         };
         let (one, rest) = parameters.split_at(count);
+        // Colours 0-7 have the codes 30-37 (foreground) and 40-47 (background). Colours 8-15 have 90-97 and 100-107.
         let base = if one[0] == "38" { 30 } else { 40 };
         all.push(match one[count - 1].parse::<u8>() {
             Ok(colour @ 0..8) if count == 3 => (base + colour).to_string(),

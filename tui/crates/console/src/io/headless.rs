@@ -37,7 +37,8 @@ const SHOT_MS: u64 = 200;
 /// Extra time for which an animation's last frame stays on screen.
 const LAST_MS: u64 = 3_000;
 
-/// How long a lesson's animation shows an event and a page. A page gets a fixed time plus some time per word.
+/// How long a lesson's animation shows an event, and how long it shows a page of text. A page gets `PAGE_MS` plus
+/// `WORD_MS` for each word.
 const EVENT_MS: u64 = 700;
 const PAGE_MS: u64 = 1_500;
 const WORD_MS: u64 = 250;
@@ -51,7 +52,7 @@ pub struct Headless {
 }
 
 impl Headless {
-    /// Creates a console for nodes of which nothing is known yet.
+    /// Creates a console that has not heard from any node yet.
     pub fn watching(target: Option<&Target>, console_args: &ConsoleArgs) -> Headless {
         let mut model = super::settings::model(target, console_args, Time { run_ms: 0, unix_ms: UNIX_MS });
         // The picture must not depend on the terminal that the command happens to run in.
@@ -68,7 +69,7 @@ impl Headless {
         Ok(headless)
     }
 
-    /// Feeds in an event from the node in slot `node`, `run_ms` after the start.
+    /// Applies an event from the node with index `node`, received `run_ms` milliseconds after the start.
     pub fn receive(&mut self, run_ms: u64, node: usize, event: Event) {
         let news = match event {
             Event::Snapshot(raw) => NodeMsg::Snapshot(Arc::new(Status::from_wire(raw))),
@@ -101,7 +102,7 @@ impl Headless {
         self.model.history.span().map_or(0, |(first, last)| last.run_ms - first.run_ms)
     }
 
-    /// Presses keys, by name, separated by spaces: `3`, `down enter`.
+    /// Presses the named keys, which are separated by spaces, as in `down enter`.
     pub fn press(&mut self, keys: &str) -> Result<(), String> {
         for key in keys.split_whitespace() {
             let event = Key::parse(key)?.event();
@@ -118,7 +119,7 @@ impl Headless {
         svg::svg(&[(self.screen(size), 0)], self.model.skin.theme)
     }
 
-    /// Returns an animation of a recording from one time to another, both in milliseconds.
+    /// Returns an animated SVG of the recording between `from_ms` and `to_ms`.
     pub fn animation(&mut self, size: (u16, u16), from_ms: u64, to_ms: u64) -> String {
         let mut shots: Vec<(Buffer, u64)> = Vec::new();
         for at_ms in (from_ms..=to_ms).step_by(SHOT_MS as usize) {
@@ -126,6 +127,7 @@ impl Headless {
             // Render as if the recording were playing, so that animations show.
             self.model.playback.iter_mut().for_each(|playback| playback.playing = true);
             let screen = self.screen(size);
+            // If the screen has not changed, show the previous frame for longer instead of adding one.
             match shots.last_mut() {
                 Some((before, shown_ms)) if *before == screen => *shown_ms += SHOT_MS,
                 Some(_) | None => shots.push((screen, SHOT_MS)),
@@ -150,6 +152,7 @@ impl Headless {
         let mut headless = Headless::watching(None, console_args);
         simulate(&mut headless.model, simulation, lesson).await?;
         let mut shots = Vec::new();
+        // Act as the reader: capture each screen, then press space, or let time pass if the lesson is waiting.
         while let Some(progress) = &headless.model.lesson {
             let (waits, is_over) = (progress.waits(), progress.is_over());
             let words = progress.page().map_or(0, |page| page.words());

@@ -1,4 +1,4 @@
-//! Loads the journal of a node, and then follows it.
+//! Loads a node's journal (its stored record of past events and metrics), and then polls it for new records.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,8 @@ use crate::model::msg::{Body, Msg};
 const POLL_EVERY: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Runs until the console ends. `connected` is notified when the console has the first status of a stream.
+/// Forwards the journal to the event loop until the console exits. The caller notifies `connected` whenever a new
+/// stream from the node has delivered its first status.
 pub(super) async fn follow(channel: Channel, sender: EventSender, connected: Arc<Notify>) {
     let mut client = JournalClient::new(channel);
     let mut request = JournalRequest::default();

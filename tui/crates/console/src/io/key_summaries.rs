@@ -1,4 +1,5 @@
-//! Polls a node's key summary while the console needs it. Every node is polled, because each has its own watches.
+//! Polls a node for a summary of its key-value store while the console needs one. We poll every node, because each has
+//! its own watches.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +15,8 @@ use raftdeck_cluster::world::fact::{KeysRead, Slot};
 
 const CALL_MAX: Duration = Duration::from_secs(2);
 
-/// Polls the node until the console exits, and sends the summary whenever it changes.
+/// Polls the node until the console exits, and sends the summary whenever it changes. `every` holds the polling
+/// interval, or `None` while no summary is needed.
 pub(super) async fn poll(
     slot: Slot,
     channel: Channel,
@@ -25,6 +27,7 @@ pub(super) async fn poll(
     loop {
         let pause = *every.borrow_and_update();
         let read = if pause.is_some() { Some(read(channel.clone(), &sender).await) } else { None };
+        // If another group was selected during the call, the reply is for the old group. Discard it and ask again.
         if group.borrow_and_update().has_changed() {
             last = None;
             continue;
@@ -34,6 +37,7 @@ pub(super) async fn poll(
             // The queue is closed once the console has ended.
             let _ = sender.queue.send(Msg { at: sender.clock.now(), body: Body::Keys(slot, read) }).await;
         }
+        // Sleep until the next poll or until the interval changes. A closed channel means that the console has exited.
         if let Ok(Err(_)) = timeout(pause.unwrap_or(Duration::MAX), every.changed()).await {
             return;
         }

@@ -1,5 +1,6 @@
-//! Runs a lesson on the console's cluster or in the simulator. On a real cluster the runner has its own thread, because
-//! it spends most of its time blocked.
+//! Runs a lesson on the console's cluster or in the simulator. On a real cluster, a *runner* executes the lesson's
+//! script step by step, as the user (the *reader*) advances. It has its own thread, because it spends most of its time
+//! blocked.
 //!
 //! Invariant: the runner changes the cluster only when the reader advances. The reader can use all of the console's
 //! keys, so each step first checks that the cluster is still as the previous step left it.
@@ -71,6 +72,7 @@ pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: 
     let mut stretches = super::simulator::start(&simulation).context("cannot simulate")?;
     let mut progress = LessonState::simulated(lesson);
     let mut first = stretches.recv().await.context("the simulation did not begin")?;
+    // Separate the lesson's texts from the cluster's records. Only the latter go into the history.
     first.records.retain(|record| !progress.read(record));
     playback::open_simulation(model, simulation, first);
     while let Some(mut stretch) = stretches.recv().await {
@@ -87,6 +89,7 @@ pub(crate) async fn simulate(model: &mut Model, simulation: Simulation, lesson: 
     Ok(())
 }
 
+/// Returns true if the line starts a new page of text.
 fn is_page(line: &Line) -> bool {
     matches!(line.command, Some(Statement::Lesson(Part::Say(_) | Part::Ask(_) | Part::Answer(..) | Part::Try(_))))
 }
@@ -105,6 +108,7 @@ struct Runner {
 }
 
 impl Runner {
+    /// Sets up the cluster and begins the first step, then follows the reader's orders until the console exits.
     fn run(mut self, orders: &mpsc::Receiver<Order>) {
         let setup = self.lesson.setup.clone();
         let mut done = setup.iter().try_for_each(|line| self.line(line));
@@ -117,6 +121,7 @@ impl Runner {
             let Some(order) = self.next(orders) else { return };
             done = match order {
                 Order::Begin(step) => self.check(step).and_then(|()| self.begin(step)),
+                // Once the step has run commands, the cluster no longer matches its saved state, so we skip the check.
                 Order::Act if self.has_acted => self.act(),
                 Order::Act => self.check(self.begun.0).and_then(|()| self.act()),
                 Order::Restart(step) => self.restore(step).and_then(|()| self.begin(step)),
@@ -209,6 +214,7 @@ impl Runner {
         state.compare(&State::of(&mut self.player))
     }
 
+    /// Puts the cluster back into the state that it had at the beginning of the step.
     fn restore(&mut self, step: usize) -> Result<(), String> {
         let Some(state) = self.states.get(step) else { return Ok(()) };
         state.restore(&mut self.player).map_err(|stop| stop.to_string())

@@ -1,7 +1,8 @@
 //! All input and output of the console: the event loop, the network, the terminal and files.
 //!
-//! `event_loop` drives the model; `streams` receives what nodes report, and `rpc` calls them; `simulator` replaces them with a
-//! simulation. `headless` is a console without a terminal; `screenshot` and `svg` write its screen to files.
+//! `event_loop` drives the model. `streams` receives what the nodes report, and `rpc` sends them requests. `simulator`
+//! stands in for the nodes in a simulation. `headless` is a console without a terminal, and `screenshot` and `svg`
+//! write a screen to files.
 
 pub(crate) mod config;
 mod editor;

@@ -54,15 +54,16 @@ struct Connection {
     task: AbortHandle,
 }
 
+/// The console's connections to the cluster. Clones share the same connections.
 #[derive(Clone)]
 pub(crate) struct Rpc {
-    /// Indexed by slot.
+    /// One connection per node, indexed by the node's [`Slot`] (its position in the console's list of nodes).
     connections: Arc<Mutex<Vec<Connection>>>,
     reader: Reader,
     runner: Runner,
     sender: EventSender,
     keys_every: watch::Sender<Option<Duration>>,
-    /// Sends the reader's orders to the lesson's runner.
+    /// Sends the user's requests to the thread that runs the lesson, if there is one.
     pub(crate) lesson: Option<std::sync::mpsc::Sender<Order>>,
 }
 
@@ -85,7 +86,8 @@ impl Rpc {
         Ok(rpc)
     }
 
-    /// Records the jobs that this console submits in the demo's ledger, and forwards each new tally to the event loop.
+    /// Records the jobs that this console submits in the demo's job ledger, and forwards the ledger's counts to the
+    /// event loop whenever they change.
     pub(crate) fn follow_ledger(&mut self, ledger: Arc<Ledger>) {
         let mut tally = ledger.subscribe();
         self.runner.ledger = Some(ledger);
@@ -200,6 +202,7 @@ impl Rpc {
         let channels = Vec::from_iter(
             self.connections.lock().expect("no holder panics").iter().map(|connection| connection.channel.clone()),
         );
+        // A node that times out or is unreachable is not an error. Only an explicit refusal is.
         let set = |channel| async move { timeout(CLOCK_TIMEOUT, admin(channel).set_clock(setting)).await.ok()?.err() };
         let mut errors = join_all(channels.into_iter().map(set)).await.into_iter().flatten();
         match errors.find(|error| matches!(error.code(), Code::InvalidArgument | Code::PermissionDenied)) {
@@ -246,7 +249,7 @@ impl Rpc {
         work.await.map_err(|e| e.to_string())?
     }
 
-    /// Runs a command, and sends its outcome to the event loop.
+    /// Spawns `work`, and reports its outcome to the event loop as the end of the command `act`.
     fn spawn(&self, act: ActId, work: impl Future<Output = Result<String, String>> + Send + 'static) {
         self.answer(async move { Body::Done(act, work.await) });
     }

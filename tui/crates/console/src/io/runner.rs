@@ -27,7 +27,8 @@ use tokio::{
 use super::streams::EventSender;
 use crate::model::msg::{ActId, Body, Msg};
 
-/// Maximum number of commands for marked rows that run, or are being bound, concurrently.
+/// Maximum number of queued commands that run at once, and of lookups that [`Runner::bind`] makes concurrently. Marking
+/// rows can produce hundreds of commands at once.
 const PARALLEL_MAX: usize = 8;
 
 /// How often a command's output is forwarded to the event loop.
@@ -45,6 +46,7 @@ pub(super) struct Runner {
     sender: EventSender,
     /// The stop signal of each unfinished command that can be stopped.
     stops: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
+    /// The queue that enforces [`PARALLEL_MAX`]. Some commands skip it, see `execute`.
     turns: Arc<Semaphore>,
     /// Records the jobs that the demo's console submits.
     pub(super) ledger: Option<Arc<Ledger>>,
@@ -64,6 +66,7 @@ impl Runner {
         self.stops.lock().expect("no holder panics")
     }
 
+    /// Creates the signal that stops the command `act`.
     fn register(&self, act: ActId) -> Arc<Notify> {
         Arc::clone(self.stops().entry(act.0).or_default())
     }
@@ -74,6 +77,7 @@ impl Runner {
         }
     }
 
+    /// Stops all commands that can be stopped, and waits briefly for them to finish.
     pub(super) async fn stop_all(&self) {
         self.stops().values().for_each(|stop| stop.notify_one());
         let ended = async {
@@ -84,7 +88,8 @@ impl Runner {
         let _ = timeout(STOP_TIMEOUT, ended).await; // Any that still run end with the process.
     }
 
-    /// Binds a confirmation's commands to the cluster's current state. `stop` works before the future is polled.
+    /// Looks up what the commands would affect, so that a confirmation dialog can show it. [`Runner::stop`] works even
+    /// before the future is polled.
     pub(super) fn bind(&self, act: ActId, commands: Vec<Command>) -> impl Future<Output = Body> + use<> {
         let runner = self.clone();
         let stop = self.register(act);
@@ -104,7 +109,7 @@ impl Runner {
         }
     }
 
-    /// Runs a command. `stop` works even before the future is polled.
+    /// Runs a command. [`Runner::stop`] works even before the future is polled.
     pub(super) fn run(&self, act: ActId, command: Command) -> impl Future<Output = Body> + use<> {
         let runner = self.clone();
         let verb = command.verb;
@@ -119,6 +124,7 @@ impl Runner {
                 Err(failure) => Err(failure.message().to_owned()),
             };
             runner.stops().remove(&act.0);
+            // Reconnect immediately, in case the command started a node.
             runner.sender.retry.notify_waiters();
             Body::Done(act, outcome)
         }
@@ -144,6 +150,7 @@ impl Runner {
             command.execute(&Context::of_target(&target.reloaded()?, command.prints_json())).await
         };
         let mut running = std::pin::pin!(on_own_thread(stop, work));
+        // Forward the command's output and progress at regular intervals, and once more after it has ended.
         loop {
             let ended = timeout(OUTPUT_INTERVAL, &mut running).await;
             let bytes = Vec::from_iter(written.try_iter().take(WRITES_MAX)).concat();
@@ -202,6 +209,7 @@ struct Pipe {
     writes: mpsc::SyncSender<Vec<u8>>,
     /// The latest progress text that has not been forwarded yet.
     progress: Mutex<Option<String>>,
+    /// The steps of a job submission (requests and replies) that have not been forwarded yet.
     steps: Mutex<Vec<Step>>,
 }
 

@@ -26,6 +26,7 @@ fn ansi(buffer: &Buffer) -> String {
     for row in rows(buffer) {
         for run in row.chunk_by(|a, b| a.style() == b.style()) {
             let text: String = run.iter().map(Cell::symbol).collect();
+            // Leave out default colours, which need no escape code.
             let chosen = |colour: Option<Color>| colour.filter(|colour| *colour != Color::Reset);
             let Style { fg, bg, add_modifier, .. } = run[0].style();
             let style = Style { fg: chosen(fg), bg: chosen(bg), add_modifier, ..Style::new() };

@@ -81,6 +81,7 @@ pub fn context(console_args: &ConsoleArgs) -> Result<Option<(ClusterArgs, Option
     }
 }
 
+/// Returns the cluster that `--context` names.
 pub(crate) fn target(console_args: &ConsoleArgs) -> Result<Target, String> {
     let (cluster_args, _) = context(console_args)?.unwrap_or_default();
     Target::find(&cluster_args).map_err(|why| why.message().to_owned())
@@ -114,12 +115,14 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     }
     let own_handlers = file.into_iter().flat_map(|file| file.handlers.keys().cloned());
     model.handlers = BUILT_IN_HANDLERS.map(str::to_owned).into_iter().chain(own_handlers).collect();
+    // A context that is missing from the config file counts as read-only.
     let context = console_args.context.as_ref().map(|name| contexts.get(name).is_none_or(|(_, read_only)| *read_only));
     model.read_only = console_args.read_only || read_only || is_unsafe || context == Some(true);
     if let Some(first) = mistakes.first_mut().filter(|_| is_unsafe) {
         *first += "; the console is read-only until the file is right";
     }
     (model.context, model.contexts) = (console_args.context.as_deref().map(clean), contexts.into_keys().collect());
+    // We fell back to the installed cluster. Say so, or say why it cannot be changed.
     if let Some(target) = target.filter(|target| target.fallback.is_some()) {
         let refusal = target.check_changeable().err();
         model.read_only |= refusal.is_some();

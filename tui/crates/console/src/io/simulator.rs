@@ -1,5 +1,6 @@
-//! Connects the console to a simulated cluster. The simulator runs on its own thread, and we convert its frames into
-//! the same facts that real nodes report over the network.
+//! Connects the console to a simulated cluster. The simulator runs on its own thread and emits *frames*, each with the
+//! changes at one simulated moment. We convert each frame into a [`Stretch`], a batch of the same records (*facts*)
+//! that real nodes produce.
 //!
 //! Invariant: the simulator runs at most a fixed number of frames ahead, then blocks until the console takes one. This
 //! is how the console controls simulated time.
@@ -27,13 +28,13 @@ use tokio::sync::mpsc;
 /// Maximum number of frames queued for the console.
 const AHEAD_MAX: usize = 256;
 
-/// The address of a simulated node.
+/// The placeholder shown as a simulated node's address.
 const NOWHERE: &str = "simulated";
 
 /// The name of the simulator's thread. A panic there is caught, and shown as a broken invariant.
 pub(crate) const THREAD: &str = "simulation";
 
-/// Starts the simulator. It ends when the receiver is dropped.
+/// Starts the simulator, which runs until the simulation ends or the returned receiver is dropped.
 pub(crate) fn start(of: &Simulation) -> std::io::Result<mpsc::Receiver<Stretch>> {
     let (queue, receiver) = mpsc::channel(AHEAD_MAX);
     let of = of.clone();
@@ -41,6 +42,7 @@ pub(crate) fn start(of: &Simulation) -> std::io::Result<mpsc::Receiver<Stretch>>
     Ok(receiver)
 }
 
+/// Runs the simulation, sending each frame and then the final outcome to `queue`.
 fn send_to(of: &Simulation, queue: &mpsc::Sender<Stretch>) {
     let converter = Arc::new(Mutex::new(Converter::default()));
     let (shared, out) = (Arc::clone(&converter), queue.clone());
@@ -55,8 +57,10 @@ fn send_to(of: &Simulation, queue: &mpsc::Sender<Stretch>) {
     }
 }
 
+/// Converts frames to facts.
 #[derive(Debug, Default)]
 struct Converter {
+    /// Each node's index in the console's list of nodes, assigned in the order in which they join.
     slots: BTreeMap<NodeId, Slot>,
     at_ms: u64,
 }
@@ -68,6 +72,7 @@ impl Converter {
         self.stretch(facts, None)
     }
 
+    /// Converts the simulation's outcome. After a failure, it includes `again`, the command that reproduces the run.
     fn end(&self, ending: Ending, again: &str) -> Stretch {
         let words = clean(&ending.message);
         let facts = match ending.ok {
@@ -105,6 +110,7 @@ impl Converter {
     }
 }
 
+/// Converts a simulated node's state into the status that a real node would report.
 fn status(view: NodeView) -> Status {
     let mut status = *view.status;
     // The simulator has faults that real nodes lack, so the label carries the description.

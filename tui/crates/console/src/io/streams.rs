@@ -1,4 +1,7 @@
-//! One task per node: it owns the connection, and sends what the node reports to the event loop.
+//! Runs one task per node. The task owns the connection, and forwards the node's stream to the event loop.
+//!
+//! A stream begins with a *snapshot* (the node's first status). It continues with further *statuses* (the node's whole
+//! state) and *observations* (single events, with sequence numbers).
 //!
 //! ```text
 //! Connecting --snapshot--> Live --broken--> Retrying{at} --time--> Connecting
@@ -68,7 +71,7 @@ const LATE: Duration = Duration::from_millis(100);
 /// How often an unchanged member list from a follower is forwarded.
 const MEMBERS_EVERY: Duration = Duration::from_secs(2);
 
-/// Placeholder for the latest observation's sequence number, until a snapshot provides it.
+/// The value of `earlier_upto` from the selection of a group until the next snapshot provides the real value.
 const UNKNOWN: u64 = u64::MAX;
 
 /// Reads the system clocks, which the model never does itself.
@@ -128,6 +131,7 @@ pub struct EventSender {
 }
 
 impl EventSender {
+    /// Selects the Raft group to watch. The tasks are only woken if the selection changes.
     pub fn select(&self, group: Option<GroupId>) {
         self.group.send_if_modified(|before| std::mem::replace(before, group) != group);
     }
@@ -175,6 +179,7 @@ pub(super) async fn watch_and_notify(
         members_due: Instant::now(),
     };
     while watch.send(NodeMsg::Connecting).await {
+        // When another group is selected, drop the stream and open a new one immediately, without a backoff.
         let End { why, cause } = loop {
             tokio::select! {
                 end = watch.session(AdminClient::new(channel.clone())) => break end,
@@ -221,6 +226,7 @@ impl End {
     }
 }
 
+/// The state of the task that watches one node. It persists across reconnects.
 struct Watch {
     slot: Slot,
     has_tls: bool,
@@ -242,6 +248,7 @@ struct Watch {
 impl Watch {
     /// Receives one stream from its beginning to its end. Returns why it ended.
     async fn session(&mut self, mut client: AdminClient<Channel>) -> End {
+        // After a change of group, ask for all observations that the node still has, to fill in the group's past.
         let from_seq = if self.earlier_upto == UNKNOWN { Some(0) } else { self.from_seq };
         let request = self.sender.request(wire::ObserveRequest {
             from_seq,
@@ -259,6 +266,7 @@ impl Watch {
         let limit = FIRST_EVENT_MAX * (1 + self.failures.min(4));
         let (mut stream, mut next) = match timeout(limit, opening).await {
             Err(_) => return End::because(format!("no answer within {} ms", limit.as_millis())),
+            // If an earlier stream worked, we know that the node does not require TLS, even if we have none.
             Ok(Err(status)) => return End::of(&status, self.has_tls || !self.boot_id.is_empty()),
             Ok(Ok(opened)) => opened,
         };
@@ -297,11 +305,14 @@ impl Watch {
         next
     }
 
+    /// Forwards one event of the stream to the event loop.
     async fn event(&mut self, event: Event) {
         match event {
             Event::Snapshot(raw) => {
                 self.failures = 0;
                 self.earlier_upto = if self.earlier_upto == UNKNOWN { raw.observation_seq } else { 0 };
+                // On our first connection, only follow new observations. If the node has restarted, follow its new
+                // process from the beginning.
                 if self.boot_id != raw.boot_id {
                     let is_first = self.boot_id.is_empty();
                     self.from_seq = Some(if is_first { raw.observation_seq.saturating_add(1) } else { 1 });
@@ -324,6 +335,9 @@ impl Watch {
                 for mut observation in list {
                     // The boot id is the same for the whole stream, and would dominate a long history's size.
                     observation.boot_id = String::new();
+                    // Observations from before the group was selected are sent as background, without the frequent
+                    // kinds. Those about the whole process (group 0) are skipped if they are old, and handled normally
+                    // otherwise.
                     let is_new_of_process = observation.group == 0 && Some(observation.seq) >= self.from_seq;
                     if observation.seq <= self.earlier_upto && !is_new_of_process {
                         let observation = Arc::new(observation);
@@ -362,6 +376,7 @@ impl Watch {
         }
     }
 
+    /// Reports the number of lost observations, if there are any and the queue has room.
     fn report_lost(&mut self) {
         if self.lost > 0 && self.try_send(NodeMsg::Dropped(self.lost)) {
             self.lost = 0;
@@ -409,6 +424,7 @@ fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 
+/// Creates the event loop's message queue, and returns both ends.
 pub fn sender() -> (EventSender, mpsc::Receiver<Msg>) {
     let (queue, inbox) = mpsc::channel(QUEUE_MAX);
     (

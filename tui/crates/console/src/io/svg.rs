@@ -20,14 +20,14 @@ use crate::style::theme::Theme;
 /// The cell size and the font size, in pixels. A monospaced character is 0.6 times as wide as the font size.
 const CELL: (u16, u16) = (9, 18);
 const TEXT: u16 = 15;
-/// From the top of a cell to the baseline of the text.
+/// The distance from the top of a cell to the text's baseline, in pixels.
 const BASE: u16 = 14;
 const MARGIN: u16 = 8;
 
 /// The width of a thin line. A line of one pixel vanishes in places when a page scales the picture down.
 const LINE: f64 = 1.4;
 
-/// The 16 colours for a theme that leaves them to the terminal.
+/// The 16 basic colours, for themes that rely on the terminal's palette.
 const SIXTEEN: [&str; 16] = [
     "#14181d", "#f0524f", "#5cbf5a", "#d9b43f", "#5b8def", "#c678dd", "#3fb8c4", "#c3c7cb", //
     "#767f8a", "#ff7b78", "#7ee07c", "#f2d06b", "#84aaf7", "#dc9cf0", "#6bd6e0", "#ffffff",
@@ -43,6 +43,7 @@ fn hex(Rgb(red, green, blue): Rgb) -> String {
     format!("#{red:02x}{green:02x}{blue:02x}")
 }
 
+/// Returns the colour as a hex string, or `otherwise` for the terminal's default colour.
 fn name(colour: Color, otherwise: &str) -> String {
     match colour {
         Color::Indexed(index) => Rgb::of_index(index).map_or_else(|| SIXTEEN[usize::from(index)].to_owned(), hex),
@@ -76,12 +77,14 @@ const NAMED: [[Color; 8]; 2] = {
     ]
 };
 
-/// Draws screens of one size, each shown for a time in milliseconds. A single screen is a still picture.
+/// Renders screens of equal size as an animated SVG. Each comes with its duration in milliseconds. A single screen
+/// gives a still picture.
 pub fn svg(screens: &[(Buffer, u64)], theme: Theme) -> String {
     let inks = Inks::of(theme);
     let area = screens.first().map_or_else(Default::default, |(buffer, _)| buffer.area);
     let (wide, high) = (area.width * CELL.0, area.height * CELL.1);
     let (all_wide, all_high) = (wide + 2 * MARGIN, high + 2 * MARGIN);
+    // Define each distinct row once, and let the screens refer to it by id.
     let mut known: HashMap<String, usize> = HashMap::new();
     let (mut defs, mut frames) = (String::new(), String::new());
     for (at, (buffer, _)) in screens.iter().enumerate() {
@@ -129,6 +132,7 @@ pub(crate) fn rows(buffer: &Buffer) -> impl Iterator<Item = &[Cell]> {
     buffer.content.chunks(usize::from(buffer.area.width).max(1))
 }
 
+/// Renders one row of cells as SVG elements.
 fn row(cells: &[Cell], inks: &Inks) -> String {
     // Merge all backgrounds of one colour into one path, and likewise all shapes. Shapes are drawn on top.
     let mut paths: [BTreeMap<String, String>; 2] = Default::default();
@@ -178,7 +182,7 @@ fn row(cells: &[Cell], inks: &Inks) -> String {
 
 /// Returns the path for a line or bar symbol repeated over `cells` cells from `left`, or `None` if the symbol is text.
 fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
-    // Rectangles: left, top, width and height.
+    // The pieces of box-drawing characters, as rectangles within a cell: left, top, width and height.
     const ACROSS: [f64; 4] = [0.0, 9.0, 9.0, LINE];
     const DOWN: [f64; 4] = [4.0, 0.0, LINE, 18.0];
     const TO_LEFT: [f64; 4] = [0.0, 9.0, 4.0 + LINE, LINE];
@@ -214,7 +218,7 @@ fn shape(symbol: &str, left: u16, cells: u16) -> Option<String> {
             let set = dots.filter(|(bit, _)| (braille as u32 >> bit) & 1 == 1);
             set.map(|(_, (x, y))| [f64::from(x), f64::from(y), 2.0, 2.0]).collect()
         }
-        // Eighths of the height, from below.
+        // Block characters fill one to eight eighths of the cell, from the bottom.
         bar @ '▁'..='█' => {
             let part = f64::from(bar as u32 - 0x2580) / 8.0 * high;
             vec![[0.0, high - part, wide, part]]

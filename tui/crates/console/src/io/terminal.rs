@@ -34,6 +34,7 @@ use rustix::process::{Signal, kill_current_process_group};
 
 use super::{frame::FrameWriter, simulator};
 
+/// True while the terminal is set up for the console, and so needs restoring.
 static ENTERED: AtomicBool = AtomicBool::new(false);
 static HOOK: Once = Once::new();
 
@@ -44,6 +45,7 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
+    /// Sets up the terminal, and installs a panic hook that restores it before the panic message is printed.
     pub(crate) fn enter() -> io::Result<Screen> {
         HOOK.call_once(|| {
             let before = panic::take_hook();
@@ -112,7 +114,7 @@ impl Screen {
         Ok(())
     }
 
-    /// Sets up the terminal again after a stop.
+    /// Sets up the terminal again after the process was suspended or the editor has run.
     pub(crate) fn resume(&mut self) -> io::Result<()> {
         ENTERED.store(false, Ordering::SeqCst);
         take()?;
@@ -129,10 +131,11 @@ impl Drop for Screen {
     }
 }
 
+/// Switches the terminal to raw mode and the alternate screen.
 fn take() -> io::Result<()> {
     enable_raw_mode()?;
     ENTERED.store(true, Ordering::SeqCst);
-    // By default, GNU screen has no alternate screen, so the shell's text is still there.
+    // Clear the screen explicitly. By default, GNU screen has no alternate screen, so the shell's text would remain.
     let clear = Clear(ClearType::All);
     execute!(io::stdout(), EnterAlternateScreen, clear, event::EnableBracketedPaste, cursor::Hide)
         .inspect_err(|_| leave())

@@ -26,9 +26,11 @@ const LINES_MAX: usize = 20_000;
 /// A command, and what it has printed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Output {
+    /// The command's id.
     pub(crate) act: u64,
-    /// The command without payloads and values.
+    /// A description of the command that leaves out payloads and values.
     pub(crate) title: String,
+    /// True if the command changes the cluster.
     pub(crate) is_change: bool,
     /// The command as typed after `:`.
     pub(crate) line: String,
@@ -38,6 +40,7 @@ pub(crate) struct Output {
     pub(crate) preview: Vec<String>,
     pub(crate) at_ms: u64,
     pub(crate) lines: Arc<Vec<String>>,
+    /// The number of old lines that were dropped from `lines`.
     pub(crate) dropped: u64,
     /// The progress line, while the command runs.
     pub(crate) progress: String,

@@ -1,4 +1,7 @@
 //! The types that declare a console list: its columns, data sources and actions.
+//!
+//! A *verb* is the name of a CLI command, such as `kill`. A row's *arguments* are named values that it carries for
+//! actions to use, in addition to the fields that it displays.
 
 use std::mem::discriminant;
 
@@ -29,9 +32,9 @@ pub(crate) struct List {
     /// rows.
     pub(crate) has_query: bool,
     pub(crate) scope: Scope,
-    /// Reads the rows from the cluster. Called once a second while the list is visible.
+    /// Reads the rows from the cluster. Called about once a second while the list is visible.
     pub(crate) read: Option<Read>,
-    /// Whether reading the list makes the nodes scan all jobs. If so, we refresh it only as often as a count.
+    /// Whether reading the list makes the nodes scan all jobs. If so, we refresh the list much less often.
     pub(crate) is_costly: bool,
     /// Derives rows from data that the console already has. Used until the cluster answers, and when viewing the past.
     pub(crate) known: Option<fn(&Known<'_>) -> Table>,
@@ -57,6 +60,7 @@ impl PartialEq for List {
 }
 
 impl List {
+    /// The defaults for the fields that a list does not set.
     pub(super) const PLAIN: List = List {
         name: "",
         about: "",
@@ -83,6 +87,7 @@ impl List {
         List { columns: R::COLUMNS, roles: R::ROLES, ..List::PLAIN }
     }
 
+    /// Returns the fields that a filter can name, each with the kind of value it takes.
     pub(crate) fn filter_fields(&self) -> Vec<(&'static str, Takes)> {
         if self.has_query {
             return raftdeck_shared::query::Query::field_names().map(|name| (name, Takes::JobQuery)).collect();
@@ -128,7 +133,7 @@ pub(crate) enum Does {
     JobsOfRow,
     /// Like `JobsOfRow`, but for the jobs in the given state.
     JobsInState(JobState),
-    /// Opens the list that contains the object of a problem.
+    /// Opens the list that contains whatever the row's problem is about, such as a queue or a node.
     Follow,
     /// Opens the page of the node in the row's `node` argument.
     Node,
@@ -173,6 +178,7 @@ pub(crate) struct FormSpec {
     pub(crate) title: &'static str,
     /// The start of the command line. Each `_` is a placeholder for one of `words`.
     pub(crate) line: &'static str,
+    /// The positional arguments, each with the label and the kind of its field.
     pub(crate) words: &'static [(&'static str, Word)],
     /// The options that the form offers. If empty, it offers all of the command's options.
     pub(crate) options: &'static [&'static str],
@@ -181,6 +187,7 @@ pub(crate) struct FormSpec {
 }
 
 impl FormSpec {
+    /// Returns the command's name, which is the part of `line` before the first placeholder.
     pub(crate) fn verb(&self) -> &'static str {
         self.line.split(" _").next().unwrap_or(self.line)
     }
@@ -205,9 +212,10 @@ pub(crate) enum Word {
     Value,
     /// Like `Value`, but may be empty.
     Payload,
-    /// The marked node at this index.
+    /// A node, prefilled with the marked node at this index, if there is one.
     Node(usize),
+    /// A list of nodes, prefilled with the marked nodes.
     Marked,
-    /// All other nodes.
+    /// A list of nodes, prefilled with the nodes that are not marked.
     Others,
 }

@@ -18,9 +18,11 @@ pub(crate) const LIST: List = List {
     ..List::of::<Entries>()
 };
 
+/// Reads a page of entries, going back from the index in `from`, or from the end of the log if `from` is empty.
 async fn read(reader: Reader, request: Request) -> Answer {
     let newest = request.query.from.parse().unwrap_or(u64::MAX);
     let log = entries::read(&reader, &request.query.node, request.query.group, newest, entries::PAGE_MAX).await?;
+    // The next page starts just before the oldest entry on this one, unless that is the log's first entry.
     let next = log.rows.last().filter(|oldest| oldest.index > log.first).map(|oldest| (oldest.index - 1).to_string());
     Ok(Table {
         next,

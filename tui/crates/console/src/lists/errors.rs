@@ -52,6 +52,7 @@ pub(crate) const LIST: List = List {
 };
 
 async fn read(reader: Reader, mut request: Request) -> Answer {
+    // Search only the failed states, but keep the user's own filter for building the rows.
     let filter = request.query.filter.query.clone();
     request.query.filter.query = filter.clone().in_states(errors::STATES);
     let (reply, is_unfinished) =
@@ -61,6 +62,7 @@ async fn read(reader: Reader, mut request: Request) -> Answer {
     Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
 }
 
+/// Builds one row per group of similar failures, with a note for the jobs that the summary left out.
 pub(crate) fn table(summary: &JobSummary, filter: &Query) -> Table {
     let others = summary.jobs_beyond(usize::MAX);
     let table: Table = summary.groups.iter().filter_map(|group| row(group, filter)).collect();

@@ -27,11 +27,14 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
+/// Builds the rows from the faults in the statuses of the live nodes.
 pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
     let (mut links, mut rows) = (BTreeMap::new(), Vec::<Row>::new());
     for (status, at) in world.nodes.iter().filter(|node| node.live()).filter_map(|node| node.status.as_ref()) {
         for fault in &status.faults {
             let listed = Listed::of(status.id(), fault, false, &|id| world.name(id));
+            // Both ends of a cut link report it. `links` maps each pair of nodes to its row, so that the second report
+            // is merged into the row of the first.
             if let Some(peer) = faults::cut(fault) {
                 let place = *links.entry((status.id().min(peer), status.id().max(peer))).or_insert(rows.len());
                 if let Some(other_end) = rows.get_mut(place) {
@@ -39,6 +42,7 @@ pub(crate) fn known(Known { world, .. }: &Known<'_>) -> Table {
                     continue;
                 }
             }
+            // The remaining time was measured when the status was sent, so subtract the status's age.
             let left = match fault.left_ms {
                 NEVER => "when it is healed".into(),
                 left_ms => Value::Span(left_ms.saturating_sub(world.age_ms(at.unix_ms))),

@@ -39,6 +39,7 @@ pub(crate) const LIST: List = List {
 };
 
 const TRANSFER: FormSpec = FormSpec::new("Another leader", "transfer _", &[("node", Word::Name)]);
+/// The index `usize::MAX` matches no marked node, so the two node fields start empty.
 const MOVE: FormSpec = FormSpec::new(
     "Move a replica",
     "move _ _ _",

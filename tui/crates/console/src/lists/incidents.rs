@@ -29,6 +29,7 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
+/// Builds the rows from the incidents in the nodes' journals or, without journals, from the outages that we observed.
 fn known(Known { world, .. }: &Known<'_>) -> Table {
     match world.incidents() {
         Some(all) => Table::from_iter(all.iter().map(incidents::row))

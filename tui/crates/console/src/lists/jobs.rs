@@ -133,6 +133,7 @@ async fn read(reader: Reader, request: Request) -> Answer {
         list.before_id = id.parse()?;
         list.before_ms = Some(submitted_at_ms.parse()?);
     } else if let Ok(first) = request.query.from.parse::<u64>() {
+        // The request's bound is exclusive, so add one. It also needs the job's submission time, so look that up.
         let job = reader.client.get(JobId(first), 0, CALL_MAX).await.ok().and_then(|reply| reply.job);
         list.before_id = first + 1;
         list.before_ms = job.map(|job| job.submitted_at_ms);
@@ -142,12 +143,14 @@ async fn read(reader: Reader, request: Request) -> Answer {
     Ok(if is_unfinished { unfinished(page, now_ms()) } else { table(page, now_ms()) })
 }
 
+/// Builds the table for a search that is still running. It has no next page, and is not saved in the history.
 pub(crate) fn unfinished(so_far: Arc<ListReply>, now_ms: u64) -> Table {
     let note = format!("{} (esc stops)", describe_search(&so_far));
     Table { so_far: Some(Arc::clone(&so_far)), next: None, fact: None, ..table(so_far, now_ms) }
         .noting(Tone::Focus, Some(note))
 }
 
+/// Builds the rows from the page and the job details that were last saved in the history.
 fn known(Known { world, .. }: &Known<'_>) -> Table {
     let mut table = world.jobs.clone().map(|page| table(page, world.now.unix_ms)).unwrap_or_default();
     if let Some(job) = &world.job
@@ -158,6 +161,7 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
     table
 }
 
+/// Builds the table for a page of jobs. Its `next` has the `<ID@TIME` format that [`read`] accepts.
 pub(crate) fn table(page: Arc<ListReply>, now_ms: u64) -> Table {
     let time = page.next_before_ms.map(|submitted_at_ms| format!("@{submitted_at_ms}")).unwrap_or_default();
     let next = (page.more && page.next_before > 0).then(|| format!("<{}{time}", page.next_before));
@@ -178,6 +182,7 @@ pub(crate) fn details(job: Job, now_ms: u64) -> Table {
     Table { rows, fact: Some(Fact::Job(Arc::new(jobs::clean_job(job)))), ..Table::default() }
 }
 
+/// Counts the jobs that match the filter.
 async fn count(reader: Reader, request: Request) -> Answer {
     let (reply, is_unfinished) =
         search(&reader, &request, ListRequest { summary: true, ..ListRequest::default() }).await?;
@@ -185,6 +190,7 @@ async fn count(reader: Reader, request: Request) -> Answer {
     Ok(Table { so_far: is_unfinished.then(|| Arc::new(reply)), ..table })
 }
 
+/// Builds a table without rows, which holds the total count and a note for each of the largest groups of jobs.
 pub(crate) fn counted(summary: &JobSummary) -> Table {
     let causes = summary.groups.iter().take(CAUSES_MAX);
     let notes = causes.map(|group| (Tone::Plain, format!("{:>7}  {}", group.jobs, describe_group(group)))).collect();

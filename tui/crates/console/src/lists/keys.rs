@@ -57,6 +57,7 @@ const PAGE_MIN: usize = 100;
 
 /// Searches for locks and leases. If `from` is given, also searches the keys, starting at that key.
 pub(super) async fn find(reader: &Reader, request: &Request, from: Option<Bytes>) -> Result<KeysSummary, Failure> {
+    // Send the node only the filter words that it can search for. The console applies the whole filter afterwards.
     let words = request
         .query
         .filter
@@ -68,6 +69,7 @@ pub(super) async fn find(reader: &Reader, request: &Request, from: Option<Bytes>
     keys::rows::find(reader, request.query.group, message).await
 }
 
+/// Reads a page of keys. Keys are arbitrary bytes, so page positions and row ids are in base64.
 async fn read(reader: Reader, request: Request) -> Answer {
     let begun = Instant::now();
     let mut found = find(&reader, &request, Some(BASE64.decode(&request.query.from)?.into())).await?;
@@ -84,6 +86,7 @@ pub(crate) fn table(of: &KeysSummary) -> Table {
     Table { state, next: (!of.next.is_empty()).then(|| BASE64.encode(&of.next)), ..of.keys.iter().map(row).collect() }
 }
 
+/// Reads one key with its whole value and its revisions.
 async fn read_details(reader: Reader, request: Request) -> Answer {
     let keys = reader
         .target
@@ -100,6 +103,7 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
         lease: key.lease,
         ..KeyRow::default()
     });
+    // Replace the row's short value with the full one, after the other fields.
     row.fields.retain(|(name, ..)| *name != "value");
     let row = row.field("created", key.create_revision.unsigned_abs()).field("version", key.version.unsigned_abs());
     Ok([row.field("value", Value::block(&key.value)).argument("content", Some(String::from_utf8_lossy(&key.value)))]

@@ -1,4 +1,4 @@
-//! The leases of keys.
+//! The leases in the key-value store. When a lease ends, the keys attached to it are deleted.
 
 use raftdeck_admin::keys::leases::{Lease, Leases};
 use raftdeck_shared::wire::KeysSummary;

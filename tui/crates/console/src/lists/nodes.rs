@@ -9,7 +9,7 @@ use super::{
     source::Known,
 };
 
-// The cluster view has these actions too.
+// The operations on nodes. The cluster view's key bindings use them too.
 pub(crate) const KILL: Operation = Operation::new("kill", Arity::Together);
 pub(crate) const CUT: Operation = Operation::new("cut", Arity::Together);
 pub(crate) const RESTART: Operation = Operation::new("restart", Arity::Each);

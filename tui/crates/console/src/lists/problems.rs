@@ -55,6 +55,7 @@ impl Destination {
         Destination { row: Some(id.to_owned()), ..Destination::whole(list) }
     }
 
+    /// Returns the list, and the filter or row in it, that shows what the problem is about.
     pub(crate) fn of(finding: &Finding) -> Destination {
         let of_handler = |list, states: &[JobState]| {
             let query = Query::default().in_states(states).in_queues([&*finding.queue]).of_handler(&finding.handler);

@@ -76,6 +76,7 @@ fn known(Known { world, .. }: &Known<'_>) -> Table {
     Table { is_partial, ..rows.collect() }.lacking(Tone::Warn, group.map(|group| format!("only those of {group}")))
 }
 
+/// Reads one queue, along with its limits, its workers and its schedules.
 async fn read_details(reader: Reader, request: Request) -> Answer {
     let name = &request.query.from;
     let (queues, limits, workers, schedules) = tokio::join!(
@@ -106,6 +107,7 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
     Ok(Table::from_iter([row]))
 }
 
+/// Joins the items with commas. Returns `if_none` if there are no items, and the error if they could not be read.
 fn listed(read: Result<Vec<String>, Failure>, if_none: &str) -> String {
     match read {
         Ok(items) if items.is_empty() => if_none.to_owned(),

@@ -38,16 +38,20 @@ impl Table {
         Table { is_partial: self.is_partial || note.is_some(), ..self }.noting(tone, note)
     }
 
+    /// Adds a note for each part of the list that could not be read. Any such note marks the table as partial.
     pub(super) fn without(self, missing: &[Missing]) -> Table {
         missing.iter().fold(self, |table, missing| table.lacking(Tone::Bad, Some(missing.to_string())))
     }
 
+    /// Adds the note, if there is one.
     pub(super) fn noting(mut self, tone: Tone, note: Option<String>) -> Table {
         self.notes.extend(note.map(|note| (tone, note)));
         self
     }
 }
 
+/// Returns true if the row matches the filter. Plain words are searched for in all fields. `name:value` is compared
+/// with the row's argument of that name, or else with its field.
 pub(crate) fn matches(row: &Row, filter: &Filter) -> bool {
     let text = Vec::from_iter(row.fields.iter().filter_map(|(_, value, _)| value.searched())).join(" ");
     let field = |name: &str| row.get(name).and_then(|(value, _)| value.searched());

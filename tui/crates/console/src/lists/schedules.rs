@@ -55,6 +55,7 @@ const ADD: FormSpec = FormSpec {
     )
 };
 
+/// Reads one schedule, and adds its past runs as a `history` field.
 async fn read_details(reader: Reader, request: Request) -> Answer {
     let time = |fire: &ScheduleFire| {
         let job = fire.job.map_or_else(|| format!("no job: {}", fire.skipped), |job| format!("job {job}"));

@@ -19,15 +19,17 @@ pub(crate) const CALL_MAX: Duration = Duration::from_secs(3);
 /// After this long, a search returns what it has found so far.
 pub(super) const SEARCH_MAX: Duration = Duration::from_millis(700);
 
+/// A function that reads a list's rows, count or details from the cluster.
 pub(crate) type Read = fn(Reader, Request) -> BoxFuture<'static, Answer>;
 pub(super) type Answer = Result<Table, Failure>;
 
-/// Reads a list in the same way as its command does.
+/// Reads a list in the same way as the CLI command that prints it.
 pub(super) async fn read_resource<R: Resource>(resource: R, reader: Reader) -> Answer {
     let read = resource.read(&reader).await?;
     Ok(Table::from_iter(R::rows(&read.found)).without(&read.missing))
 }
 
+/// The data that the console already has: the state of the cluster, and the outputs of its own commands.
 pub(crate) struct Known<'a> {
     pub(crate) world: &'a World,
     pub(crate) outputs: &'a [Output],
@@ -40,11 +42,12 @@ pub struct Query {
     pub(crate) filter: Filter,
     /// Where the page starts: a row id, a table's `next`, or empty for the first page. For details, the row's id.
     pub(crate) from: String,
-    /// See [`Scope`](super::declaration::Scope).
+    /// The selected group and node, if the list's [`Scope`](super::declaration::Scope) depends on them.
     pub(crate) group: Option<GroupId>,
     pub(crate) node: String,
 }
 
+/// A query, with the context needed to run it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Request {
     pub(crate) query: Query,

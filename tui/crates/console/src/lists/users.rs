@@ -1,4 +1,4 @@
-//! Who has access to a cluster with TLS: its users, and the holders of certificates.
+//! The users and certificate holders that have access to a cluster with TLS.
 
 use raftdeck_admin::users::{
     self,

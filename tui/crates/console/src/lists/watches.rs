@@ -22,6 +22,7 @@ pub(crate) const LIST: List = List {
     ..List::PLAIN
 };
 
+/// Merges the watches from each replica's latest key summary, with a note for each node that failed to answer.
 fn known(Known { world, .. }: &Known<'_>) -> Table {
     let mut summaries = Vec::new();
     let mut more = 0_u64;

@@ -2,7 +2,9 @@
 //!
 //! Arrows and vi keys move, and other lower-case letters control the console. The commands that break the cluster are
 //! on `K` and `x`, away from those keys, and ask for confirmation. We avoid Alt and the keys used by tmux, screen and
-//! flow control (Ctrl-A, Ctrl-B, Ctrl-S, Ctrl-Q). The config file can rebind any row by name.
+//! flow control (Ctrl-A, Ctrl-B, Ctrl-S, Ctrl-Q). The config file can change the keys of any binding, by its name.
+//!
+//! The *picture* is the layout of the cluster view that draws the nodes and the messages travelling between them.
 
 use std::sync::LazyLock;
 
@@ -19,11 +21,13 @@ use crate::lists::{
     nodes,
 };
 
+/// What a key does.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Action {
-    /// Changes the marked nodes of the cluster view, or else the one under its cursor.
+    /// Applies an operation to the marked nodes in the cluster view or, if none are marked, to the node under the
+    /// cursor.
     OnNodes(Operation),
-    /// An action of the focused list.
+    /// Runs an action that the focused list declares.
     OnRows(Does),
     Heal,
     Form(&'static FormSpec),
@@ -52,13 +56,13 @@ pub(crate) enum Action {
     Zoom,
     Stage,
     Picture,
-    /// Opens the picture. Pressed in the picture, opens the messages.
+    /// Opens the picture or, if the picture is already open, the messages view.
     Raft,
     Matrix,
     NextMessage,
     DropMessage,
     SlowReplay,
-    /// Show the next time range in the graphs.
+    /// Switches the graphs to the next time range.
     Range,
     Filter,
     NextFound,
@@ -126,13 +130,13 @@ pub(crate) enum Direction {
 pub(crate) enum When {
     Always,
     In(View),
-    /// Everywhere except where the picture's key is bound to something else.
+    /// Everywhere except the cluster view, the messages view and the certificates list, which bind `v` themselves.
     AwayFromPicture,
     Pane(Pane),
     /// When the cluster view's cursor is on a node. Running the action by name has the same restriction, because the
     /// cursor is not visible elsewhere.
     Node,
-    /// In this list, and on the page of one of its rows. This too applies when the action is run by name.
+    /// In this list, and on the details page of any of its rows. Running the action by name has the same restriction.
     List(&'static List),
     /// In any list.
     Lists,
@@ -161,6 +165,7 @@ pub(crate) struct Binding {
     pub(crate) when: When,
 }
 
+/// Creates a binding without a footer label.
 const fn row(
     when: When,
     name: &'static str,
@@ -181,6 +186,7 @@ impl Binding {
 impl When {
     /// Returns true if both conditions can hold in the same place, so that their keys could conflict.
     pub(crate) fn meets(self, other: When) -> bool {
+        // Try every place: each list of each view, and each view with each pane focused.
         let lists =
             View::ALL.into_iter().flat_map(|view| view.lists().map(move |list| (view, Pane::Nodes, Some(list))));
         let others = View::ALL.into_iter().flat_map(|view| Pane::ALL.map(|pane| (view, pane, None)));
@@ -188,6 +194,7 @@ impl When {
         places.any(|place| self.holds(place) && other.holds(place))
     }
 
+    /// Returns true if a binding with this condition is active in `place`.
     pub(crate) fn holds(self, place: Place) -> bool {
         match self {
             When::Always => true,
@@ -196,7 +203,7 @@ impl When {
             }
             When::In(at) => at == place.view,
             When::Pane(pane) => place.view == View::Cluster && pane == place.focus,
-            // The panes of events and groups have no node under a cursor.
+            // A zoomed events or groups pane hides the nodes, and with them the cursor.
             When::Node => {
                 place.view == View::Cluster && !(place.zoom && matches!(place.focus, Pane::Events | Pane::Groups))
             }
@@ -233,7 +240,9 @@ pub(crate) static ALL: LazyLock<Vec<Binding>> = LazyLock::new(|| {
             row(When::List(list), action.name, action.key, Action::OnRows(action.does), action.help).footer(word)
         })
     });
+    // `TABLE` already opens some lists. The others get a binding without a key, for use in the palette.
     let unnamed = lists::ALL.iter().filter(|list| TABLE.iter().all(|row| row.name != list.name));
+    // Insert the lists' actions just before `heal`, so that they come early in the footer.
     let (first, rest) = TABLE.split_at(TABLE.iter().position(|row| row.action == Action::Heal).unwrap_or_default());
     let opens = unnamed.map(|list| row(ANY, list.name, &[], Action::List(list), list.about));
     first.iter().cloned().chain(actions).chain(rest.iter().cloned()).chain(opens).collect()

@@ -1,4 +1,8 @@
-//! The state of the operator's control over the clock of a slow-motion cluster.
+//! The state of the operator's control over the clock of a slow-motion cluster (one that delays its messages for a
+//! demonstration).
+//!
+//! A *caption* is the sentence below the cluster picture that explains what is happening. Times named `run_ms` are real
+//! time since the console started, while the cluster's own time can be slowed or stopped.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +12,7 @@ use raftdeck_shared::wire::ClusterClock;
 use super::{Model, Source, bindings::Action};
 use crate::lists::nodes::TIMEOUT;
 
+/// How the console is driving the cluster's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Time runs, but slows down while the operator reads a new caption.
@@ -19,7 +24,7 @@ pub(crate) enum Mode {
         sentence: String,
         until_ms: u64,
     },
-    /// Time runs fast, to the next page of a lesson.
+    /// Time runs fast until the lesson reaches its next page.
     Skipping,
     /// Another console has set the clock. We leave the clock alone until our operator presses a clock key.
     Following,
@@ -68,13 +73,15 @@ impl Model {
         matches!(self.source, Source::Cluster) && self.live.has_clock() && self.allows(Action::OnNodes(TIMEOUT))
     }
 
-    /// Returns true if the time keys control the cluster's clock. Otherwise they only control playback.
+    /// Returns true if the pause, step and speed keys control the cluster's clock. Otherwise they only control
+    /// playback.
     pub(crate) fn keys_set_clock(&self) -> bool {
         self.playback.is_none() && self.may_set_clock()
     }
 
     /// Returns true if the cluster's clock is stopped.
     pub(crate) fn is_time_stopped(&self) -> bool {
+        // While we control the clock, our mode is authoritative. Otherwise, use the speed that the nodes report.
         let is_own = self.may_set_clock() && self.clock.mode != Mode::Following;
         if is_own { self.clock.mode == Mode::Stopped } else { self.live.speed_percent() == 0 }
     }
@@ -85,6 +92,7 @@ impl Model {
         (is_stepping || self.live.speed_percent() != ClusterClock::NORMAL_SPEED) && self.may_set_clock()
     }
 
+    /// Returns the caption to show. While we run the clock, an earlier caption may be kept so that it can be read.
     pub(crate) fn caption(&self, overview: &Overview) -> Caption {
         match &self.clock.reading {
             Some(reading) if self.keys_set_clock() && self.clock.mode == Mode::Running => reading.caption.clone(),

@@ -31,6 +31,7 @@ pub(crate) fn parser(verbs: &Verbs, spec: &FormSpec) -> clap::Command {
     verbs.find(spec.line.split(' ')).map(|(parser, _)| parser.clone()).unwrap_or_default()
 }
 
+/// One field of a form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) label: String,
@@ -53,6 +54,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Creates the field for a positional argument, given the names of all nodes and of the marked nodes.
     fn word(label: &str, word: Word, nodes: &[String], marked: &[String]) -> Entry {
         let others = || Vec::from_iter(nodes.iter().filter(|node| !marked.contains(node)).cloned());
         let (hint, first, kind) = match word {
@@ -78,6 +80,7 @@ impl Entry {
         }
     }
 
+    /// Creates the field for an option of the command `verb`, prefilled with the option's default value.
     fn option(verb: &str, option: &Arg) -> Entry {
         let is_flag = !option.get_action().takes_values();
         let first = option.get_default_values().first().filter(|_| !is_flag);
@@ -103,6 +106,8 @@ impl Entry {
     pub(crate) fn completion(&self, names: &[String]) -> Option<String> {
         let text = self.text.text();
         let (before, typed) = text.rfind(',').map_or(("", &*text), |comma| text.split_at(comma + 1));
+        // Offer the first name with this prefix, unless the typed text is already a complete name. An empty field shows
+        // its hint instead, if it has one.
         let whole =
             names.iter().find(|name| name.starts_with(typed)).filter(|_| names.iter().all(|name| name != typed))?;
         (self.text.at_end() && (!typed.is_empty() || self.hint.is_empty())).then(|| format!("{before}{whole}"))
@@ -135,6 +140,7 @@ impl Form {
     ) -> Form {
         let words = spec.words.iter().map(|(label, word)| Entry::word(label, *word, nodes, marked));
         let parser = parser(verbs, spec);
+        // If the spec lists no options, offer all of them except the generic ones and those already in its template.
         let is_offered = |long: &str| match spec.options {
             [] => !matches!(long, "json" | "help" | "dry-run" | "yes") && !spec.line.contains(&format!("--{long}")),
             options => options.contains(&long),
@@ -192,6 +198,8 @@ impl Form {
         if let Some(entry) = self.entries.iter().find(is_dashed) {
             return Err(format!("{}: {:?} must not begin with -", entry.label, entry.value()));
         }
+        // The parser may require one option out of a group. Check that here, so that the error can name the form's
+        // fields.
         for group in parser.get_groups().filter(|group| group.is_required_set()) {
             let options = parser.get_arguments().filter(|option| group.get_args().any(|id| id == option.get_id()));
             let labels: Vec<String> = options.map(label).collect();

@@ -59,6 +59,7 @@ impl Key {
         KeyEvent::new(self.code, if self.control { KeyModifiers::CONTROL } else { KeyModifiers::NONE })
     }
 
+    /// Converts a terminal event to a key. Returns `None` if a modifier other than Ctrl or Shift is held.
     fn of(event: &KeyEvent) -> Option<Key> {
         // Shift is part of the character itself; some terminals report it as well. No key uses Alt.
         let held = event.modifiers.difference(KeyModifiers::SHIFT);
@@ -81,7 +82,7 @@ impl fmt::Display for Key {
     }
 }
 
-/// A row of the key table with its current keys.
+/// A binding and the keys currently assigned to it.
 #[derive(Clone, Debug)]
 pub(crate) struct BoundKeys {
     pub(crate) binding: &'static Binding,
@@ -89,7 +90,7 @@ pub(crate) struct BoundKeys {
 }
 
 impl BoundKeys {
-    /// Returns the name of the first key; empty if the row has none.
+    /// Returns the name of the first key, or an empty string if the binding has no key.
     pub(crate) fn label(&self) -> String {
         self.keys.first().map(Key::to_string).unwrap_or_default()
     }
@@ -116,7 +117,7 @@ impl Keymap {
         self.rows.iter().find(|row| row.binding.name == present_name(name))
     }
 
-    /// Returns the first key of an action; empty if it has none.
+    /// Returns the name of the action's first key, or an empty string if the action has no key.
     pub(crate) fn label(&self, name: &str) -> String {
         self.named(name).map(BoundKeys::label).unwrap_or_default()
     }
@@ -154,17 +155,19 @@ impl Keymap {
         }
     }
 
-    /// Binds `keys` to all rows called `name`. A conflicting row loses the key if `yields` returns true for it. Any
-    /// other conflict is an error.
+    /// Assigns `keys` to all bindings called `name`. If another binding already uses one of the keys in the same place,
+    /// that binding loses the key, provided `yields` returns true for it. Otherwise, returns an error.
     pub(crate) fn set(&mut self, name: &str, keys: &[Key], yields: impl Fn(&Binding) -> bool) -> Result<(), String> {
         let name = present_name(name);
         let mut places =
             Vec::from_iter(self.rows.iter().filter(|row| row.binding.name == name).map(|row| row.binding.when));
-        // Some lists repeat an action of the cluster view. They get only the keys that are free in that list.
+        // Some lists repeat an action of the cluster view under the same name. Set those repeats aside (every list
+        // binding but the first match): they never cause a conflict, and only get the keys that are free.
         let repeats = Vec::from_iter(places.extract_if(places.len().min(1).., |when| matches!(when, When::List(_))));
         if places.is_empty() {
             return Err(format!("{name:?} is not an action; `raftdeck bindings` lists them"));
         }
+        // Returns the key, if any, that another binding shares with this action in a place where both are active.
         let clash = |row: &BoundKeys| {
             let key = keys.iter().find(|key| row.keys.contains(key)).filter(|_| row.binding.name != name);
             key.filter(|_| places.iter().any(|when| when.meets(row.binding.when)))
@@ -173,6 +176,7 @@ impl Keymap {
         if let Some((key, other)) = firm.find_map(|row| Some((clash(row)?, row.binding.name))) {
             return Err(format!("{key} is already the key of {other}; give {other} another key first"));
         }
+        // Collect the keys that are already in use in the lists that repeat the action.
         let others = self.rows.iter().filter(|row| row.binding.name != name);
         let taken = others.filter(|row| repeats.iter().any(|when| when.meets(row.binding.when)));
         let taken = Vec::from_iter(taken.flat_map(|row| row.keys.clone()));
@@ -187,6 +191,7 @@ impl Keymap {
         Ok(())
     }
 
+    /// Restores the default keys of all bindings called `name`.
     pub(crate) fn reset(&mut self, name: &str) {
         for (row, first) in self.rows.iter_mut().zip(Keymap::default().rows).filter(|(row, _)| row.binding.name == name)
         {

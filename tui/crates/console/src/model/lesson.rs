@@ -1,5 +1,6 @@
 //! The state of a lesson: its pages and the reader's progress. This module never touches the cluster. The runner
-//! (`io::lesson`) runs the commands and sends us the texts.
+//! (`io::lesson`) runs the commands and sends us the texts. A lesson consists of *steps*. Each step runs some commands
+//! and shows some *pages* of text to the user, whom we call the *reader*.
 //!
 //! In slow motion, the cluster's time stops while the reader reads. At normal speed and in the simulator, a step's
 //! commands keep running. Each page therefore remembers the moment it describes, and the screen stays at that moment
@@ -28,9 +29,9 @@ pub(crate) enum Order {
 #[derive(Clone, Debug)]
 pub enum News {
     Part(Part),
-    /// A command runs.
+    /// The runner has started a command.
     Acts(String, ActionKind),
-    /// The commands of the step wait for the reader.
+    /// The runner is waiting for the reader before it runs the step's commands.
     Ready,
     /// The step is over.
     Ended,
@@ -38,6 +39,7 @@ pub enum News {
     Wrong(String),
 }
 
+/// The content of a page: a statement, a multiple-choice question, its answer, or an invitation to experiment.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Text {
     Say(String),
@@ -51,6 +53,7 @@ pub(crate) enum Text {
 pub(crate) struct Page {
     pub(crate) step: usize,
     pub(crate) text: Text,
+    /// What to show with the page: the view, the pane to focus, and the nodes to highlight.
     pub(crate) look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
     /// The moment that the page describes, or `None` for the present.
     pub(crate) at_ms: Option<u64>,
@@ -61,7 +64,7 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    /// The number of words to read.
+    /// Returns the number of words on the page.
     pub(crate) fn words(&self) -> usize {
         let count = |text: &str| text.split_whitespace().count();
         match &self.text {
@@ -73,6 +76,7 @@ impl Page {
     }
 }
 
+/// What the runner is doing. Apart from `Busy`, the variants correspond to those of [`News`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Phase {
     #[default]
@@ -95,26 +99,29 @@ pub(crate) struct LessonState {
     pub(crate) step: usize,
     /// True once the step has run a command.
     pub(crate) has_acted: bool,
-    /// True while turning the page. The next page appears as soon as time reaches it.
+    /// True if the reader has asked for the next page. That page appears as soon as time reaches it.
     pub(crate) turns: bool,
     /// While replaying event by event, the time at which the replay ends.
     pub(crate) replays_to: Option<u64>,
-    /// The reader explores freely: the console shows the present, and all its keys work.
+    /// True while the reader explores freely. The console then shows the present, and all its keys work.
     pub(crate) is_free: bool,
     /// True if the reader changed the cluster during this step without being invited to.
     pub(crate) is_altered: bool,
-    /// True if Esc has been pressed once.
+    /// True if Esc has been pressed once. A second press leaves the lesson.
     pub(crate) leaves: bool,
+    /// The reader's answer to the latest question.
     pub(crate) guess: Option<char>,
+    /// The [`Page::look`] for the pages that are added next.
     look: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
     /// When the commands since the last text began.
     pub(crate) acts_since: Option<u64>,
+    /// The [`Page::acts`] for the pages that are added next.
     acts: Option<(u64, u64)>,
     /// True if the whole lesson was simulated before the reader began.
     pub(crate) is_simulated: bool,
     /// True if the lesson runs on real nodes in slow motion, so that time stops while a page is read.
     pub(crate) stops_time: bool,
-    /// True if any page points at the keys view.
+    /// True if any page shows the keys view.
     pub(crate) shows_keys: bool,
 }
 
@@ -163,6 +170,7 @@ impl LessonState {
         let at_ms = record.at.run_ms;
         match (Part::parse(text), action) {
             (None, _) if text.is_empty() => {} // Only time passes.
+            // The first step is number 0, so only later steps advance the counter.
             (Some(Part::Step(_)), _) => self.step += usize::from(!self.pages.is_empty()),
             (Some(part), _) => self.add(part, at_ms),
             (None, ActionKind::Comment | ActionKind::Check) => {}
@@ -197,7 +205,7 @@ impl LessonState {
         self.replays_to.is_some()
     }
 
-    /// Whether the last page is shown.
+    /// Returns true if the current step has ended and its last page is on screen.
     pub(crate) fn is_over(&self) -> bool {
         self.at.is_some_and(|at| at + 1 == self.pages.len()) && self.phase == Phase::Ended && !self.replays()
     }
@@ -211,13 +219,13 @@ impl LessonState {
         self.is_altered |= self.is_free && !is_invited;
     }
 
-    /// Whether the page points at a node.
+    /// Returns true if the current page highlights the node.
     pub(crate) fn lights(&self, node: Option<NodeId>) -> bool {
         let look = self.page().and_then(|page| page.look.as_ref()).filter(|_| !self.is_free);
         look.is_some_and(|(_, _, nodes)| node.is_some_and(|node| nodes.contains(&node)))
     }
 
-    /// The keys of the lesson, for the footer.
+    /// Returns the lesson's keys and their labels, for the footer.
     pub(crate) fn keys(&self) -> Vec<(String, &'static str)> {
         let key = |key: &str, what| (key.to_owned(), what);
         if self.is_free {
@@ -256,6 +264,8 @@ impl LessonState {
 }
 
 impl LessonState {
+    /// Adds one statement of the lesson's script. A text starts a new page. The other statements amend the last page,
+    /// or set what later pages show.
     pub(crate) fn add(&mut self, part: Part, now_ms: u64) {
         if let Some(since_ms) = self.acts_since.take() {
             self.acts = Some((since_ms, now_ms));

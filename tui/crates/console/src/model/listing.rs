@@ -1,4 +1,6 @@
-//! The state that every list has: the replies from its source, its sort order, its cursor and its marks.
+//! The state that every list has: the replies from the cluster, the sort order, the cursor and the marked rows.
+//!
+//! A list fetches its rows, its total count and a row's details with separate requests. Each of these is a [`Part`].
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,52 +22,55 @@ pub(crate) const FRESH_MS: u64 = 2_000;
 /// The number of rows of a list that fit on the smallest screen.
 const RESTING_MAX: usize = 12;
 
-/// What a list can ask the cluster for.
+/// The kinds of data that a list requests from the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     Rows,
     Count,
     Details,
-    /// Every page in turn, in order to mark all rows.
+    /// Every page of rows, one after another, in order to mark all rows.
     Marks,
 }
 
 /// The last request and the last reply for one part of a list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
+    /// The last query that we sent, and when we sent it.
     pub(crate) asked: Option<(Query, u64)>,
     /// True while the request is in flight.
     pub(crate) is_open: bool,
     /// The last reply, with its query and the time it arrived.
     pub(crate) answer: Option<(Query, Arc<Table>, u64)>,
-    /// Where the search for `asked` continues, if it has not ended.
+    /// The partial result of an unfinished search for `asked`. The next request continues from it.
     pub(crate) so_far: Option<Arc<raftdeck_shared::wire::ListReply>>,
     /// The error, if the last request failed.
     pub(crate) error: Option<String>,
 }
 
+/// The UI state of one list.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listing {
     /// The id of the row on which the operator has put the cursor.
     pub(crate) cursor: Option<String>,
-    /// The row that the cursor follows until the operator moves it. The cursor follows this row only while it is near
-    /// the top, so that new rows stay in view.
+    /// The id of the row that the cursor rests on until the operator first moves it. Once new rows push this row too
+    /// far down, the cursor returns to the top, so that the new rows stay in view.
     pub(crate) resting: Option<String>,
     /// The position of the cursor's row. If the row disappears, the cursor stays at this position.
     pub(crate) place: usize,
     pub(crate) marks: BTreeMap<String, Row>,
     /// True if all rows that match the filter are marked, including those on other pages.
     pub(crate) is_all_marked: bool,
-    /// While all pages are being marked, where the next one begins.
+    /// While all rows are being marked, the start of the next page to fetch.
     pub(crate) marking: Option<String>,
-    /// The column to sort by; without one, the order is that of the source.
+    /// The index of the column to sort by, or `None` to keep the order in which the rows arrived.
     pub(crate) sort: Option<usize>,
     pub(crate) is_reversed: bool,
-    /// Where each page after the first begins, up to the one that is shown.
+    /// The start of each page from the second to the current one. Empty on the first page.
     pub(crate) pages: Vec<String>,
     pub(crate) feeds: BTreeMap<Part, Feed>,
 }
 
+/// The state of a list that has not been used yet.
 static UNTOUCHED: Listing = Listing {
     cursor: None,
     resting: None,
@@ -92,6 +97,7 @@ pub(crate) struct Page {
 #[derive(Debug)]
 pub(crate) struct Listed {
     pub(crate) table: Arc<Table>,
+    /// The indexes of the rows in `table` that match the filter, in display order.
     order: Vec<usize>,
     pub(crate) cursor: usize,
     /// True if the list fits on one page. We only sort in that case, because the top of one sorted page would be
@@ -132,7 +138,7 @@ impl Model {
         self.browse.focused.get(&self.view).copied().or_else(first)
     }
 
-    /// The lists on the screen.
+    /// Returns the lists that are on screen.
     pub(crate) fn lists_shown(&self) -> Vec<&'static List> {
         let is_alone = self.zoom || matches!(self.view, View::Admin | View::Page);
         if is_alone { Vec::from_iter(self.list()) } else { self.view.lists().collect() }
@@ -174,6 +180,8 @@ impl Model {
             self.listing(list).feeds.get(&Part::Rows).and_then(|feed| feed.answer.as_ref()),
             self.query(list, Part::Rows),
         );
+        // Old rows are only usable if they came from the same group and node. Failing that, derive the rows from what
+        // the console already knows.
         match answer.filter(|(query, ..)| self.is_live() && (query.group, &query.node) == (now.group, &now.node)) {
             // The console cannot evaluate this list's queries itself, so it cannot tell which old rows still match.
             Some((asked, ..)) if list.has_query && asked.filter != now.filter && !now.filter.is_empty() => {
@@ -188,6 +196,7 @@ impl Model {
         }
     }
 
+    /// Filters and sorts the list's rows, and finds the cursor's position among them.
     pub(crate) fn listed(&self, list: &List) -> Listed {
         let (table, listing) = (self.table(list), self.listing(list));
         let filter = self.filters.get(list.name).filter(|filter| !filter.is_empty());
@@ -210,7 +219,7 @@ impl Model {
         Listed { table, order, cursor, is_whole }
     }
 
-    /// The row under the cursor, or the one that is open.
+    /// Returns the row whose details page is open, or else the row under the cursor.
     pub(crate) fn row(&self) -> Option<Row> {
         let list = self.list()?;
         let Some(page) = self.browse.page.as_ref().filter(|_| self.view == View::Page) else {
@@ -240,6 +249,7 @@ impl Model {
             "worker" | "schedule" | "user" | "key" => Vec::new(),
             _ => return Vec::new(),
         };
+        // Add the names that appear in the rows of any list that we have fetched.
         let answers = lists::ALL.iter().filter_map(|list| self.listing(list).feeds.get(&Part::Rows)?.answer.as_ref());
         for text in answers.flat_map(|(_, table, _)| &table.rows).filter_map(|row| row.given(kind)) {
             // A worker's row lists several handlers, separated by spaces.

@@ -15,6 +15,7 @@ use super::Model;
 pub(crate) const FIELDS: Fields =
     &[("node", Takes::Text), ("term", Takes::Number), ("kind", Takes::Kind), ("index", Takes::Number)];
 
+/// Returns the observed and the lost messages in order, without those that are hidden or filtered out.
 pub(crate) fn rows(model: &Model) -> Vec<TraceStep<'_>> {
     let world = model.shown();
     let hidden = &model.browse.hidden;

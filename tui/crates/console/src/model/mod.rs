@@ -2,6 +2,14 @@
 //! changes the model, and `views` draws it.
 //!
 //! The views draw `Model::shown`: the present or a moment of the past. Commands always apply to the present.
+//!
+//! Terms used throughout the console:
+//! - a *fact* is one record in the history, such as a node's status, and a `World` is the cluster state built from
+//!   facts;
+//! - a *slot* is a node's index in the console's list of nodes;
+//! - the *picture* (or *stage*) is the layout of the cluster view that draws the nodes and their messages;
+//! - a *verb* is the declaration of a CLI command, such as `kill`;
+//! - `run_ms` is the time since the console started, in milliseconds.
 
 pub(crate) mod bindings;
 pub(crate) mod clock;
@@ -86,10 +94,11 @@ const SMALL_PICTURE_FRAME: Duration = Duration::from_millis(100);
 /// Minimum interval between redraws caused by messages from nodes.
 pub(crate) const NEWS_EVERY: Duration = Duration::from_millis(50);
 
-/// Likewise for the overview, whose numbers would be unreadable at a higher rate.
+/// The same interval for the overview, whose numbers would be unreadable at a higher rate.
 const OVERVIEW_EVERY: Duration = Duration::from_millis(200);
 
-/// Redraw intervals while the screen shows a value that changes with time, in tenths of a second or in whole seconds.
+/// Redraw intervals while the screen shows an age or a countdown: `AGES` for tenths of a second, and `AGES_SLOWLY` for
+/// whole seconds.
 const AGES: Duration = Duration::from_millis(250);
 const AGES_SLOWLY: Duration = Duration::from_secs(1);
 
@@ -106,6 +115,7 @@ pub(crate) const ROWS_MIN: u16 = 16;
 const TOAST_MS: u64 = 6_000;
 const TOAST_BAD_MS: u64 = 12_000;
 
+/// A button of the confirmation dialog.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Button {
     #[default]
@@ -119,7 +129,8 @@ pub(crate) struct Confirm {
     pub(crate) command: Command,
     /// The commands for the other marked rows.
     pub(crate) more: Vec<Command>,
-    /// The pending read of what the command would affect. The dialog cannot be confirmed until that read finishes.
+    /// The id of the request that looks up what the command would affect. The operator cannot confirm until it
+    /// finishes.
     pub(crate) binding: Option<ActId>,
     /// The form that produced the command, if any.
     pub(crate) form: Option<Form>,
@@ -135,6 +146,7 @@ pub(crate) struct Confirm {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Palette {
     pub(crate) field: Field,
+    /// The index of the selected row.
     pub(crate) at: usize,
     /// True if a row has been selected with the arrow keys since the text last changed.
     pub(crate) is_selected: bool,
@@ -151,17 +163,18 @@ pub(crate) enum Dialog {
     Filter(Field),
     Confirm(Box<Confirm>),
     Form(Form),
-    /// The console exits once these commands have finished.
+    /// The console is waiting for the commands with these ids to finish before it exits.
     Leaving(BTreeSet<u64>),
 }
 
-/// The operator's place in each list.
+/// The operator's position in each list and view.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Browse {
     /// The position in views that are not lists: the selected election, and the placement view's first visible line.
     pub(crate) rows: BTreeMap<View, usize>,
     /// The last visible message, or `None` to follow new messages.
     pub(crate) message: Option<Stamp>,
+    /// The kinds of message that the messages view hides.
     pub(crate) hidden: BTreeSet<Hidden>,
     /// Keyed by list name.
     pub(crate) listings: BTreeMap<&'static str, Listing>,
@@ -174,6 +187,7 @@ pub(crate) struct Browse {
 /// The tail of a node's log, as last read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogText {
+    /// The node that the log belongs to.
     pub(crate) of: Option<Slot>,
     pub(crate) lines: Vec<String>,
     /// The error, if the log could not be read.
@@ -221,11 +235,11 @@ pub(crate) enum Hit {
 pub(crate) struct Drawn {
     /// The clickable areas. Later entries are on top of earlier ones.
     pub(crate) hits: Vec<(Rect, Hit)>,
-    /// The messages in the picture.
+    /// The messages drawn in the picture.
     pub(crate) flights: Vec<Flight>,
-    /// The nodes in the picture.
+    /// The box (*card*) of each node in the picture.
     pub(crate) cards: Vec<(Rect, Slot)>,
-    /// The texts on the links of the picture.
+    /// The areas of the labels on the picture's links.
     pub(crate) labels: Vec<Rect>,
     /// The log entry boxes, each with its node and entry.
     pub(crate) entries: Vec<(Rect, Slot, EntryId)>,
@@ -269,29 +283,29 @@ pub(crate) struct Model {
     /// The views that `esc` goes back through, without duplicates. The most recent is last.
     pub(crate) views_before: Vec<View>,
     pub(crate) focus: Pane,
-    /// The focused pane fills the screen.
+    /// True if the focused pane fills the screen.
     pub(crate) zoom: bool,
     /// True if the operator has toggled the cluster view away from its default layout (the overview or the picture).
     pub(crate) is_layout_switched: bool,
     /// True while a slow replay forces the picture layout. Returning to the present clears this.
     pub(crate) is_replay_shown: bool,
-    /// The matrix of links takes the place of the picture.
+    /// True if the matrix of links is shown instead of the picture.
     pub(crate) shows_matrix: bool,
     pub(crate) opened_message: Option<SentMessage>,
-    /// The node under the cursor.
+    /// The slot of the node under the cursor.
     pub(crate) cursor: usize,
     /// The cursor initially jumps to the first leader. This is set once it has done so, or once a key is pressed.
     pub(crate) is_cursor_placed: bool,
-    /// The nodes that the next command is for.
+    /// The marked nodes, which the next command applies to.
     pub(crate) marked: BTreeSet<Slot>,
-    /// The nodes that this console has killed, until they are back.
+    /// The nodes that this console has killed and that have not come back yet.
     pub(crate) killed: BTreeSet<Slot>,
     pub(crate) order: Order,
     pub(crate) range: Range,
     pub(crate) browse: Browse,
     /// The newest index shown in the logs pane, or `None` to follow the log.
     pub(crate) log_held: Option<Index>,
-    /// The events pane shows every observation.
+    /// True if the events pane shows every observation, rather than only the important ones.
     pub(crate) every: bool,
     /// The line pinned to the bottom of the events pane while the operator has scrolled back.
     pub(crate) reading: Option<Stamp>,
@@ -304,7 +318,9 @@ pub(crate) struct Model {
     /// Toasts waiting to be shown.
     pub(crate) notices: Vec<String>,
 
+    /// The last [`ActId`] that was assigned.
     acts: u64,
+    /// The running commands, by [`ActId`].
     pub(crate) pending: BTreeMap<u64, Pending>,
     /// The output of recent commands, oldest first.
     pub(crate) outputs: Vec<Output>,
@@ -319,7 +335,7 @@ pub(crate) struct Model {
     pub(crate) context: Option<String>,
     pub(crate) contexts: Vec<String>,
     pub(crate) last_frame: Drawn,
-    /// The last command, as it is typed on the command line.
+    /// The last command, written as the equivalent shell command.
     pub(crate) same_as: String,
     /// The file we are recording to, if any.
     pub(crate) recording: Option<String>,
@@ -334,7 +350,7 @@ pub(crate) struct Model {
     pub(crate) register: Option<Register>,
     /// The outcomes of the demo's jobs so far. `None` in the slow demo, which checks its few jobs only at the end.
     pub(crate) tally: Option<Tally>,
-    /// The options of the command line that name this cluster.
+    /// The command-line options that select this cluster.
     pub(crate) flags: Vec<String>,
     pub(crate) mouse: bool,
     pub(crate) keys: Keymap,
@@ -418,7 +434,7 @@ impl Model {
         self.check_role(verb.name, verb.roles)
     }
 
-    /// Whether an action is offered.
+    /// Returns true if read-only mode and the user's roles allow the action.
     pub(crate) fn allows(&self, action: Action) -> bool {
         match action {
             Action::List(list) => self.check_role("", list.roles).is_ok(),
@@ -484,6 +500,7 @@ impl Model {
         self.playback.as_ref().is_some_and(|playback| playback.playing)
     }
 
+    /// Shows a toast, replacing the current one.
     pub(crate) fn notify(&mut self, tone: Tone, text: impl Into<String>) {
         let stays_ms = if tone == Tone::Bad { TOAST_BAD_MS } else { TOAST_MS };
         self.toast = Some(Toast { tone, text: text.into(), until_run_ms: self.now.run_ms.saturating_add(stays_ms) });
@@ -513,7 +530,7 @@ impl Model {
     }
 }
 
-/// Whether a terminal of this size has no room for panes and dialogs.
+/// Returns true if a terminal of this size has no room for panes and dialogs.
 pub(crate) fn is_too_small(columns: u16, rows: u16) -> bool {
     columns < COLUMNS_MIN || rows < ROWS_MIN
 }

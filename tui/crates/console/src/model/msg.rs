@@ -1,6 +1,9 @@
 //! The messages that `update` receives, and the effects that it returns.
 //!
 //! Each message carries its own timestamp, so feeding the same messages to a new model reproduces the same screens.
+//!
+//! A [`Slot`] is a node's index in the console's list of nodes. To *bind* a command is to look up what it would affect,
+//! so that the confirmation dialog can show that.
 
 use std::sync::Arc;
 
@@ -28,7 +31,7 @@ use crate::lists::{
     source::{Query, Request},
 };
 
-/// Identifies a running command, until its [`Body::Done`].
+/// Identifies a running command or request, so that its replies can be matched to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ActId(pub(crate) u64);
 
@@ -42,13 +45,13 @@ pub struct Msg {
 pub enum Body {
     Key(KeyEvent),
     Paste(String),
-    /// The editor has ended with this text.
+    /// The external editor has exited, leaving this text.
     Edited(String),
-    /// Lines that the mouse wheel scrolls, up if negative.
+    /// The mouse wheel scrolled by this many lines. Negative is up.
     Wheel(isize),
     /// The left button was pressed in this column and row.
     Click(u16, u16),
-    /// The terminal has this many columns and rows.
+    /// The terminal was resized to this many columns and rows.
     Resize(u16, u16),
     Node(Slot, NodeMsg),
     Journal(Arc<JournalPage>),
@@ -58,15 +61,15 @@ pub enum Body {
     Progress(ActId, String),
     /// A submit sent a request to a node, or received a reply.
     Submit(ActId, Step),
-    /// The demo has checked its jobs again.
+    /// The demo has a new count of its jobs' outcomes.
     Tally(Tally),
-    /// A node has answered a write or a read of `x`.
+    /// A node has answered a write or a read of the slow demo's key `x`.
     Register(ActId, register::Call, register::Answer),
     /// The commands of a confirmation have been bound to the cluster's current state.
     Bound(ActId, Result<Vec<Command>, String>),
-    /// A command has ended, with its last lines.
+    /// A command has finished, with its final output or its error.
     Done(ActId, Result<String, String>),
-    /// The reply for one part of the named list.
+    /// The reply to `Effect::Ask`: the rows, count or details of the named list.
     Table(&'static str, Part, Query, Result<Arc<Table>, String>),
     Keys(Slot, Option<KeysRead>),
     /// The last lines of a node's log.
@@ -77,9 +80,9 @@ pub enum Body {
     ClockRefused(String),
     /// Time has passed. Ticks arrive on their own timer, regardless of other messages.
     Tick,
-    /// The runner of a lesson reports.
+    /// A report from the thread that runs the lesson.
     Lesson(News),
-    /// A simulation has advanced.
+    /// The simulator's output for the next period of simulated time.
     Stretch(Box<Stretch>),
 }
 
@@ -100,7 +103,7 @@ pub(crate) enum Effect {
     Mouse(bool),
     /// Start or stop recording to a file.
     Record(bool),
-    /// Watch the node of a slot at this address.
+    /// Connect to the node in `slot` at this address, and watch it.
     Reach {
         slot: Slot,
         api: String,
@@ -128,7 +131,7 @@ pub(crate) enum Effect {
     },
     /// Stop a command, or the read that a confirmation is waiting for.
     Stop(ActId),
-    /// Send this setting to every node.
+    /// Send this clock setting to every node.
     SetClock(ClusterClock),
     /// Make the node at this address drop a message. Answered with [`Body::Notice`].
     DropMessage {
@@ -137,11 +140,11 @@ pub(crate) enum Effect {
     },
     /// Switch to the cluster of the named context.
     Context(String),
-    /// Pass an order to the lesson's runner.
+    /// Pass the user's request to the thread that runs the lesson.
     Lesson(Order),
-    /// Answered with [`Body::Table`].
+    /// Request a list's rows, count or details. Answered with [`Body::Table`].
     Ask(&'static List, Part, Box<Request>),
-    /// Answered with [`Body::Log`].
+    /// Read the end of a node's process log. Answered with [`Body::Log`].
     ReadLog {
         slot: Slot,
         id: NodeId,

@@ -1,4 +1,7 @@
 //! The parts of the cluster picture that depend on the UI state.
+//!
+//! The picture draws each node as a box (a *card*), and the messages travelling between the nodes (*flights*). The
+//! overview has a small version of it. When the picture is the main pane instead, we call it the *stage*.
 
 use raftdeck_cluster::world::{
     log::entries::EntryId,
@@ -7,7 +10,7 @@ use raftdeck_cluster::world::{
 
 use super::{Model, Source, view::View};
 
-/// How long the cards take to slide to their new seats.
+/// How long the cards take to slide to their new positions.
 pub(crate) const SLIDE_MS: u64 = 400;
 
 impl Model {
@@ -16,13 +19,14 @@ impl Model {
         self.lesson.is_some() || matches!(self.source, Source::Simulation(_))
     }
 
-    /// Whether the picture is the main pane of the cluster view.
+    /// Returns true if the picture is the main pane of the cluster view.
     pub(crate) fn is_stage(&self) -> bool {
+        // The picture is the default layout for teaching and slow motion. The operator's toggle inverts the default.
         let is_default = self.is_teaching() || self.live.is_slow_motion();
         self.is_replay_shown || is_default != self.is_layout_switched
     }
 
-    /// The messages in the picture.
+    /// Returns the messages to draw in the picture. The live overview leaves out routine heartbeats.
     pub(crate) fn flights(&self) -> Vec<Flight> {
         let shows_routine = self.playback.is_some() || self.is_stage();
         let pace = match &self.playback {
@@ -58,8 +62,9 @@ impl Model {
         self.flights().into_iter().find(|flight| flight.message == opened)
     }
 
-    /// Whether the live picture needs a steady flow of frames.
+    /// Returns true if the live picture is animating, and so needs regular redraws.
     pub(crate) fn is_picture_moving(&self) -> bool {
+        // The stage always animates, and other views have no picture. That leaves the overview's small picture.
         if self.view != View::Cluster || self.is_stage() {
             return self.view == View::Cluster;
         }

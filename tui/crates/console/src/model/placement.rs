@@ -16,6 +16,7 @@ const COLUMN: usize = 20;
 /// Caches the text together with its input, because the controller's plan is too slow to compute for every frame.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
+    /// The zone of each usable node, and the replicas of each group.
     input: (BTreeMap<NodeId, Zone>, BTreeMap<GroupId, Nodes>),
     pub text: String,
 }
@@ -45,11 +46,13 @@ impl Placement {
     }
 }
 
-/// The members that are neither drained nor replaced.
+/// Returns the members that are neither being drained nor being replaced, each with its zone.
 fn usable_nodes(world: &World) -> BTreeMap<NodeId, Zone> {
+    // Trust the node with the highest commit index in the first group that it reports.
     let newest = world.live_statuses().max_by_key(|status| status.groups.first().map(|first| first.commit));
     let is_out = |id: &NodeId| newest.is_some_and(|s| s.draining.contains(&id.0) || s.dead.contains(&id.0));
     let zone = |node: &Node| node.last_status().map(|status| status.zone.clone()).unwrap_or_default();
+    // Number the zones by the alphabetical position of their names.
     let zones: BTreeSet<String> = world.nodes.iter().map(zone).collect();
     let members = world.nodes.iter().filter(|node| !world.removed(node));
     members

@@ -19,6 +19,7 @@ const RANGES: [Range; 5] = [
     Range { ms: DAY_MS, name: "24h" },
 ];
 
+/// The overview's range while there is very little data.
 const FIRST_RANGE: Range = Range { ms: 40_000, name: "40s" };
 
 impl Default for Range {
@@ -30,6 +31,7 @@ impl Default for Range {
 impl Range {
     /// Returns the overview's range: ten minutes, or less at first so that a new cluster's graph fills quickly.
     pub(crate) fn of_overview(world: &World) -> Range {
+        // We have data since the journal's oldest sample or since the console started, whichever is earlier.
         let journal_ms = world.figures.oldest_ms().map_or(0, |oldest_ms| world.now.unix_ms.saturating_sub(oldest_ms));
         match journal_ms.max(world.now.run_ms) {
             known_ms if known_ms <= FIRST_RANGE.ms => FIRST_RANGE,

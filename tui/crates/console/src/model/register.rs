@@ -1,4 +1,5 @@
-//! Tracks the slow demo's writes and reads of the key `x`, and describes each in a sentence.
+//! Tracks the writes and reads of the key `x` in `raftdeck demo --slow`, and describes each in a sentence. The demo
+//! uses this single key as a *register*, to show replication and linearizable reads.
 
 use raftdeck_admin::keys::register::{Answer, KEY};
 use raftdeck_cluster::world::{
@@ -20,9 +21,9 @@ const VALUE_CELLS_MAX: usize = 4;
 pub(crate) struct Register {
     /// The value of the last write.
     pub(crate) written: u64,
-    /// The requests that still wait for an answer, each with its number.
+    /// The requests that are waiting for an answer, each with its id.
     pub(crate) open: Vec<(u64, Request)>,
-    /// The latest request and its number. It is shown below the logs until a job replaces it.
+    /// The latest request and its id. It is shown below the logs until a submitted job replaces it.
     pub(crate) shown: Option<(u64, Request)>,
     /// The writes that went to a leader and were not refused, oldest first.
     pub(crate) sent: Vec<SentWrite>,
@@ -31,7 +32,7 @@ pub(crate) struct Register {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SentWrite {
     pub(crate) value: u64,
-    /// The term of the leader, and the index at which its log ended before the write.
+    /// The leader's term and last log index at the time we sent the write.
     pub(crate) after: EntryId,
 }
 
@@ -40,9 +41,12 @@ impl Register {
     /// not the value. But we are the demo's only writer, so the leader's key-changing entries match our writes, in
     /// order.
     pub(crate) fn name_of(&self, entries: &Entries, entry: EntryId) -> Option<String> {
+        // Find the last log position before `entry`, in the same term, at which we sent a write.
         let earlier =
             self.sent.iter().map(|write| write.after).filter(|after| after.term == entry.term && *after < entry);
         let after = earlier.max().filter(|_| entries.has_write(entry))?;
+        // We may have sent several writes at that position. Count the writes in the log between there and `entry` to
+        // tell which of them this is.
         let between = (after.index.0 + 1..entry.index.0).map(|index| EntryId { index: Index(index), ..entry });
         let place = between.filter(|other| entries.has_write(*other)).count();
         let write = self.sent.iter().filter(|write| write.after == after).nth(place)?;
@@ -64,6 +68,7 @@ impl Request {
         }
     }
 
+    /// Describes the request and its outcome so far.
     pub(crate) fn sentence(&self) -> Vec<Phrase> {
         match self {
             Request::Write { value, receiver, answer } => {
@@ -101,12 +106,13 @@ fn refusal(error: &ClientError) -> String {
     }
 }
 
+/// Formats a value as `x=3`, or as `no x` if the key does not exist.
 fn equation(value: Option<&str>) -> String {
     value
         .map_or_else(|| format!("no {KEY}"), |value| format!("{KEY}={}", fit(value, VALUE_CELLS_MAX, false).trim_end()))
 }
 
-/// Returns the value of `x` that a running node has applied.
+/// Returns the value of `x` that the node has applied, or `None` if it is unknown or the node is not running.
 pub(crate) fn applied(node: &Node) -> Option<String> {
     let summary = node.keys.as_ref()?.as_ref().ok()?;
     let row = summary.keys.iter().find(|row| row.key == KEY)?;

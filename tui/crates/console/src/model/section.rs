@@ -5,7 +5,7 @@ use super::{Model, bindings::Action, view::View};
 #[derive(Debug, PartialEq)]
 pub(crate) struct Section {
     pub(crate) title: &'static str,
-    /// The name of the binding that opens its first tab.
+    /// The name of the key binding that opens the section's first tab.
     pub(crate) binding: &'static str,
     pub(crate) tabs: &'static [Tab],
 }
@@ -34,7 +34,7 @@ pub(crate) static SECTIONS: [Section; 5] = [
 ];
 
 impl Tab {
-    /// The name of the binding that opens it.
+    /// Returns the name of the key binding that opens this tab.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Tab::View(view) => view.name(),
@@ -67,7 +67,7 @@ impl Tab {
 }
 
 impl Model {
-    /// Returns the open tab. A row's page belongs to the tab of its list.
+    /// Returns the open tab. A row's details page belongs to the tab of the row's list.
     pub(crate) fn tab(&self) -> Tab {
         match self.view {
             View::Cluster if self.is_stage() => Tab::Picture,

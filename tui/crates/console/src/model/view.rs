@@ -17,9 +17,9 @@ pub(crate) enum View {
     Flow,
     /// Locks, keys, watches and leases.
     Keys,
-    /// Three ways to place the groups.
+    /// A comparison of three ways to place the Raft groups on the nodes.
     Placement,
-    /// Nodes, groups, users and the other lists of an operator.
+    /// Nodes, groups, users and the other administrative lists.
     Admin,
     /// Problems and error groups.
     Problems,
@@ -28,7 +28,7 @@ pub(crate) enum View {
 }
 
 impl View {
-    /// The views that have a key, in the order of the keys.
+    /// All views except `Page`, in the order of their keys.
     pub(crate) const ALL: [View; 12] = [
         View::Cluster,
         View::Messages,
@@ -67,6 +67,7 @@ impl View {
         lists::ALL.iter().copied().filter(move |list| list.view == self.name())
     }
 
+    /// Returns the view that contains the list.
     pub(crate) fn of(list: &List) -> View {
         View::ALL.into_iter().find(|view| view.name() == list.view).unwrap_or(View::Admin)
     }
@@ -88,6 +89,7 @@ impl Pane {
 
     /// Returns the pane `by` places after this one, wrapping around.
     pub(crate) fn turned(self, by: isize, has_groups: bool) -> Pane {
+        // `Groups` is the last pane, so reducing the count skips it.
         let count = Pane::ALL.len() - usize::from(!has_groups);
         Pane::ALL[(self as usize + count).saturating_add_signed(by) % count]
     }

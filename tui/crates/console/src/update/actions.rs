@@ -32,6 +32,7 @@ pub(crate) fn by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
     act(model, list.map_or(binding.action, Action::List))
 }
 
+/// Shows a hint that the action `name` does not work here, and where it does.
 pub(crate) fn is_elsewhere(model: &mut Model, name: &str, when: When) {
     let said = model.keys.elsewhere(name, when, model.place());
     model.notify(Tone::Warn, said);
@@ -43,8 +44,10 @@ pub(crate) fn act(model: &mut Model, action: Action) -> Vec<Effect> {
     commands::or_notify(model, done)
 }
 
+/// Checks that the action is allowed, and runs it. The error is the reason for a refusal.
 fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
     let action = picture::as_clicker(model, action);
+    // An action that changes the cluster needs a writable console that is showing the present.
     let row = model.keys.rows.iter().find(|row| row.binding.action == action);
     if let Some(row) = row.filter(|_| action.changes_cluster(&model.verbs)) {
         if model.read_only {
@@ -53,6 +56,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         commands::check_live(model, row.binding.name)?;
     }
     action.verb(&model.verbs).map_or(Ok(()), |verb| model.check_verb(verb))?;
+    // The focused list gets the first chance to handle the action.
     let list = model.list();
     if let Some(list) = list.filter(|_| model.view != View::Page) {
         model.browse.focused.insert(model.view, list);
@@ -76,6 +80,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::CloseTab => return commands::tab(model, true),
         Action::WriteRegister => return register::write(model),
         Action::ReadRegister => return register::read(model),
+        // A demo submits a sample job without a form. In the picture, the form is prefilled with the selected node.
         Action::Form(spec) if *spec == form::SUBMIT && model.is_throwaway => return commands::submit_sample(model),
         Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_stage() => {
             commands::open_submit_to_node(model)?;
@@ -136,6 +141,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         }
         Action::Reverse => model.order.reversed = !model.order.reversed,
         Action::DropMessage => return clock::drop_message(model),
+        // In slow motion, the time keys control the cluster's clock. Otherwise, they control playback.
         Action::Pause if model.keys_set_clock() => clock::toggle(model),
         Action::Event(Direction::Forward) if model.keys_set_clock() => clock::step(model, clock::QUIET_MS),
         Action::Step(Direction::Forward) if model.keys_set_clock() => clock::step(model, playback::STEP_MS),
@@ -169,6 +175,7 @@ fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: A
         Action::NextPane => rows::turn(model, list, 1),
         Action::PreviousPane => rows::turn(model, list, -1),
         Action::Sort => {
+            // Sort by the next column that has any values. After the last one, return to the original order.
             let (listed, from) = (model.listed(list), model.listing(list).sort.map_or(0, |column| column + 1));
             let has_values = |at: &usize| listed.rows().any(|row| row.get(list.columns[*at].field).is_some());
             rows::sort(model, list, (from..list.columns.len()).find(has_values));
@@ -179,6 +186,7 @@ fn in_list(model: &mut Model, list: &'static lists::declaration::List, action: A
     Ok(true)
 }
 
+/// Starts or stops recording.
 fn record(model: &mut Model) -> Result<Vec<Effect>, String> {
     if matches!(model.source, Source::Recording) {
         return Err("this is already a recording".into());
@@ -190,6 +198,7 @@ fn record(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok(vec![Effect::Record(on)])
 }
 
+/// Turns mouse capture on or off.
 fn mouse(model: &mut Model) -> Vec<Effect> {
     model.mouse = !model.mouse;
     let said = if model.mouse {

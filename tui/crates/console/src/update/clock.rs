@@ -1,4 +1,5 @@
-//! Controls the clock of a slow-motion cluster, following the operator's keys and leaving time to read each caption.
+//! Controls the clock of a slow-motion cluster. We follow the operator's keys, and slow down to leave time for reading
+//! each *caption*, the sentence below the cluster picture that explains what is happening.
 //!
 //! Keys only change the [`Mode`]. [`follow`] derives the speed from the mode, and sets or renews the nodes' clocks.
 
@@ -14,11 +15,14 @@ use crate::model::{
 };
 
 const NORMAL: u32 = ClusterClock::NORMAL_SPEED;
+/// The speeds that the operator can choose, in percent.
 const SPEEDS: [u32; 6] = [10, 25, 50, NORMAL, 200, 400];
 const SKIPPING_SPEED: u32 = 200;
 
-/// How long a caption stays at normal speed. Meanwhile the clock slows enough that a message does not quite arrive.
+/// How long a caption stays on screen when the chosen speed is normal or slower.
 const READING_MS: u64 = 2_200;
+/// The factor by which the clock slows while a caption is read. It is large enough that a message does not quite arrive
+/// in that time.
 const READING_SLOWDOWN: u32 = 8;
 
 /// The nodes' reports of a single event all arrive within this time. Until then, a new caption may still be corrected.
@@ -28,8 +32,10 @@ const SETTLING_MS: u64 = 300;
 /// counts as new again.
 pub(super) const QUIET_MS: u64 = 7_000;
 
+/// How often we resend a speed other than normal. The setting expires on the nodes unless it is renewed.
 const RENEW_EVERY_MS: u64 = 500;
 
+/// Stops the clock, or starts it again.
 pub(crate) fn toggle(model: &mut Model) {
     let is_stopped = model.is_time_stopped();
     take_over(model, if is_stopped { Mode::Running } else { Mode::Stopped });
@@ -41,6 +47,7 @@ pub(crate) fn step(model: &mut Model, limit_ms: u64) {
     take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + limit_ms });
 }
 
+/// Chooses the next slower or faster speed.
 pub(crate) fn change_speed(model: &mut Model, way: Direction) {
     if model.clock.mode == Mode::Following {
         let is_stopped = model.is_time_stopped();
@@ -60,9 +67,11 @@ pub(crate) fn take_over(model: &mut Model, mode: Mode) {
         model.opened_message = None;
     }
     model.clock.mode = mode;
+    // Treat the latest setting as our own, so that `is_set_by_other` no longer reports it.
     model.clock.sent = model.live.clock.newest();
 }
 
+/// Tells the sender of the selected message to drop it.
 pub(crate) fn drop_message(model: &mut Model) -> Result<Vec<Effect>, String> {
     if !model.may_set_clock() {
         return Err("dropping a message needs slow motion, enabled faults, and the right to inject them".into());
@@ -99,12 +108,13 @@ pub(crate) fn follow(model: &mut Model) -> Option<Effect> {
     Some(Effect::SetClock(set(model, speed_percent)))
 }
 
-/// Returns the setting that restores normal speed when the console exits, if we hold the clock.
+/// Returns the setting that restores normal speed when the console exits, if this console has changed the speed.
 pub(crate) fn release(model: &mut Model) -> Option<ClusterClock> {
     let is_held = model.may_set_clock() && model.live.speed_percent() != NORMAL && !is_set_by_other(model);
     is_held.then(|| set(model, NORMAL))
 }
 
+/// Creates a clock setting with the given speed, and records it as sent.
 fn set(model: &mut Model, speed_percent: u32) -> ClusterClock {
     let setting = model.live.clock.newest().continued(model.now.unix_ms, speed_percent);
     // Apply the setting locally, so that the picture reacts to the key before the nodes confirm it.
@@ -122,20 +132,24 @@ fn is_set_by_other(model: &Model) -> bool {
     newest.since_ms != model.clock.sent.since_ms && is_current
 }
 
+/// Returns the speed that the clock should have now, or `None` if another console controls it.
 fn wanted_speed(model: &Model) -> Option<u32> {
     let chosen = model.clock.speed_percent;
     Some(match (&model.clock.mode, &model.clock.reading) {
         (Mode::Following, _) => return None,
         (Mode::Stopped, _) => 0,
         (Mode::Skipping, _) => chosen.max(SKIPPING_SPEED),
+        // The next caption is waiting, so stop time until the current one has been read.
         (Mode::Running, Some(reading)) if reading.has_successor => 0,
         (Mode::Running, Some(reading)) if reading.is_new && !is_read(model, reading) => {
+            // Slow down for reading, but never run faster than the chosen speed.
             chosen.min(chosen.max(NORMAL) / READING_SLOWDOWN)
         }
         (Mode::Running | Mode::Stepping { .. }, _) => chosen,
     })
 }
 
+/// Returns true if the caption has been shown long enough. Higher speeds allow proportionally less time.
 fn is_read(model: &Model, reading: &Reading) -> bool {
     let needed_ms = READING_MS * u64::from(NORMAL) / u64::from(model.clock.speed_percent.max(NORMAL));
     model.now.run_ms >= reading.since_run_ms + needed_ms
@@ -169,6 +183,7 @@ fn watch_sentence(model: &mut Model) {
         Some(reading) if reading.is_new && model.now.run_ms < reading.since_run_ms + SETTLING_MS => {
             Reading { caption, ..reading }
         }
+        // Keep an unread caption on screen, unless it is a repeat and the next caption is new.
         Some(reading) if !is_read(model, &reading) && (reading.is_new || !is_new) => {
             Reading { has_successor: is_new, ..reading }
         }

@@ -57,6 +57,7 @@ pub(crate) fn hints(model: &Model, line: &str) -> Hints {
     )
 }
 
+/// Runs a line typed after `:`. A leading `raftdeck` is ignored, so that a shell command can be pasted.
 pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> {
     let line = line.strip_prefix("raftdeck ").unwrap_or(line).trim_start();
     let (name, rest) = line.split_once(' ').map_or((line, ""), |(name, rest)| (name, rest.trim()));
@@ -65,6 +66,7 @@ pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> 
     }
     let words = split(line)?;
     let words = Vec::from_iter(words.iter().map(String::as_str));
+    // Show help for `help COMMAND` and `COMMAND --help`. Words after `--` are arguments, not options.
     let options = words.split(|word| *word == "--").next().unwrap_or_default();
     if name == "help" || options.iter().any(|word| matches!(*word, "--help" | "-h")) {
         let found = model.verbs.find(words.iter().copied().skip((name == "help").into()));
@@ -103,6 +105,8 @@ pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> 
         }
         ["context"] => return Err(format!("context needs an argument: {}", model.contexts.join(", "))),
         _ => {
+            // Explain a console command with the wrong arguments, and pass anything else to the CLI's parser. `job`
+            // with several arguments also goes to that parser.
             return match OWN.iter().find(|(own, ..)| *own == name && (name != "job" || rest.is_empty())) {
                 Some((_, takes, _)) => Err(format!("{name} needs an argument: {takes}")),
                 None if model.verbs.find([name]).is_none() && model.keys.named(name).is_some() => {
@@ -115,6 +119,7 @@ pub(crate) fn run(model: &mut Model, line: &str) -> Result<Vec<Effect>, String> 
     Ok(Vec::new())
 }
 
+/// Sorts the focused list by the named column. Outside a list, sorts the nodes.
 fn sort(model: &mut Model, word: &str) -> Result<(), String> {
     let Some(list) = model.list() else { return Order::named(word).map(|order| model.order = order) };
     let names = Vec::from_iter(list.columns.iter().map(|column| column.field));
@@ -140,6 +145,7 @@ fn at(model: &mut Model, word: &str) -> Result<(), String> {
         return Ok(());
     }
     let zone = model.skin.zone;
+    // Convert the local time of day to UTC, wrapping around at midnight.
     let ms = (ms.cast_signed() - zone.offset_ms(model.shown().now.unix_ms)).rem_euclid(86_400_000).cast_unsigned();
     match (model.history.run_ms_of_day(ms), model.history.span()) {
         (Some(run_ms), _) => {
@@ -174,6 +180,7 @@ fn until(model: &mut Model, word: &str) -> Result<(), String> {
         run.go_on(Goal::End);
         return Ok(());
     }
+    // A number without a unit means seconds.
     let time = values::duration(word).or_else(|_| values::duration(&format!("{word}s")));
     let time = time.map_err(|_| format!("{word:?} is unknown: expected {known}, end, or a time such as 12.5s"))?;
     playback::hold(model);

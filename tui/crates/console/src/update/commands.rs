@@ -3,10 +3,10 @@
 //!
 //! Invariants:
 //! - if a command would be refused, the operator sees the reason instead of a confirmation;
-//! - a confirmation that must read the cluster first cannot be accepted until it shows the result. Accepting it runs
-//!   the command bound to that result;
+//! - some commands must first be *bound*: we read from the cluster what they would affect. The operator cannot confirm
+//!   such a command until the dialog shows the result, and the command then runs on that result;
 //! - a command that would lose the quorum never runs on a single key press: the operator must type its name. Only
-//!   faults on a throwaway cluster are exempt.
+//!   faults on a throwaway cluster (that of a demo or a slow-motion lesson) are exempt.
 
 use raftdeck_admin::{
     command::{
@@ -37,7 +37,7 @@ use crate::{
     },
 };
 
-/// Limits on the number and total size of the outputs that we keep of finished commands.
+/// Limits on the number and the total size of the command outputs that we keep.
 const OUTPUTS_MAX: usize = 50;
 const OUTPUT_BYTES_MAX: usize = 8 << 20;
 
@@ -85,6 +85,8 @@ fn check_plan(command: Command, cluster: &Snapshot) -> Result<Command, Failure> 
     Ok(command)
 }
 
+/// Returns true if the operator must confirm the command. A throwaway cluster exists for experiments, so faults and
+/// repairs need no confirmation there.
 fn needs_confirmation(model: &Model, command: &Command, cluster: &Snapshot) -> bool {
     let is_experiment = matches!(
         command.verb.impact,
@@ -120,6 +122,7 @@ pub(crate) fn ask_about_remedy(model: &mut Model, words: &[String]) -> Result<Ve
     Ok(open_confirmation(model, vec![command], None))
 }
 
+/// Opens the confirmation dialog, and starts binding the commands if they need it. `all` must not be empty.
 fn open_confirmation(model: &mut Model, mut all: Vec<Command>, form: Option<Form>) -> Vec<Effect> {
     let reads_first = all.iter().any(Command::lacks_facts);
     let binding = reads_first.then(|| model.next_act());
@@ -167,9 +170,11 @@ pub(crate) fn ask_words(model: &mut Model, words: &[&str]) -> Result<Vec<Effect>
     ask(model, vec![model.verbs.parse(words)?], None)
 }
 
+/// Starts the commands, and returns the effects that run them. `form` is reopened if a command fails.
 pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -> Vec<Effect> {
     let cluster = cluster(model);
     let start = |command: Command| {
+        // Record a change in the history, so that it appears among the events. A private title is reduced to the verb.
         if let Impact::Changes(action) = command.verb.impact
             && command.changes_cluster()
         {
@@ -196,6 +201,7 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
         if command.verb.name == "submit" {
             model.add_fact(Fact::Submit(act.0, Step::Began));
         }
+        // Fill in the command's entry in the `:commands` list.
         let same_as = model.same_as.clone();
         if let Some(output) = output(model, act) {
             output.same_as = Some(same_as);
@@ -207,6 +213,7 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
                 output.preview = preview.lines(None, "before");
             }
         }
+        // Output that is more than a short message gets its own page.
         if command.shown() != Shown::Message {
             rows::open_page(model, &lists::commands::LIST, act.0.to_string());
         }
@@ -215,7 +222,7 @@ pub(crate) fn start(model: &mut Model, all: Vec<Command>, form: Option<&Form>) -
     all.into_iter().map(start).collect()
 }
 
-/// Registers a command, evicting old outputs to make room for its own.
+/// Registers a running command and creates its output entry. Evicts the oldest finished outputs if there are too many.
 fn begin(model: &mut Model, pending: Pending, line: String) -> ActId {
     let act = model.begin(pending);
     let bytes = |outputs: &[Output]| outputs.iter().flat_map(|output| &*output.lines).map(String::len).sum::<usize>();
@@ -228,7 +235,7 @@ fn begin(model: &mut Model, pending: Pending, line: String) -> ActId {
     act
 }
 
-/// Shows a text as the output of a command.
+/// Shows `text` on a page, as if the command `line` had printed it.
 pub(crate) fn show_text(model: &mut Model, line: String, text: String) {
     let act = begin(model, Pending::default(), line);
     rows::open_page(model, &lists::commands::LIST, act.0.to_string());
@@ -261,7 +268,7 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
         text = Vec::from_iter(output.lines.iter().take(MESSAGE_BYTES_MAX).map(String::as_str)).join("; ");
     }
     feeds::expire(model);
-    // Keep such output out of the toast, since it may be a secret, as with `token create`.
+    // Keep the page-sized output of a change out of the toast, since it may be a secret, as with `token create`.
     let is_report = verb.is_some_and(|verb| verb.changes_cluster() && verb.shown == Shown::Page);
     match outcome {
         Ok(_) if is_shown => {}
@@ -288,6 +295,7 @@ pub(crate) fn done(model: &mut Model, act: ActId, outcome: Result<String, String
     }
 }
 
+/// Returns the effect that stops a running command. Fails if the command has ended or must not be interrupted.
 pub(crate) fn stop(model: &Model, act: ActId) -> Result<Effect, String> {
     match model.pending.get(&act.0).and_then(|pending| pending.verb).ok_or("it has ended")? {
         verb if verb.runs == Runs::Uninterrupted => Err(format!("{} cannot be stopped: it ends by itself", verb.name)),
@@ -295,7 +303,8 @@ pub(crate) fn stop(model: &Model, act: ActId) -> Result<Effect, String> {
     }
 }
 
-/// Returns the command on the open page, if it merely follows something. We stop it when the operator leaves the page.
+/// Returns the command on the open page, if it only streams output until it is stopped. We stop such a command when the
+/// operator leaves the page.
 pub(crate) fn followed(model: &Model) -> Option<ActId> {
     let page =
         model.browse.page.as_ref().filter(|page| model.view == View::Page && *page.list == lists::commands::LIST);
@@ -303,6 +312,7 @@ pub(crate) fn followed(model: &Model) -> Option<ActId> {
     (model.pending.get(&act)?.verb?.shown == Shown::Followed).then_some(ActId(act))
 }
 
+/// Returns the effects on success. On failure, shows the error as a warning and returns no effects.
 pub(crate) fn or_notify(model: &mut Model, asked: Result<Vec<Effect>, String>) -> Vec<Effect> {
     asked.unwrap_or_else(|why| {
         model.notify(Tone::Warn, why);
@@ -329,6 +339,7 @@ pub(crate) fn apply(model: &mut Model, operation: Operation) -> Result<Vec<Effec
     ask(model, commands, None)
 }
 
+/// Shows or closes the terminal tab in which the selected node runs.
 pub(crate) fn tab(model: &mut Model, close: bool) -> Result<Vec<Effect>, String> {
     let node = *only("a tab", &targets::nodes(model))?;
     let name = node.name.clone();
@@ -362,6 +373,7 @@ pub(crate) fn open_form(
         });
     }
     let chosen = Vec::from_iter(targets::nodes(model).iter().map(|node| node.name.clone()));
+    // Refuse if more nodes are marked than the form has node fields.
     let places = spec.words.iter().filter(|(_, word)| matches!(word, Word::Node(_))).count();
     if places > 0 && chosen.len() > places {
         return Err(format!(
@@ -371,6 +383,7 @@ pub(crate) fn open_form(
             chosen.len()
         ));
     }
+    // Forms for edits and faults are always built afresh, because their values depend on the current selection.
     let refused = model.refused.take_if(|form| form.spec == spec && !spec.edits && !lasts);
     let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &chosen), given));
     model.dialog = Some(Dialog::Form(form));
@@ -390,6 +403,7 @@ pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
 /// Opens the submit form for the selected node. Enter alone submits a default job that any cluster can run.
 pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
     let node = only("submit", &targets::nodes(model))?.name.clone();
+    // If the last submit was refused, keep what the operator typed, except for the node.
     let refused = model.refused.take_if(|form| *form.spec == form::SUBMIT);
     let typed = |field: &str| {
         let entry = refused.as_ref()?.entries.iter().find(|entry| entry.label.replace(' ', "-") == field)?;

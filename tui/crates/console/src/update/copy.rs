@@ -23,6 +23,7 @@ pub(crate) fn copy(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok(vec![Effect::Copy(text)])
 }
 
+/// Returns the text to copy, which depends on what is on screen.
 fn text(model: &Model) -> Option<String> {
     let log = &model.browse.log;
     match (&model.dialog, model.view) {
@@ -40,6 +41,8 @@ fn text(model: &Model) -> Option<String> {
     }
 }
 
+/// Returns the text to copy for a row. On a details page, that is the row's content or output. In a list, it is the
+/// row's `copy` text or its command. If the row has none of these, we copy all its fields.
 fn of_row(model: &Model, row: &Row) -> String {
     let lines = |value: &Value| value.whole(model.skin.zone, model.shown().now.unix_ms).join("\n");
     let fields = |between| {

@@ -1,7 +1,7 @@
 //! Handles keys in an open confirmation, form or filter. The palette's keys are in [`palette`].
 //!
 //! In a confirmation, `y` accepts and `n` cancels, and the focus starts on Cancel. If the confirmation asks for a
-//! phrase, `y` and `n` are ordinary letters, and Enter does not accept until the phrase is correct.
+//! phrase to be typed, `y` and `n` are ordinary letters, and Enter does not accept until the phrase is correct.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,11 +18,13 @@ use crate::model::{
     text_field::{BYTES_MAX, Field},
 };
 
-/// The durations of a fault that the arrow keys offer.
+/// The fault durations, in seconds, that the up and down keys step through in a confirmation.
 const DURATIONS_S: [u64; 6] = [15, 30, 60, 120, 300, 600];
 
 const SCROLL_LINES: usize = 5;
 
+/// Handles a key in the open dialog. We take the dialog out of the model, so a handler must put it back to keep it
+/// open.
 pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
     let Some(open) = model.dialog.take() else { return Vec::new() };
     if key.code == KeyCode::Esc {
@@ -46,6 +48,7 @@ pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
     }
 }
 
+/// Inserts pasted text into the open dialog's focused field.
 pub(crate) fn paste(model: &mut Model, text: &str) {
     if text.len() > BYTES_MAX {
         return model.notify(Tone::Warn, format!("the pasted text has {} bytes, the limit is {BYTES_MAX}", text.len()));
@@ -54,6 +57,7 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
     let whole = text.replace("\r\n", "\n").replace('\r', "\n");
     let text = whole.trim_end_matches('\n');
     let has_lines = text.contains('\n');
+    // A payload or value keeps its line breaks. Only a single line loses its trailing newline.
     if let Some(Dialog::Form(form)) = &mut model.dialog
         && form.entries[form.at].is_verbatim
     {
@@ -81,6 +85,7 @@ pub(crate) fn paste(model: &mut Model, text: &str) {
     }
 }
 
+/// Puts the text from the external editor into the form's focused field.
 pub(crate) fn edited(model: &mut Model, text: &str) {
     if let Some(Dialog::Form(form)) = &mut model.dialog {
         form.entries[form.at].text = Field::new(text);
@@ -106,12 +111,14 @@ fn filtered(model: &mut Model, text: &str) {
 }
 
 fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<Effect> {
+    // Check the command again, since the cluster may have changed while the dialog was open.
     let needs_phrase = match commands::preview(model, &confirm.command) {
         Ok(preview) => preview.as_ref().is_some_and(Preview::needs_phrase),
         Err(why) => return commands::or_notify(model, Err(format!("nothing was done: {why}"))),
     };
     match key.code {
         KeyCode::Char('n') if !needs_phrase => return cancelled(model),
+        // We are still looking up what the command would affect, so the operator can only cancel.
         _ if confirm.binding.is_some() => {}
         KeyCode::Char('y') if !needs_phrase => return confirmed(model, confirm),
         KeyCode::Char('c') if !needs_phrase => {
@@ -196,6 +203,7 @@ fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
                 Err(why) => form.wrong = why,
             }
         }
+        // Ctrl-O opens a payload or value in the external editor.
         (KeyCode::Char('o'), _) if key.modifiers == KeyModifiers::CONTROL && entry.is_verbatim => {
             let text = entry.value();
             model.dialog = Some(Dialog::Form(form));
@@ -205,11 +213,13 @@ fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
         (KeyCode::Tab | KeyCode::Down, _) => form.at = (form.at + 1) % count,
         (KeyCode::BackTab | KeyCode::Up, _) => form.at = (form.at + count - 1) % count,
         (KeyCode::Char(_) | KeyCode::Backspace | KeyCode::Delete, _) if entry.is_flag => {
+            // Space toggles a flag and `y` sets it. Any other of these keys clears it.
             let is_set = key.code == KeyCode::Char(' ') && entry.value().is_empty();
             entry.text = Field::new(if is_set || key.code == KeyCode::Char('y') { "yes" } else { "" });
         }
         (KeyCode::Right, Some(completed)) => entry.text = Field::new(&completed),
         _ => {
+            // The first key, if it is a character, replaces the default value rather than appending to it.
             if std::mem::take(&mut entry.is_default) && matches!(key.code, KeyCode::Char(_)) {
                 entry.text = Field::new("");
             }

@@ -1,8 +1,11 @@
 //! Polls the cluster for the data on screen, and handles the replies.
 //!
+//! A list requests its rows, its count and a row's details separately. Each of these is a [`Part`], and has a *feed*
+//! that holds its last request and reply.
+//!
 //! Invariants:
 //! - each part of a list has at most one request in flight, so requests do not pile up on a slow cluster;
-//! - the cursor stays on its row. If new rows would push that row off the page, we pin the page instead.
+//! - the cursor stays on its row. If new rows would push that row off the page, we keep the page starting where it did.
 
 use std::sync::Arc;
 
@@ -25,7 +28,7 @@ const ASK_EVERY_MS: u64 = 750;
 /// Details are polled less often, because they may include a large payload.
 const DETAILS_EVERY_MS: u64 = 1_500;
 
-/// A search is repeated at most once per this multiple of its duration, which limits the load on a node.
+/// We wait at least this many times a search's duration before starting it again, to limit the load on the nodes.
 const SEARCH_SHARE: u64 = 3;
 
 /// Counting is polled rarely, because the leaders must scan all jobs.
@@ -40,6 +43,7 @@ pub(crate) fn request(model: &mut Model) -> Vec<Effect> {
     if !model.is_live() {
         return Vec::new();
     }
+    // A details page needs only its details. A list needs its rows and, if it is filtered, the number of matches.
     let mut parts = Vec::new();
     for list in model.lists_shown() {
         match model.view {
@@ -84,6 +88,7 @@ pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
 
 /// Requests a part of a list, unless a request is in flight or the same query was sent recently.
 fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Option<Effect> {
+    // Choose the polling interval. Return if the list has no way to read this part.
     let every_ms = match part {
         Part::Rows if list.is_costly => Some(COUNT_EVERY_MS),
         Part::Rows | Part::Marks => list.read.map(|_| every_ms),
@@ -93,6 +98,7 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
     model.check_role("", list.roles).ok()?;
     let (query, now_ms) = (model.query(list, part), model.now.run_ms);
     let feed = model.listing_mut(list).feeds.entry(part).or_default();
+    // A query with a filter is a search. Its duration is the time from the request to the answer.
     let answered_ms = feed.answer.as_ref().filter(|_| !query.filter.is_empty()).map_or(0, |(.., at_ms)| *at_ms);
     let is_recent = feed.asked.as_ref().is_some_and(|(asked, at_ms)| {
         let pause_ms = every_ms.max(SEARCH_SHARE * answered_ms.saturating_sub(*at_ms));
@@ -104,6 +110,7 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
     if feed.is_open || (is_recent && so_far.is_none()) {
         return None;
     }
+    // An error from a different query no longer applies.
     feed.error.take_if(|_| feed.asked.as_ref().is_some_and(|(asked, _)| *asked != query));
     if so_far.is_none() {
         feed.asked = Some((query.clone(), now_ms));
@@ -112,6 +119,7 @@ fn ask(model: &mut Model, list: &'static List, part: Part, every_ms: u64) -> Opt
     Some(Effect::Ask(list, part, Box::new(Request { query, snapshot: Arc::clone(model.live.snapshot()), so_far })))
 }
 
+/// Requests the selected node's log, if the log view is following new lines and a refresh is due.
 fn log(model: &mut Model) -> Option<Effect> {
     let (slot, log, now_ms) = (Slot(model.cursor), &mut model.browse.log, model.now.run_ms);
     let is_due = log.asked_run_ms.is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= ASK_EVERY_MS);
@@ -126,6 +134,7 @@ pub(crate) fn expire(model: &mut Model) {
     feeds.for_each(|feed| feed.asked = None);
 }
 
+/// Handles the reply to a request for the list `name`. The reply is only shown if the list still has the same query.
 pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answer: Result<Arc<Table>, String>) {
     let Some(list) = lists::named(name) else { return };
     let (is_wanted, now_ms) = (query == model.query(list, part), model.now.run_ms);
@@ -143,6 +152,7 @@ pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answ
         .ok()
         .filter(|_| is_wanted && part == Part::Rows)
         .and_then(|table| held_page(model, list, table));
+    // Add the reply to the history, unless it repeats what the history already has.
     match answer.as_ref().ok().and_then(|table| table.fact.clone()).filter(|_| is_kept && held.is_none()) {
         Some(Fact::Jobs(page)) if model.live.jobs.as_ref() == Some(&page) => {}
         Some(Fact::Job(job)) if model.live.job.as_ref() == Some(&job) => {}
@@ -159,6 +169,7 @@ pub(crate) fn take(model: &mut Model, name: &str, part: Part, query: Query, answ
         _ if !is_wanted => {}
         // While a search is being repeated, keep showing its previous result.
         _ if has_whole_answer && feed.so_far.is_some() => {}
+        // The cursor's row was pushed off the page. Discard the reply, and request the page from its old first row.
         (_, Some(first)) => listing.pages.push(first),
         (Ok(table), None) => (feed.answer, feed.error) = (Some((query, table, now_ms)), None),
         (Err(why), None) => feed.error = Some(why),

@@ -7,6 +7,7 @@
 /// Returns a score that is higher for a better match, or `None` if the name lacks the typed letters in this order.
 pub(crate) fn score(typed: &str, name: &str) -> Option<i32> {
     let name: Vec<char> = name.to_lowercase().chars().collect();
+    // `from` is where the search continues in the name, and `before` is where the previous letter matched.
     let (mut total, mut from, mut before) = (0, 0, None);
     for c in typed.to_lowercase().chars().filter(|c| !c.is_whitespace()) {
         let starts = |at: usize| at == 0 || !name[at - 1].is_alphanumeric();
@@ -23,6 +24,7 @@ pub(crate) fn score(typed: &str, name: &str) -> Option<i32> {
         }
         (from, before) = (at + 1, Some(at));
     }
+    // Subtract the length so that a shorter name wins among similar matches. The factor keeps that penalty small.
     Some(total * 16 - i32::try_from(name.len().min(256)).unwrap_or(256))
 }
 

@@ -23,10 +23,12 @@ pub(crate) fn select_named(model: &mut Model, word: &str) -> Result<(), String> 
     select(model, GroupId(id.ok_or_else(|| format!("no group {word:?}: the cluster has g1 to {last}"))?))
 }
 
+/// Explains why there is no group to select.
 fn none(model: &Model) -> &'static str {
     if model.live.live() == 0 { "no node is reachable" } else { ONE_GROUP }
 }
 
+/// Selects a group. Fails while the past is shown, because the history only has details of the group selected then.
 pub(crate) fn select(model: &mut Model, group: GroupId) -> Result<(), String> {
     if model.playback.is_some() {
         let way_out = if matches!(model.source, Source::Cluster) { "; press L first" } else { "" };

@@ -17,13 +17,14 @@ pub(crate) fn unfinished(model: &Model) -> impl Iterator<Item = &Output> {
     model.outputs.iter().filter(|output| output.is_change && output.ended.is_none())
 }
 
-/// Returns true if any of those commands must not be interrupted.
+/// Returns true if any running command that changes the cluster must not be interrupted.
 pub(crate) fn has_uninterruptible(model: &Model) -> bool {
     unfinished(model)
         .filter_map(|output| model.pending.get(&output.act)?.verb)
         .any(|verb| verb.runs == Runs::Uninterrupted)
 }
 
+/// Quits, or opens a dialog that waits for the running commands if any of them changes the cluster.
 pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
     if model.is_throwaway || unfinished(model).next().is_none() {
         return vec![Effect::Quit];
@@ -32,7 +33,7 @@ pub(crate) fn quit(model: &mut Model) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Remembers which changes are running, so that we can report their outcomes.
+/// Opens the waiting dialog. It remembers which commands are running, so that we can report their outcomes.
 pub(crate) fn begin(model: &mut Model) {
     if !matches!(model.dialog, Some(Dialog::Leaving(_))) {
         model.dialog = Some(Dialog::Leaving(unfinished(model).map(|output| output.act).collect()));
@@ -43,6 +44,7 @@ pub(crate) fn key(key: &KeyEvent) -> Vec<Effect> {
     if key.code == KeyCode::Char(ABANDON) { vec![Effect::Quit] } else { Vec::new() }
 }
 
+/// Returns true if the console was waiting to quit and the last command has finished.
 pub(crate) fn is_over(model: &Model) -> bool {
     matches!(model.dialog, Some(Dialog::Leaving(_))) && unfinished(model).next().is_none()
 }

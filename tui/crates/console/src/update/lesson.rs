@@ -1,4 +1,5 @@
-//! Advances a lesson in response to the reader's keys and the runner's reports.
+//! Advances a lesson in response to the keys of the user (the *reader*) and the reports of the *runner*, the thread
+//! that runs the lesson's commands. See `model::lesson` for steps and pages.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use raftdeck_cluster::{history::simulation::Stop, world::fact::Fact};
@@ -43,6 +44,7 @@ pub(crate) fn take(model: &mut Model, news: News) {
     }
 }
 
+/// Sets the mode of the cluster's clock. Does nothing unless the lesson runs in slow motion.
 fn set_time(model: &mut Model, mode: Mode) {
     if model.lesson.as_ref().is_some_and(|lesson| lesson.stops_time) {
         clock::take_over(model, mode);
@@ -103,7 +105,7 @@ pub(crate) fn show(model: &mut Model, at: usize) {
     }
 }
 
-/// Shows a moment of the past, or the present.
+/// Pauses the screen at `at_ms`, or shows the present if it is `None`.
 fn go(model: &mut Model, at_ms: Option<u64>) {
     match at_ms {
         Some(at_ms) => {
@@ -161,6 +163,7 @@ pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
         }
         return Vec::new();
     }
+    // The reader has seen every page so far, so the runner must produce more.
     let order = match lesson.phase {
         Phase::Ready => Order::Act,
         Phase::Ended if lesson.step + 1 < lesson.steps.len() => Order::Begin(lesson.step + 1),
@@ -171,6 +174,7 @@ pub(crate) fn next(model: &mut Model) -> Vec<Effect> {
         Phase::Busy | Phase::Wrong(_) => {
             let waits = lesson.phase == Phase::Busy;
             lesson.turns = waits;
+            // The runner is still working. In slow motion, start the clock, or speed it up if it is already running.
             if waits && lesson.stops_time {
                 model.playback = None;
                 let is_stopped = model.is_time_stopped();
@@ -191,6 +195,7 @@ fn begin(model: &mut Model, order: Order) -> Vec<Effect> {
     if let Order::Begin(step) | Order::Restart(step) = order {
         (lesson.step, lesson.has_acted) = (step, false);
         lesson.is_altered = false;
+        // Drop the pages of any earlier attempt at this step.
         lesson.pages.retain(|page| page.step != step);
         lesson.at = lesson.pages.len().checked_sub(1);
     }
@@ -208,6 +213,7 @@ pub(crate) fn key(model: &mut Model, event: &KeyEvent) -> Option<Vec<Effect>> {
     if !event.modifiers.difference(crossterm::event::KeyModifiers::SHIFT).is_empty() {
         return None;
     }
+    // While the reader explores, only Esc is ours. It returns to the lesson.
     if lesson.is_free {
         if event.code != KeyCode::Esc {
             return None;

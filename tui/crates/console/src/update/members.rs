@@ -1,8 +1,9 @@
 //! Discovers members that joined after the console started, or that came back at another address.
 //!
 //! Each node reports the nodes it knows. A new node immediately gets a row and a connection. We only change a node's
-//! address if the old one is unreachable, and only on the word of a leader. If the leader itself has moved, a follower
-//! in the latest term will do. This way, stale information from a node that was cut off cannot change an address.
+//! address if the old one is unreachable and a leader reports the new one. If the leader itself has moved, we accept
+//! the report of a follower in the latest term. This way, stale information from a node that was cut off cannot change
+//! an address.
 
 use raftdeck_cluster::{
     snapshot::status::Status,
@@ -28,7 +29,7 @@ pub(crate) fn update(
     status: &Status,
     known: Vec<MemberAddress>,
 ) -> Vec<Effect> {
-    // The members of another cluster do not count.
+    // Ignore the report unless the sender is live. A node from another cluster never counts as live.
     if !model.live.node(from).is_some_and(Node::live) {
         return Vec::new();
     }
@@ -39,6 +40,7 @@ pub(crate) fn update(
     {
         let is_believed = status.role() == Role::Leader || (is_newest && status.leader == node);
         let place = model.live.slots().find(|(_, n)| n.id == Some(NodeId(node)));
+        // A known member may have moved if it is reported at another address and we cannot reach its old one.
         let slot = match place.map(|(slot, n)| (slot, n.api != api && n.failed && !n.live())) {
             Some((slot, true)) if is_believed => {
                 model.add_fact(Fact::Moved { slot, api: api.clone() });

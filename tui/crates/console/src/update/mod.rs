@@ -37,25 +37,29 @@ use crate::model::{
     view::View,
 };
 
+/// Applies one message to the model, and returns the effects for the event loop to run.
 pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
+    // Note the state before the message, so that we can tell afterwards what the message changed.
     let (is_news, is_tick) = (matches!(msg.body, Body::Node(..) | Body::Stretch(_)), matches!(msg.body, Body::Tick));
     let followed = commands::followed(model);
     let binding = commands::binding(model);
     let is_answer = matches!(msg.body, Body::Bound(..));
     let warning_in_past = model.toast.clone().filter(|toast| toast.tone == Tone::Warn && model.playback.is_some());
     let mut effects = take(model, msg);
-    // A warning such as "press L first" ends with the return to the present.
+    // Clear a warning such as "press L first" when the operator returns to the present.
     if model.playback.is_none() && model.toast == warning_in_past {
         model.toast = None;
     }
     model.is_replay_shown &= model.playback.is_some();
-    // Stop the work that the operator has left behind: a closed confirmation's read, or a followed command.
+    // Stop work that is no longer wanted: the lookup for a confirmation that was closed, and a streaming command whose
+    // page was left.
     if !is_answer && commands::binding(model) != binding {
         effects.extend(binding.map(Effect::Stop));
     }
     let is_left = |act: &ActId| commands::followed(model) != Some(*act) && model.pending.contains_key(&act.0);
     effects.extend(followed.filter(is_left).map(Effect::Stop));
-    // Skip this for messages from nodes and the simulator, which are frequent.
+    // Update the cursors, the cluster's clock and the polling. Messages from nodes and the simulator are too frequent
+    // for this.
     if !is_news {
         rows::settle(model);
         effects.extend(clock::follow(model));
@@ -75,6 +79,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     effects
 }
 
+/// Advances the model to the message's time, and passes the message to its handler.
 fn take(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // Senders timestamp their own messages, so one may be slightly older than the last. Never move time backwards.
     if msg.at.run_ms >= model.now.run_ms {
@@ -159,6 +164,7 @@ fn node(model: &mut Model, slot: Slot, mut news: NodeMsg) -> Vec<Effect> {
         _ => None,
     };
     model.add_fact(Fact::Node(slot, news));
+    // The status also says which user and roles the node has authenticated us as.
     if let Some(caller) = caller.filter(|_| model.live.nodes[slot.0].live()) {
         let roles: Option<Vec<_>> = caller.all_roles().iter().map(|role| role.parse().ok()).collect();
         model.user = roles.map(|roles| (clean(&caller.user), roles));
@@ -175,6 +181,7 @@ fn after_escape(model: &Model, event: &KeyEvent) -> Option<KeyEvent> {
     (event.modifiers.contains(KeyModifiers::ALT) && is_single_byte && !edits_words).then_some(second)
 }
 
+/// Handles a key. In order of precedence, it goes to Ctrl-C and Ctrl-Z, the open dialog, the lesson, and the bindings.
 fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     if event.kind == KeyEventKind::Release {
         return Vec::new();
@@ -207,7 +214,7 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     if let Some(row) = model.keys.find(event, place) {
         return act(model, row.binding.action);
     }
-    // The key is not bound here. Point the operator to the nearest place where it is.
+    // The key is not bound here, so tell the operator where it is. Prefer a binding in this view, then one for nodes.
     let far = |row: &&BoundKeys| (!row.binding.when.meets(When::In(place.view)), row.binding.when != When::Node);
     if let Some(binding) = model.keys.of(event).min_by_key(far).map(|row| row.binding) {
         is_elsewhere(model, binding.name, binding.when);

@@ -6,8 +6,10 @@ use super::{actions::act, commands, dialog, groups, picture, rows};
 use crate::model::{Hit, Model, bindings::Action, msg::Effect, view::Pane};
 
 pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
+    // Areas can overlap, and later ones are on top. The first hit may be a pane, and the last is the clicked item.
     let hits = model.last_frame.hits.iter().filter(|(area, _)| area.contains(Position::new(column, row)));
     let hits = Vec::from_iter(hits.map(|(_, hit)| hit.clone()));
+    // A click that moves the focus to another pane does not also open a node or a group.
     let was_focused = hits.iter().all(|hit| !matches!(hit, Hit::Pane(pane) if *pane != model.focus));
     if let Some(Hit::Pane(pane)) = hits.first().filter(|_| model.dialog.is_none()) {
         model.focus = *pane;

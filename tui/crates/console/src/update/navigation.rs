@@ -29,7 +29,8 @@ use crate::{
     },
 };
 
-/// When an arrow key picks a card, distance across the key's direction weighs this much more than distance along it.
+/// In the cluster picture, an arrow key selects the nearest node's box (its *card*). Distance sideways from the arrow's
+/// direction counts this many times as much as distance along it.
 const ASIDE_WEIGHT: isize = 2;
 
 /// Sets the view's filter. An empty filter shows everything. If the text is invalid, the previous filter stays active.
@@ -49,7 +50,8 @@ pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Moves up or down by rows: to the first with [`isize::MIN`], to the last with [`isize::MAX`].
+/// Moves the cursor down by `by` rows, or up if negative. [`isize::MIN`] and [`isize::MAX`] go to the first and last
+/// row.
 pub(crate) fn vertical(model: &mut Model, by: isize) {
     let view = model.view;
     let count = match view {
@@ -79,6 +81,7 @@ pub(crate) fn vertical(model: &mut Model, by: isize) {
             let last = model.last_frame.top_max.unwrap_or(usize::MAX);
             if let Some(page) = &mut model.browse.page {
                 let top = page.top.min(last).saturating_add_signed(by);
+                // Scrolling to the end makes the page follow new output.
                 page.top = if top >= last && by > 0 { usize::MAX } else { top };
             }
             return;
@@ -108,7 +111,7 @@ fn move_among_nodes(model: &mut Model, by: isize) {
     model.cursor = slots.get(to).map_or(0, |slot| slot.0);
 }
 
-/// Selects the nearest card of the picture in the direction of an arrow. One of `right` and `down` is 1 or -1, the other is 0.
+/// Selects the nearest card in the direction of an arrow key. One of `right` and `down` is 1 or -1, and the other is 0.
 fn move_among_cards(model: &mut Model, right: isize, down: isize) {
     let cards = &model.last_frame.cards;
     let Some((from, _)) = cards.iter().find(|(_, slot)| slot.0 == model.cursor) else {
@@ -118,6 +121,7 @@ fn move_among_cards(model: &mut Model, right: isize, down: isize) {
         let x = card.x as isize - from.x as isize;
         // A row is about as high as two columns are wide.
         let y = 2 * (card.y as isize - from.y as isize);
+        // Split the offset into its parts along and across the direction. Only cards that lie ahead are candidates.
         let ahead = x * right + y * down;
         let aside = (x * down + y * right).abs();
         (ahead > 0).then_some(ahead + ASIDE_WEIGHT * aside)
@@ -126,7 +130,7 @@ fn move_among_cards(model: &mut Model, right: isize, down: isize) {
     model.cursor = nearest.map_or(model.cursor, |(_, slot)| slot.0);
 }
 
-/// Moves by rows; in the logs pane, by twice as many entries.
+/// Moves by `by` rows or, in the logs pane, by twice as many entries.
 pub(crate) fn page(model: &mut Model, by: isize) {
     match (model.view, model.focus) {
         (View::Cluster, Pane::Logs) => horizontal(model, by.saturating_mul(2)),
@@ -134,7 +138,8 @@ pub(crate) fn page(model: &mut Model, by: isize) {
     }
 }
 
-/// Moves left and right through the log, or through time while the past is shown.
+/// Handles the left and right keys. They step through time while the past is shown, move between the cards in the
+/// picture, and otherwise scroll the logs pane.
 pub(crate) fn sideways(model: &mut Model, way: Direction) {
     if model.playback.is_some() && (model.view, model.focus) != (View::Cluster, Pane::Logs) {
         playback::step(model, way);
@@ -153,7 +158,7 @@ fn horizontal(model: &mut Model, by: isize) {
     model.log_held = (to < last).then_some(Index(to));
 }
 
-/// Moves to the next match of the search in a log.
+/// Moves to the next or previous line that matches the search in the log view.
 pub(crate) fn found(model: &mut Model, way: Direction) -> Result<(), String> {
     let filter = model.filter().ok_or("no search text: press / first")?;
     let log = &model.browse.log;
@@ -167,6 +172,7 @@ pub(crate) fn found(model: &mut Model, way: Direction) -> Result<(), String> {
     Ok(())
 }
 
+/// Handles Enter, which opens the item under the cursor.
 pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
     match (model.view, model.list()) {
         (View::Page, _) => {}
@@ -178,6 +184,7 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
             rows::open_page(model, &lists::groups::LIST, model.shown().group().to_string());
         }
         (View::Cluster, _) if model.focus == Pane::Logs => {
+            // Open the list of log entries, starting at the entry that the pane is scrolled to.
             let (list, held) = (&lists::entries::LIST, model.log_held);
             rows::restart(model, list);
             model.listing_mut(list).pages.extend(held.map(|index| index.0.to_string()));
@@ -203,12 +210,13 @@ fn cause(model: &mut Model) -> Result<(), String> {
         TraceStep::Lost(_) => None,
     });
     let cause = cause.map(|cause| Stamp::of(cause)).ok_or("no cause was observed for this message")?;
+    // Show all kinds of message, since the cause may be of a hidden kind.
     model.browse.hidden.clear();
     model.browse.message = Some(cause);
     Ok(())
 }
 
-/// Opens a view. [`back`] returns from it.
+/// Opens a view, and remembers the current one so that [`back`] can return to it.
 pub(crate) fn go(model: &mut Model, view: View) {
     if view != model.view {
         let before = model.view;
@@ -235,6 +243,7 @@ pub(crate) fn back(model: &mut Model) {
         model.opened_message = None;
         return;
     }
+    // We use `|` rather than `||`, so that a single Esc resets all of these.
     let is_open = match (model.view, model.list()) {
         (View::Page, _) => false,
         (_, Some(list)) => model.unmark() | std::mem::take(&mut model.zoom) | rows::restart(model, list),
@@ -269,7 +278,7 @@ pub(crate) fn read(model: &mut Model, slot: Slot, read: Result<Vec<String>, Stri
     }
 }
 
-/// Adds an item to a set, or removes it.
+/// Adds the item to the set, or removes it if it is already there.
 pub(crate) fn toggle<T: Ord>(set: &mut BTreeSet<T>, item: T) {
     if !set.remove(&item) {
         set.insert(item);

@@ -1,4 +1,5 @@
-//! The palette (`:` and `?`): finds any action or verb from a few letters of its name, and runs command lines.
+//! The palette (`:` and `?`): finds any action or CLI command (*verb*) from a few letters of its name, and runs command
+//! lines.
 //!
 //! Both keys open the same list. `?` shows only the key bindings, those of the current view first, and adds a legend.
 //! Text that contains a space is treated as a command line, such as `kill n3`.
@@ -51,6 +52,7 @@ enum Match {
     StartOfName(i32),
 }
 
+/// Returns how well the entry matches the typed text, or `None` if it does not match.
 fn find(typed: &str, entry: &Entry<'_>) -> Option<Match> {
     let typed = typed.trim().to_lowercase();
     let has_all_words = |text: &str| {
@@ -80,6 +82,7 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
     let (typed, place) = (palette.field.text(), model.place());
     let mut rows = Vec::from_iter(model.keys.rows.iter().filter(|row| model.allows(row.binding.action)));
     rows.retain(|row| palette.help || !VERBS_FIRST.contains(&row.binding.name));
+    // Put the bindings that are active here first, and among them the specific ones before the global ones.
     rows.sort_by_key(|row| (!row.binding.when.holds(place), row.binding.when == When::Always));
     let mut all = Vec::from_iter(rows.into_iter().map(|row| Entry {
         name: row.binding.name,
@@ -94,6 +97,7 @@ pub(crate) fn entries<'a>(model: &'a Model, palette: &Palette) -> Vec<Entry<'a>>
         let verbs = verbs.map(|verb| (verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default()));
         let own = command_line::OWN.map(|(name, _, does)| (name, does.to_owned()));
         all.extend(own.into_iter().chain(verbs).map(|(name, help)| Entry { name, help, row: None }));
+        // Keep only the first entry of each name.
         let mut names = std::collections::BTreeSet::new();
         all.retain(|entry| names.insert(entry.name));
     }
@@ -121,6 +125,7 @@ pub(crate) fn highlighted(palette: &Palette, entries: &[Entry<'_>]) -> Option<us
     entries.iter().position(|entry| entry.name == typed).or_else(begins)
 }
 
+/// Handles Enter: runs the chosen action, or else runs the text as a command line.
 fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
     let line = palette.field.text().trim().to_owned();
     let name = if line == "exit" { "quit".into() } else { line.to_lowercase() };
@@ -133,11 +138,13 @@ fn enter(model: &mut Model, palette: &Palette) -> Result<Vec<Effect>, String> {
         .named(&name)
         .filter(|_| !VERBS_FIRST.contains(&&*name) && chosen.is_none_or(|entry| entry.name != name));
     let binding = named.filter(|_| !palette.is_selected).or(chosen.and_then(|entry| entry.row)).map(|row| row.binding);
+    // A selected command may need arguments, so put its name in the field rather than running it.
     if let Some(verb) = chosen.filter(|entry| entry.row.is_none() && palette.is_selected) {
         model.dialog =
             Some(Dialog::Palette(Palette { field: Field::new(&format!("{} ", verb.name)), ..Palette::default() }));
         return Ok(Vec::new());
     }
+    // Add the line to the history, replacing any earlier copy.
     let line = binding.map_or(line, |binding| binding.name.to_owned());
     if !line.is_empty() && !palette.help {
         model.typed.retain(|before| *before != line);
@@ -163,6 +170,7 @@ pub(crate) fn key(model: &mut Model, mut palette: Palette, key: &KeyEvent) -> Ve
     let recall =
         |at: usize| model.typed.get(at).map_or(typing(""), |line| Palette { recalled: Some(at), ..typing(line) });
     let select = |at: usize| Palette { at: at.min(last), is_selected: !entries.is_empty(), ..palette.clone() };
+    // Up on an empty line enters the history, and the arrows then move through it. Otherwise they select an entry.
     palette = match (key.code, palette.recalled) {
         (KeyCode::Up, Some(at)) => recall(at.saturating_sub(1)),
         (KeyCode::Down, Some(at)) => recall(at + 1),

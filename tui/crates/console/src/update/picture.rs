@@ -1,4 +1,5 @@
-//! Handles the keys of the cluster picture.
+//! Handles the keys of the cluster picture, which draws the nodes and the messages between them. The cluster view shows
+//! either the overview or the picture as its main pane (`is_stage`).
 
 use raftdeck_shared::wire::SentMessage;
 
@@ -34,9 +35,11 @@ pub(super) fn as_clicker(model: &Model, action: Action) -> Action {
     }
 }
 
+/// Switches the cluster view between the overview and the picture.
 pub(crate) fn switch_layout(model: &mut Model) {
     let was_stage = model.is_stage();
     model.is_replay_shown = false;
+    // Ending a replay may already have switched the layout. Only flip the toggle if it has not.
     model.is_layout_switched ^= model.is_stage() == was_stage;
     show_picture(model);
 }
@@ -56,6 +59,7 @@ pub(crate) fn open_overview(model: &mut Model) {
     model.focus = Pane::Nodes;
 }
 
+/// Focuses the nodes, and closes anything that would cover them.
 fn show_picture(model: &mut Model) {
     model.focus = Pane::Nodes;
     model.zoom = false;
@@ -79,6 +83,7 @@ pub(crate) fn turn_focus(model: &mut Model, by: isize) {
 
 /// Replays the last election or fault before the moment shown. If there is none, replays the most recent one.
 pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
+    // Use the longest election timeout of any node, but no more than the history keeps.
     let timeouts = model.live.nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
     let timeout_ms = timeouts.fold(ELECTION_TIMEOUT_MS, u64::max).min(KEPT_MS);
     let positions = model.playback.as_ref().map(|playback| playback.position).into_iter().chain([model.history.end()]);
@@ -98,6 +103,7 @@ pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
     Ok(())
 }
 
+/// Selects a message in the picture, and stops time so that the message stays there.
 pub(crate) fn open_message(model: &mut Model, message: SentMessage) {
     if model.keys_set_clock() {
         clock::take_over(model, Mode::Stopped);
@@ -108,6 +114,7 @@ pub(crate) fn open_message(model: &mut Model, message: SentMessage) {
     model.opened_message = Some(message);
 }
 
+/// Selects the next message in the picture, wrapping around to the first.
 pub(crate) fn open_next_message(model: &mut Model) -> Result<(), String> {
     let drawn = &model.last_frame.flights;
     let next = drawn.iter().position(|flight| Some(flight.message) == model.opened_message).map_or(0, |at| at + 1);

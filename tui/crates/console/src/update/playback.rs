@@ -17,10 +17,10 @@ use crate::model::{Model, Source, bindings::Direction};
 
 pub(super) const STEP_MS: u64 = 100;
 
-/// How long `play_to` aims to take: about as long as an election at classroom speed.
+/// How long `play_to` aims to take. This is about the length of an election in slow motion.
 const PLAY_TO_MS: u64 = 6_000;
 
-/// The newest time of the history.
+/// Returns the time at which the history ends.
 fn end_ms(model: &Model) -> u64 {
     match &model.source {
         Source::Simulation(run) => run.upto_ms,
@@ -72,8 +72,8 @@ pub(crate) fn needs_simulation(model: &Model) -> bool {
     run.ending.is_none() && (run.goal.is_some() || is_near)
 }
 
-/// Adds the simulator's output to the history. If there is a goal, shows the latest moment until the goal is reached,
-/// and then shows the goal.
+/// Adds the simulator's output to the history. If the simulation is running towards a *goal* (an event, a time or its
+/// end), shows the latest moment until the goal is reached, and then pauses at the goal.
 pub(crate) fn take(model: &mut Model, stretch: Stretch) {
     for record in stretch.records {
         model.add_record(record);
@@ -86,6 +86,7 @@ pub(crate) fn take(model: &mut Model, stretch: Stretch) {
     });
     let (upto_ms, ending) = (run.upto_ms, run.ending.clone());
     let Some(goal) = run.goal else { return };
+    // Search the new records for the goal's event, and note where the next search should begin.
     let found = match goal {
         Goal::Stop { stop, from } => {
             run.goal = Some(Goal::Stop { stop, from: model.history.end() });
@@ -117,12 +118,14 @@ pub(crate) fn pause(model: &mut Model) {
         return;
     }
     let end_ms = present_ms(model);
+    // If we are showing the present, pause there.
     let Some(playback) = &mut model.playback else {
         model.playback = Some(Playback::new(&model.history, end_ms, model.now));
         return;
     };
     playback.playing = !playback.playing;
     playback.moved_run_ms = model.now.run_ms;
+    // Pressing play at the end of a recording or a finished simulation starts again from the beginning.
     let is_over = match &model.source {
         Source::Cluster => false,
         Source::Recording => true,
@@ -187,7 +190,7 @@ fn show_record(model: &mut Model, position: u64) {
     }
 }
 
-/// Pauses, and moves by 100 ms.
+/// Pauses, and moves 100 ms back or forward.
 pub(crate) fn step(model: &mut Model, way: Direction) {
     hold(model);
     let at_ms = model.playback.as_ref().map_or(0, Playback::at_ms);
@@ -229,6 +232,7 @@ pub(crate) fn is_followed(model: &Model, stop: Stop, until_ms: u64) -> bool {
     next.and_then(|position| model.history.place(position)).is_some_and(|(time, _)| time.run_ms <= until_ms)
 }
 
+/// Makes playback slower or faster.
 pub(crate) fn speed(model: &mut Model, way: Direction) {
     match &mut model.playback {
         Some(playback) => playback.change_speed(if way == Direction::Back { -1 } else { 1 }),

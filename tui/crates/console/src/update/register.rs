@@ -1,4 +1,4 @@
-//! In the slow demo, writes and reads the key `x` on the selected node.
+//! Writes and reads the key `x` (the *register*) on the selected node, in `raftdeck demo --slow`.
 
 use raftdeck_admin::{
     command::operation::only,
@@ -28,6 +28,7 @@ pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
         _ => (node.name.clone(), &node.api),
     };
     let (api, knows_leader) = (api.clone(), leader.is_some());
+    // Remember where the leader's log ends, so that the picture can label the write's entry with its value.
     let leading = leader.and_then(Node::live_status).filter(|status| status.role() == Role::Leader);
     let after = leading.map(|status| EntryId { term: Term(status.term), index: Index(status.last) });
     let register = model.register.get_or_insert_default();
@@ -44,6 +45,7 @@ pub(super) fn write(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok(vec![Effect::Register { act, api, call: Call::Write(value) }])
 }
 
+/// Reads `x` both locally and linearizably, so that the two results can be compared.
 pub(super) fn read(model: &mut Model) -> Result<Vec<Effect>, String> {
     let node = selected(model, "read-x")?;
     let api = node.api.clone();
@@ -51,6 +53,7 @@ pub(super) fn read(model: &mut Model) -> Result<Vec<Effect>, String> {
     Ok([Call::LocalRead, Call::LinearizableRead].map(|call| Effect::Register { act, api: api.clone(), call }).into())
 }
 
+/// Returns the selected node. Fails outside the slow demo, while the past is shown, or if the node is down.
 fn selected<'a>(model: &'a Model, action: &str) -> Result<&'a Node, String> {
     if model.register.is_none() {
         return Err(format!("{action} works only in `raftdeck demo --slow`"));
@@ -60,6 +63,7 @@ fn selected<'a>(model: &'a Model, action: &str) -> Result<&'a Node, String> {
     if node.connected() { Ok(node) } else { Err(format!("{} is down", node.name)) }
 }
 
+/// Registers a new request, and opens the picture to show it.
 fn begin(model: &mut Model, request: Request) -> ActId {
     picture::open(model);
     model.unmark();
@@ -70,12 +74,14 @@ fn begin(model: &mut Model, request: Request) -> ActId {
     act
 }
 
+/// Handles a node's answer. Once the request has all its answers, adds its outcome to the events.
 pub(super) fn answered(model: &mut Model, act: ActId, call: Call, new: Answer) {
     let Some(register) = &mut model.register else { return };
     let Some(at) = register.open.iter().position(|(number, _)| *number == act.0) else { return };
     let (_, request) = &mut register.open[at];
     match (&mut *request, call) {
         (Request::Write { answer, value, .. }, _) => {
+            // A refused write never reaches the log, so it must not be matched to an entry.
             if matches!(new, Err(ClientError::NotDone(_) | ClientError::Refused { .. })) {
                 register.sent.retain(|write| write.value != *value);
             }
@@ -95,7 +101,7 @@ pub(super) fn answered(model: &mut Model, act: ActId, call: Call, new: Answer) {
     let sentence = register.open.remove(at).1.sentence();
     let text = clean(&Vec::from_iter(sentence.iter().map(|(_, text)| text.as_str())).join(" "));
     let tone = sentence.last().map_or(Tone::Plain, |(tone, _)| *tone);
-    // A late answer must not replace the request that the presenter has just made.
+    // If a newer request is on screen, show this late answer as a toast instead.
     if !is_shown {
         model.notify(tone, text.clone());
     }

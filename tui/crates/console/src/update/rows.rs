@@ -35,7 +35,7 @@ pub(crate) fn show(model: &mut Model, list: &'static List) {
     }
 }
 
-/// Moves the focus to the list `by` places further in the view.
+/// Moves the focus `by` lists forward in the view, wrapping around. Skips lists that the user may not read.
 pub(crate) fn turn(model: &mut Model, list: &List, by: isize) {
     let all =
         Vec::from_iter(model.view.lists().filter(|other| *other == list || model.check_role("", other.roles).is_ok()));
@@ -43,14 +43,14 @@ pub(crate) fn turn(model: &mut Model, list: &List, by: isize) {
     show(model, all[(at + all.len()).saturating_add_signed(by) % all.len()]);
 }
 
-/// Puts the cursor on a row.
+/// Puts the cursor on the row at index `at`, or on the last row if the list is shorter.
 pub(crate) fn select(model: &mut Model, list: &List, at: usize) {
     let listed = model.listed(list);
     let at = at.min(listed.len().saturating_sub(1));
     let listing = model.listing_mut(list);
     if let Some(row) = listed.get(at) {
         (listing.cursor, listing.place) = (Some(row.id.clone()), at);
-        // Other views show the node under the cursor.
+        // In the list of nodes, also move the node cursor that the other views use.
         let node = row.given("node").filter(|_| list.open == Some(Does::Node));
         model.cursor = node.and_then(|name| model.live.called(name)).map_or(model.cursor, |slot| slot.0);
     }
@@ -79,9 +79,11 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
     let is_loaded = model.answer(list, Part::Rows).is_some();
     let at = shown.iter().position(|other| *other == list).unwrap_or_default();
     let has_rows = |other: &&&List| model.listed(other).len() > 0;
+    // The nearest non-empty list on screen in the direction of the move.
     let beside =
         if by < 0 { shown[..at].iter().rfind(has_rows) } else { shown[at + 1..].iter().find(has_rows) }.copied();
     let listing = model.listing_mut(list);
+    // `isize::MAX` means the last row of this page, so it never moves on to another page or list.
     let is_beyond = is_at_end && by != isize::MAX;
     match (&listed.table.next, beside) {
         _ if by == isize::MIN => (listing.cursor, listing.resting, listing.pages) = (None, None, Vec::new()),
@@ -89,6 +91,7 @@ pub(crate) fn step(model: &mut Model, list: &'static List, by: isize) {
         _ if !is_loaded && by > 0 && listing.cursor.as_deref() == Some("") => {}
         (Some(next), _) if is_beyond && by > 0 => {
             listing.pages.extend(is_loaded.then(|| next.clone()));
+            // No row has an empty id, so the cursor falls back to position 0 when the new page arrives.
             (listing.cursor, listing.place) = (Some(String::new()), 0);
         }
         _ if is_beyond && by < 0 && !listing.pages.is_empty() => {
@@ -117,7 +120,7 @@ pub(crate) fn sort(model: &mut Model, list: &List, column: Option<usize>) {
     listing.resting = None;
 }
 
-/// Opens the page of a row.
+/// Opens the details page of the row with the given id.
 pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
     model.filters.remove(View::Page.name());
     // Request the details immediately, so that the history records what the page shows.
@@ -128,7 +131,7 @@ pub(crate) fn open_page(model: &mut Model, list: &'static List, id: String) {
     navigation::go(model, View::Page);
 }
 
-/// Opens the page of the row under the cursor, and pins the cursor to that row.
+/// Opens the details page of the row under the cursor, and keeps the cursor on that row.
 pub(crate) fn details(model: &mut Model, list: &'static List) {
     if let Some(row) = model.row().filter(|_| model.view != View::Page) {
         select(model, list, model.listed(list).cursor);
@@ -136,7 +139,7 @@ pub(crate) fn details(model: &mut Model, list: &'static List) {
     }
 }
 
-/// Runs an action of a list.
+/// Runs one of the actions that the list declares.
 pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<Vec<Effect>, String> {
     let row = model.row();
     let none = || format!("no row of {} under the cursor", list.name);
@@ -148,6 +151,7 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
         Does::Run(verb) => return commands::ask_words(model, &Vec::from_iter(verb.split(' '))),
         Does::Apply(operation) => return commands::apply(model, operation),
         Does::Form(spec) => {
+            // A form that edits a row is prefilled from that row. The `group` field defaults to the selected group.
             let chosen = if spec.edits { Some(only("this form", &targets::rows(model)?)?.clone()) } else { None };
             let row = chosen.as_ref();
             if let Some(why) = row.and_then(|row| row.given("not editable")) {
@@ -178,6 +182,7 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
             if at_ms < start.unix_ms {
                 return Err("this incident is older than the console's replay; Events (1) has its history".into());
             }
+            // Convert the row's Unix time to console time, using its distance from the end of the history.
             playback::to(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
             navigation::go(model, View::Cluster);
         }
@@ -190,6 +195,7 @@ pub(crate) fn act(model: &mut Model, list: &'static List, does: Does) -> Result<
     Ok(Vec::new())
 }
 
+/// Opens a list with the given filter, and puts the cursor on the given row.
 fn jump(model: &mut Model, Destination { list, filter, row }: Destination) {
     model.filters.insert(list.name, filter);
     model.unmark();
@@ -212,6 +218,7 @@ fn finding(world: &World, row: &Row) -> Result<Finding, String> {
     found.cloned().ok_or_else(|| "this problem has ended".to_owned())
 }
 
+/// Offers to run the command that fixes the selected problem. For failed jobs, opens the list of errors instead.
 fn follow_remedy(model: &mut Model) -> Result<Vec<Effect>, String> {
     let finding = finding(&model.live, only("a remedy", &targets::rows(model)?)?)?;
     if let Some(command) = finding.command() {

@@ -80,9 +80,11 @@ pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
     let listing = model.listing(list);
     // The nodes can act on all jobs of a query themselves, so we need not fetch every page.
     let is_by_query = list.has_query && list.count.is_some();
+    // Guess whether everything is already marked. On a list with several pages, that takes marks beyond this page.
     let is_page_marked = !listing.marks.is_empty() && listed.rows().all(|row| listing.marks.contains_key(&row.id));
     let was_all = listing.is_all_marked
         || (!is_by_query && is_page_marked && (listed.is_whole || listing.marks.len() > listed.len()));
+    // We can only mark the rows directly if those on screen are current and complete. Otherwise we fetch every page.
     let has_answer = listing.feeds.get(&Part::Rows).is_some_and(|feed| feed.answer.is_some());
     let is_outdated = has_answer && model.answer(list, Part::Rows).is_none();
     let has_all = listed.is_whole && !is_outdated && !listed.table.is_partial && listed.table.so_far.is_none();
@@ -105,7 +107,7 @@ pub(crate) fn mark_all(model: &mut Model, list: &List) -> Result<(), String> {
     Ok(())
 }
 
-/// Marks the rows of one more page. If any page cannot be marked, clears all marks.
+/// Handles a page that was fetched in order to mark all rows. If the page cannot be marked, clears all marks.
 pub(crate) fn mark_page(model: &mut Model, list: &List, page: Result<Arc<Table>, String>) {
     if model.listing(list).marking.is_some()
         && let Err(why) = page.and_then(|page| add_marks(model, list, &page))
@@ -115,6 +117,7 @@ pub(crate) fn mark_page(model: &mut Model, list: &List, page: Result<Arc<Table>,
     }
 }
 
+/// Marks the page's rows that match the filter, and notes which page to fetch next.
 fn add_marks(model: &mut Model, list: &List, page: &Table) -> Result<(), String> {
     if page.is_partial || page.so_far.is_some() {
         return Err("not all rows can be listed; narrow the filter, or mark rows with space".into());
