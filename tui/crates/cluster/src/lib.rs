@@ -1,6 +1,6 @@
 //! A model of a cluster, built from what its nodes report. This crate uses neither the terminal nor the network.
 //!
-//! - [`snapshot`] is the cluster at one moment;
+//! - [`snapshot`] describes the cluster at one moment;
 //! - [`health`] says who leads each group, and whether the group can commit;
 //! - [`diagnosis`] lists the cluster's problems;
 //! - [`world`] follows the nodes' streams over time, for the console;

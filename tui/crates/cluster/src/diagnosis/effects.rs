@@ -16,6 +16,7 @@ pub(super) fn arrange(all: Vec<Finding>, is_injected: impl Fn(&Finding) -> bool)
         all.into_iter().zip(repeated).filter(|(_, is_repeated)| !is_repeated).map(|(finding, _)| finding).collect();
     all.sort_by_key(|finding| finding.kind);
 
+    // Give each finding at most one direct cause: another finding that explains it, or else the injected faults.
     let faults = all.iter().position(|finding| finding.kind == Kind::FaultInjected);
     let cause =
         |effect| all.iter().position(|cause| explains(cause, effect)).or(faults.filter(|_| is_injected(effect)));
@@ -56,6 +57,7 @@ pub(super) fn repeats(finding: &Finding, other: &Finding) -> bool {
         }
 }
 
+/// Returns true if `cause` is a plausible reason for `effect`.
 pub(super) fn explains(cause: &Finding, effect: &Finding) -> bool {
     // To an isolated node, all others seem to be down.
     if effect.kind.is_connection_failure() {

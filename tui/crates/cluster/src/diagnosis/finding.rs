@@ -88,6 +88,7 @@ impl Finding {
             && (self.handler == other.handler || self.detail == other.detail)
     }
 
+    /// Merges another report of the same problem into this finding, keeping the earlier start and the higher severity.
     pub(super) fn absorb(&mut self, other: Finding) {
         self.since_ms = self.since_ms.into_iter().chain(other.since_ms).min();
         self.own_severity = self.own_severity.max(other.own_severity);
@@ -99,6 +100,7 @@ impl Finding {
         }
     }
 
+    /// Converts a problem into a finding. `node` names the affected node, and `reporter` names who reported it.
     pub(super) fn of(problem: &Problem, node: String, reporter: &str) -> Finding {
         let kind = Kind::of(problem);
         let object = match kind {

@@ -22,16 +22,19 @@ use super::{
 };
 use crate::{health::Health, snapshot::Snapshot};
 
-/// Maximum number of problems that we keep, and likewise of downtimes and of leader gaps.
+/// Maximum number of problems that we keep. The same limit applies to downtimes, and to *gaps*: the periods in which a
+/// node had no leader.
 const KEPT_MAX: usize = 5_000;
 
-/// A shorter leader gap is just a transfer, and a shorter planned stop is just a restart. Neither is an incident.
+/// A gap shorter than this is just a leadership transfer, not an incident.
 const TRANSFER_MS_MAX: u64 = 250;
+/// A planned stop shorter than this is just a restart, not an incident.
 const RESTART_MS_MAX: u64 = 3_000;
 
 /// Maximum time between a cause and its effect being noticed.
 const RELATED_MS: u64 = 30_000;
 
+/// The end time of an incident that has not ended yet.
 const ONGOING: u64 = u64::MAX;
 
 #[derive(Clone, Debug)]
@@ -81,6 +84,7 @@ impl Incident {
         own.is_same(other) && own.handler == other.handler
     }
 
+    /// Returns true if `other` is an effect or a duplicate of this incident, and should be nested under it.
     fn accounts_for(&self, other: &Incident) -> bool {
         // An outage remains a separate incident with its own times, whatever caused it.
         if other.finding.kind == Kind::NoLeader || other.is_downtime {
@@ -100,17 +104,19 @@ impl Incident {
     }
 }
 
+/// One problem, merged from the journal records of all nodes that reported it.
 #[derive(Clone, Debug)]
 struct Recorded {
-    /// The problem's worst explanation, as worded by the first record that gave it.
+    /// The problem's highest-ranking description. Among records of equal rank, the earliest wins.
     problem: Problem,
-    /// That record's rank and time. `None` if we only have the ending record, which may describe the recovery.
+    /// The rank and time of the record that `problem` came from. `None` if we have only seen the record of the
+    /// problem's end, whose text may describe the recovery instead.
     explained: Option<(Rank, Reverse<u64>)>,
     severity: Severity,
     reporters: BTreeMap<u64, Account>,
 }
 
-/// What one node has last recorded about a problem.
+/// One node's latest record of when a problem began and ended.
 #[derive(Clone, Copy, Debug, Default)]
 struct Account {
     begun_ms: u64,
@@ -225,6 +231,7 @@ impl History {
         all
     }
 
+    /// Converts a recorded problem into an incident, and estimates its end if no node recorded one.
     fn of_problem(&self, recorded: &Recorded, present: Present<'_>) -> Incident {
         let mut incident = own_incident(&recorded.problem, recorded.until_ms(), present);
         let finding = &mut incident.finding;
@@ -260,6 +267,7 @@ impl History {
         incident
     }
 
+    /// Returns when the node went down, for its first downtime that ended after `after_ms`.
     fn next_stop_ms(&self, node: u64, after_ms: u64) -> Option<u64> {
         let mut later = self.downtimes.range((after_ms.saturating_add(1), 0)..);
         later.find(|((_, of), _)| *of == node).map(|(_, downtime)| downtime.since_ms)
@@ -303,6 +311,7 @@ impl History {
     }
 }
 
+/// Creates an incident with no reporter other than the affected node.
 fn own_incident(problem: &Problem, until_ms: u64, present: Present<'_>) -> Incident {
     let node = present.snapshot.name(NodeId(problem.node));
     Incident { finding: Finding::of(problem, node.clone(), &node), until_ms, is_downtime: false }
@@ -318,7 +327,9 @@ fn voters_by_group(health: &Health) -> BTreeMap<u64, BTreeSet<u64>> {
     voters
 }
 
+/// Returns the periods in which at least half of the voters were absent, leaving out very short periods.
 fn without_majority(voters: &BTreeSet<u64>, absences: impl Iterator<Item = Absence>) -> Vec<std::ops::Range<u64>> {
+    // Sweep over the start (+1) and the end (-1) of each absence. We count per node, since absences can overlap.
     let mut changes: BTreeMap<u64, Vec<(u64, i64)>> = BTreeMap::new();
     for absence in absences.filter(|absence| voters.contains(&absence.node) && absence.since_ms < absence.until_ms) {
         changes.entry(absence.since_ms).or_default().push((absence.node, 1));
@@ -369,6 +380,7 @@ fn joined(all: Vec<Incident>) -> Vec<Incident> {
 fn without_effects(mut all: Vec<Incident>) -> Vec<Incident> {
     let starts = Vec::from_iter(all.iter().map(Incident::since_ms));
     let causes = Vec::from_iter(all.iter().map(|effect| {
+        // Only an incident that began within `RELATED_MS` of the effect can be its cause.
         let first = starts.partition_point(|ms| ms.saturating_add(RELATED_MS) < effect.since_ms());
         let end = starts.partition_point(|ms| *ms <= effect.since_ms().saturating_add(RELATED_MS));
         (first..end).find(|cause| all[*cause].accounts_for(effect))

@@ -13,7 +13,7 @@ use crate::{faults, snapshot::Status};
 
 type Nodes = BTreeSet<u64>;
 
-/// For each node, the nodes at the other end.
+/// A set of links, as a map from each node to its peers on those links.
 type Links = BTreeMap<u64, Nodes>;
 
 /// Describes the active faults. The text is empty if there are none.
@@ -41,7 +41,7 @@ pub fn describe(statuses: &[&Status], name_of: &dyn Fn(u64) -> String) -> String
     }
     let list = |nodes: &Nodes| Vec::from_iter(nodes.iter().map(|node| name_of(*node))).join(" ");
     let mut parts = Vec::new();
-    // Each cut link is named once, from its smaller side.
+    // A cut appears under both of its sides. Describe it only once, with the smaller side first.
     let mut named = Nodes::new();
     for (side, peers) in bundles(&cuts) {
         if !peers.is_subset(&named) {

@@ -19,13 +19,13 @@ use crate::snapshot::{Node, Reach, Snapshot};
 
 pub use self::finding::{Finding, Object, serialize_findings};
 
-/// The name for this program in the list of who has seen a problem.
+/// The reporter's name for problems that this program has noticed itself, rather than heard from a node.
 const HERE: &str = "here";
 
 /// Returns the problems, the worst first.
 pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
-    // A node that only just fell silent has no problem yet, and its last status still counts. We know nothing about a
-    // node until the first connection attempt has finished.
+    // Skip nodes whose first connection attempt is still in progress, since we know nothing about them. Keep nodes that
+    // have only just gone silent: they have no problem yet, and their last status is still valid.
     let has_report = |node: &&Node| node.problem.is_some() || matches!(node.reach, Reach::Up | Reach::Silent);
     let nodes = Vec::from_iter(snapshot.present().filter(has_report));
     let usable = nodes.iter().filter(|node| node.problem.is_none());
@@ -41,15 +41,16 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
         match (&node.problem, &node.last_status) {
             (None, None) => {}
             (Some(problem), _) => {
-                // A node that has never answered goes by its address.
+                // If the node has never answered, we only know its address. Look up its name in the member list.
                 let member = members().find(|member| member.api == node.name);
                 let name = member.map_or_else(|| node.name.clone(), |member| name_of(member.node));
                 merge(&mut findings, Finding::of(problem, name, HERE));
             }
             (None, Some(status)) => {
-                // Nodes of earlier releases do not apply these rules themselves.
+                // Older nodes do not run these diagnosis rules, so we also run them here on the status.
                 let evident = NodeSample::of_status(status).problems();
-                // A leader's view of its quorum is for alerts. The combined statuses tell us more, and sooner.
+                // Leaders report `QuorumAtRisk` for alerting. Ignore that: `quorum::add` detects it sooner and in more
+                // detail from the combined statuses.
                 let reported = status.problems.iter().filter(|problem| Kind::of(problem) != Kind::QuorumAtRisk);
                 for problem in reported.chain(&evident) {
                     merge(&mut findings, Finding::of(problem, name_of(problem.node), &node.name));
@@ -58,7 +59,7 @@ pub fn diagnose(snapshot: &Snapshot) -> Vec<Finding> {
         }
     }
     quorum::add(&mut findings, &statuses, snapshot.group, &name_of);
-    // A node's fault problem lags behind its list of active faults, so trust the list.
+    // The `FaultInjected` problem lags behind a node's list of active faults, so we describe faults from the list.
     let faults = injected::describe(&statuses, &name_of);
     findings.retain(|finding| finding.kind != Kind::FaultInjected || !faults.is_empty());
     if let Some(finding) = findings.iter_mut().find(|finding| finding.kind == Kind::FaultInjected) {

@@ -1,4 +1,5 @@
-//! The rules that need the statuses of several nodes: whether each group has a leader, a quorum, and a vote to spare.
+//! Diagnosis rules that need the statuses of several nodes. They check that each group has a leader and a quorum, and
+//! would survive one more failure.
 
 use std::collections::BTreeSet;
 
@@ -20,6 +21,7 @@ use crate::{
 
 const GROUPS_NAMED_MAX: usize = 3;
 
+/// Adds the findings about leaders and quorums to `findings`.
 pub(super) fn add(
     findings: &mut Vec<Finding>,
     statuses: &[&Status],
@@ -30,6 +32,7 @@ pub(super) fn add(
     let newest = health.group(selected).unwrap_or(health.first()).newest;
     let finding =
         |kind: Kind, node: u64, detail: &str| Finding::of(&kind.problem(node, detail), name_of(node), &name_of(node));
+    // If there is no newest log, none of the nodes that answer has any data.
     let Some(newest) = statuses.iter().find(|status| Some(status.id()) == newest) else {
         let (kind, detail) = if all_answer(statuses) {
             (Kind::GroupLost, "the nodes have no data: are their volumes mounted?")
@@ -38,6 +41,7 @@ pub(super) fn add(
         };
         return findings.extend(statuses.first().map(|status| finding(kind, status.node, detail)));
     };
+    // A new cluster has not held an election yet, so we only report the members that it is waiting for.
     if statuses.iter().all(|status| status.term == 0) {
         for node in awaited_founders(statuses, newest) {
             findings.push(finding(
@@ -49,7 +53,7 @@ pub(super) fn add(
         return;
     }
     let groups = health.groups();
-    // A problem does not name the only group of a cluster.
+    // Findings only mention group ids if the cluster has several groups.
     let shown_id = |group: &Group| health.has_several_groups().then_some(group.id.0);
     for (state, kind, words) in [
         (State::Lost, Kind::GroupLost, "all replicas are lost"),
@@ -75,6 +79,7 @@ pub(super) fn add(
         let detail = format!("{words}{}: requests are refused", in_groups(&ids));
         merge(findings, Finding { since_ms, groups: ids, ..finding(kind, newest.node, &detail) });
     }
+    // Warn about groups that still commit, but would lose their quorum with one more failure.
     for group in groups.iter().filter(|group| group.state.can_commit() && !group.network.has_spare_vote()) {
         let missing: Nodes = &group.network.voters.all() - &group.network.strongest();
         if let Some(node) = missing.first() {
@@ -84,6 +89,7 @@ pub(super) fn add(
     }
 }
 
+/// Returns true if we have a status from every known member.
 fn all_answer(statuses: &[&Status]) -> bool {
     let mut known = statuses.iter().flat_map(|status| &status.known).peekable();
     // An empty member list proves little: the console strips addresses from its statuses, and a single empty node may

@@ -1,6 +1,7 @@
-//! One Raft group, as the nodes describe it: its replicas, which of them work, and whether it can commit.
+//! Computes the health of one Raft group: its replicas, which of them work, and whether the group can commit.
 //!
-//! We take the placement from the newest copy of the placement table, and the voters from the newest log.
+//! The placement table says which nodes should hold the group, and the Raft log says which nodes vote. The nodes may
+//! disagree about both, so we use the newest copy of each.
 
 use std::fmt;
 
@@ -55,14 +56,14 @@ impl fmt::Display for State {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub id: GroupId,
-    /// The leader, which reaches a majority. This program may not be able to reach it.
+    /// The leader, if it can reach a majority. It may still be unreachable from this program.
     pub leader: Option<NodeId>,
-    /// The leader that the placement table names; none until there is a table.
+    /// The preferred leader according to the placement table. `None` until a table exists.
     pub wanted_leader: Option<NodeId>,
-    /// The term of the leader, or else the highest.
+    /// The leader's term or, without a leader, the highest term of any replica.
     pub term: u64,
     pub commit: u64,
-    /// How many committed entries the slowest voter lacks. Only voters that answer count.
+    /// How many committed entries the slowest voter is missing. Voters that do not answer are ignored.
     pub behind: Option<u64>,
     pub live_jobs: u64,
     /// The node with the newest log, among those that answer.
@@ -76,7 +77,7 @@ pub struct Group {
     /// The source and destination of the replica move in progress.
     pub moving: Option<(NodeId, NodeId)>,
     pub state: State,
-    /// How long the group has failed to commit anything, if it should have.
+    /// How long the group has gone without a commit, if it is stalled.
     pub stalled_ms: Option<u64>,
     /// The voters of this group, and which of them reach each other.
     pub network: Network,

@@ -62,12 +62,12 @@ impl Health {
         Health { groups: groups.collect(), faults, election_timeout_ms: timeouts.filter(|ms| *ms > 0).max() }
     }
 
-    /// All groups by id. There is at least one.
+    /// Returns all groups, sorted by id. There is at least one.
     pub fn groups(&self) -> &[Group] {
         &self.groups
     }
 
-    /// The group that holds the members, the users and the placement table.
+    /// Returns the first group, which stores the members, the users and the placement table.
     pub fn first(&self) -> &Group {
         &self.groups[0]
     }
@@ -84,7 +84,7 @@ impl Health {
         })
     }
 
-    /// Returns true if there are several groups. Texts then name groups, but no verdict depends on this.
+    /// Returns true if there are several groups. This only affects whether messages name groups, not the health itself.
     pub fn has_several_groups(&self) -> bool {
         self.groups.len() > 1
     }
@@ -108,7 +108,7 @@ impl Health {
         !self.faults.is_empty()
     }
 
-    /// Returns the longest election timeout. A fault that lasts longer than this costs a leader its followers.
+    /// Returns the longest election timeout. Followers give up on a leader if a fault lasts longer than this.
     pub fn election_timeout_ms(&self) -> u64 {
         self.election_timeout_ms.unwrap_or(ELECTION_TIMEOUT_MS)
     }

@@ -29,13 +29,13 @@ pub type Nodes = BTreeSet<NodeId>;
 /// The nodes that vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Voters {
-    /// The voters; during a change, the new ones.
+    /// The voters. During a membership change, these are the new voters.
     pub current: Nodes,
-    /// The old voters during a change, else empty.
+    /// The old voters during a membership change. Empty at other times.
     pub outgoing: Nodes,
 }
 
-/// How many of a set of voters agree or are reached.
+/// A vote tally: `have` voters agree or are reachable, out of `of` voters in total.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VoteCount {
     pub have: usize,
@@ -67,7 +67,7 @@ impl Voters {
         }
     }
 
-    /// Old and new voters.
+    /// Returns the old and the new voters together.
     pub fn all(&self) -> Nodes {
         &self.current | &self.outgoing
     }
@@ -116,7 +116,8 @@ pub fn hears(status: &NodeStatus, node: u64) -> bool {
     peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(CONTACT_TIMEOUT_MS))
 }
 
-/// Filters the nodes that one group of `status` reports as stalled, keeping those that no broken link explains.
+/// Returns the nodes in `reported` that are really stalled. A peer whose link is down only seems stalled, so we leave
+/// it out.
 pub(crate) fn stalled(status: &NodeStatus, reported: &[u64]) -> impl Iterator<Item = NodeId> {
     let is_connected = |node: u64| status.peers.iter().any(|peer| peer.node == node && peer.link() == LinkState::Up);
     reported.iter().copied().filter(move |node| *node == status.node || is_connected(*node)).map(NodeId)
@@ -140,7 +141,7 @@ pub struct Network {
     pub resyncing: Nodes,
     /// Nodes that are connected but do not store entries. A stalled leader can still commit with the other nodes.
     pub stalled: Nodes,
-    /// Broken links, the smaller id first.
+    /// The broken links, each with the smaller node id first.
     cuts: BTreeSet<(NodeId, NodeId)>,
 }
 
@@ -176,7 +177,7 @@ impl Network {
             && is_linked
     }
 
-    /// How many voters a node reaches.
+    /// Counts the voters that a node can reach.
     pub fn share_of(&self, node: NodeId) -> VoteCount {
         self.voters.share(|voter| self.reaches(node, voter))
     }
@@ -209,6 +210,7 @@ impl Network {
         if self.cuts.is_empty() {
             return sides;
         }
+        // Find the connected components: each node merges all the sides that it has a link to.
         for &node in &self.up {
             let is_linked =
                 |side: &Nodes| side.iter().any(|other| !self.cuts.contains(&(node.min(*other), node.max(*other))));

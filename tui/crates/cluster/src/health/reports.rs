@@ -1,4 +1,5 @@
-//! The statuses from which we judge a cluster's health, in the same shape for any number of groups.
+//! The input for computing a cluster's health: the nodes' statuses, with the same view of each Raft group whether the
+//! cluster has one group or many.
 //!
 //! A status describes one group in detail, and has per-group summaries only if there are several groups. [`replica`]
 //! hides that difference.
@@ -99,7 +100,7 @@ pub fn replica(status: &NodeStatus, group: GroupId) -> Option<Cow<'_, GroupStatu
     Some(summary)
 }
 
-/// Summarizes the group that a status describes in detail.
+/// Builds a group summary from the detailed fields of a status.
 pub fn selected_replica(status: &NodeStatus) -> GroupStatus {
     let ids = |nodes: Nodes| nodes.into_iter().map(|node| node.0).collect();
     let voters = Voters::of_status(status);

@@ -1,13 +1,15 @@
-//! The history: every fact applied to the world, plus periodic checkpoints, so that we can show any moment again.
+//! The console's history, which lets the user go back to any earlier moment. It stores every *fact* (a node's report or
+//! an operator's action) that was applied to the [`World`], our model of the cluster. It also stores periodic copies of
+//! the world, called *checkpoints*.
 //!
-//! Facts are ordered by hybrid time rather than by arrival, because one node's stream is always a little ahead of
-//! another's. Each fact has a [`Moment`]. An observation's moment comes from its stamp. Other facts are placed right
-//! after everything that was known when they arrived. The world at a past moment is the result of exactly the facts up
-//! to that moment.
+//! Facts are ordered by their hybrid logical clock rather than by arrival, because one node's stream is always a little
+//! ahead of another's. Each fact has a [`Moment`]. For a node's observation, this comes from the node's timestamp.
+//! Other facts are placed right after everything that was known when they arrived. The world at a past moment is the
+//! result of exactly the facts up to that moment.
 //!
 //! To show a moment, we take the last checkpoint before it and replay the facts from there. A running cluster's history
-//! is bounded: when it is full we thin it out, and old facts are dropped in whole stretches from checkpoint to
-//! checkpoint. A recording's history is kept in full.
+//! is bounded. When it is full, we *thin* it by dropping the least important facts. Old facts expire in *stretches*,
+//! each of which runs from one checkpoint to the next. A recording's history is kept in full.
 //!
 //! Invariants:
 //! - past worlds are built by the same function as the live world. A fact that arrives late is also applied to the
@@ -60,7 +62,7 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Unix milliseconds.
+    /// Returns the moment in Unix milliseconds.
     pub fn at_ms(self) -> u64 {
         self.stamp.at_ms
     }
@@ -72,6 +74,7 @@ impl Moment {
     }
 }
 
+/// A record in the history, with its place in time and its significance.
 #[derive(Clone, Debug)]
 struct Kept {
     moment: Moment,
@@ -192,9 +195,12 @@ impl History {
         // those facts belongs some ten thousand records back.
         let place = self.records.partition_point(|kept| kept.moment <= moment);
         let position = self.first + place as u64;
+        // Apply the record at its arrival time or its own timestamp, whichever is earlier. Cap that at the next
+        // record's time, so that time never runs backwards during a replay.
         let next = self.records.get(place).map(|next| next.applied_at);
         let times = [Some(record.at), Some(moment.time(record.at)), next].into_iter().flatten();
         let applied_at = times.min_by_key(|time| time.run_ms).unwrap_or(record.at);
+        // If the record arrived late, the checkpoints after it do not include it yet.
         for (at, world) in self.checkpoints.iter_mut().rev().take_while(|(at, _)| *at > position) {
             *at += 1;
             world.apply(applied_at, &record.fact);
@@ -214,7 +220,7 @@ impl History {
         moment
     }
 
-    /// The size to which a full history shrinks.
+    /// Returns the size to which we shrink a full history. The headroom avoids thinning again on every new fact.
     fn thinned_bytes(&self) -> usize {
         self.max_bytes / 4 * 3
     }
@@ -231,6 +237,7 @@ impl History {
             bytes: weight(&record.fact),
         }));
         let is_dropped = thinning::choose(&candidates, self.shown_ms, self.bytes - self.thinned_bytes());
+        // Shift the positions of the older records forward over the gaps, so that newer records keep their positions.
         let first = self.first;
         let dropped_from =
             |position: u64| is_dropped.iter().skip((position - first) as usize).filter(|is| **is).count() as u64;
@@ -290,6 +297,7 @@ impl History {
 
     /// Assigns a moment to a fact that has just arrived.
     fn moment(&mut self, record: &Record) -> Moment {
+        // Tick our own hybrid clock, so that `now` is later than every fact so far.
         let Stamp { at_ms, logical, .. } = self.newest;
         let now = match record.at.unix_ms {
             unix_ms if unix_ms > at_ms => Stamp { at_ms: unix_ms, ..Stamp::default() },
@@ -355,17 +363,17 @@ impl History {
         found.map(|at| self.first + at as u64)
     }
 
-    /// The record at a position, if it is kept.
+    /// Returns the record at a position, unless it has been dropped.
     fn at(&self, position: u64) -> Option<&Kept> {
         self.records.get(usize::try_from(position.checked_sub(self.first)?).ok()?)
     }
 
-    /// The fact at a position, with its mark.
+    /// Returns the fact at a position, and its significance.
     pub(super) fn fact(&self, position: u64) -> Option<(&Fact, Significance)> {
         self.at(position).map(|kept| (&kept.record.fact, kept.mark))
     }
 
-    /// The time and the moment of a record.
+    /// Returns the time and the moment of the record at a position.
     pub fn place(&self, position: u64) -> Option<(Time, Moment)> {
         self.at(position).map(|kept| (kept.time(), kept.moment))
     }
@@ -384,6 +392,7 @@ impl History {
     pub fn run_ms_of_day(&self, of_day_ms: u64) -> Option<u64> {
         const DAY_MS: u64 = 86_400_000;
         let (first, last) = self.span()?;
+        // How long before the newest record the clock last showed that time of day.
         let back = (last.unix_ms % DAY_MS + DAY_MS - of_day_ms % DAY_MS) % DAY_MS;
         let at = last.run_ms.checked_sub(back)?;
         (at >= first.run_ms).then_some(at)

@@ -10,7 +10,7 @@ use raftdeck_text::{cells::clean, tone::Tone};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-/// Tones of the console's own events, by their number.
+/// The tones of the console's own events, indexed by the number that old recordings store.
 const TONES: [Tone; 4] = [Tone::Plain, Tone::Good, Tone::Warn, Tone::Bad];
 
 /// Converts a line from version 1 to version 2. An old line has two timestamps, a node's slot, and one more field that
@@ -86,6 +86,7 @@ fn renamed(value: Value, names: &[(&str, &str)]) -> Value {
     }
 }
 
+/// Converts a fault from an old status into the JSON form of a `Fault` message.
 fn fault(old: &Value) -> Value {
     let (kind, other) = (&old["kind"], &old["kind"]["Other"]);
     let fault = match (kind.get("Cut"), other["peer"].as_u64()) {
@@ -99,6 +100,7 @@ fn fault(old: &Value) -> Value {
     json!({"id": old["id"], "left_ms": old["left_ms"], "spec": {"fault": fault}, "label": label.trim(), "effect": effect})
 }
 
+/// An observation as release 0.1 stored it. The meaning of most fields depends on `kind`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Observed {
@@ -132,6 +134,7 @@ impl Observed {
         }
     }
 
+    /// Converts the observation according to its old `kind` number. Several kinds reuse `granted` as a general flag.
     fn what(&self) -> Option<What> {
         let &Observed { term, peer, index, last, role, granted, pre, .. } = self;
         let refusal = if granted { VoteRefusal::None } else { self.refusal() }.into();
@@ -173,6 +176,7 @@ impl Observed {
         })
     }
 
+    /// Recovers the reason for a change from the phrases in its sentence.
     fn reason(&self) -> Option<Cause> {
         let reasons = [
             ("heard no leader", Reason::ElectionTimeout),
@@ -255,7 +259,7 @@ fn job_event(text: &str) -> Event {
     }
 }
 
-/// The first number that follows this letter, as in `n3` or `T7`; 0 if there is none.
+/// Returns the first number that follows `letter`, as in `n3` or `T7`, or 0 if there is none.
 fn number_after(text: &str, letter: char) -> u64 {
     let words = text.split([' ', ',', ':']);
     words.filter_map(|word| word.strip_prefix(letter)).find_map(|number| number.parse().ok()).unwrap_or_default()

@@ -1,4 +1,6 @@
-//! Playback: shows a moment of the past instead of the present.
+//! Plays back the console's history, like a video player: the user can pause, seek and change the speed.
+//!
+//! Times named `run_ms` count from the start of the console. A *position* is the index of a record in the history.
 
 use super::{
     facts::{History, Moment},
@@ -8,6 +10,7 @@ use crate::world::{World, fact::Time, messages::traffic::Stretched};
 
 /// The playback speeds, in percent.
 const SPEEDS: [u64; 7] = [1, 10, 50, 100, 200, 500, 1000];
+/// The index of 100% in [`SPEEDS`].
 const SPEED_NORMAL: usize = 3;
 
 /// The playback state. `world` reflects exactly the history up to `upto`, so all panes show the same moment.
@@ -55,7 +58,7 @@ impl Playback {
         self.upto.at_ms()
     }
 
-    /// The speed, such as `0.5x`.
+    /// Formats the speed, such as `0.5x`.
     pub fn speed(&self) -> String {
         format!("{}x", SPEEDS[self.speed] as f64 / 100.0)
     }
@@ -78,6 +81,7 @@ impl Playback {
 
     /// Advances playback by the time that has passed until `now`, but not beyond `end_ms`.
     pub fn play(&mut self, history: &History, now: Time, end_ms: u64) {
+        // Milliseconds times a speed in percent gives hundredths of a millisecond, the unit of `at_cms`.
         let by = now.run_ms.saturating_sub(self.moved_run_ms).saturating_mul(SPEEDS[self.speed]);
         self.moved_run_ms = now.run_ms;
         // Skip periods in which the cluster's clock was stopped, since there is nothing to play.
@@ -85,6 +89,7 @@ impl Playback {
         let at_cms = self.at_cms.saturating_add(by).saturating_add(skipped).min(end_ms.saturating_mul(100));
         let upto = history.moment_at(at_cms / 100);
         let Some(mut replay) = self.replay.take() else { return self.go(history, at_cms, upto) };
+        // A slow replay freezes time at each interesting record. Once such a stop is over, move on to the next one.
         if !replay.holds(by.div_ceil(100)) {
             let has_messages = !self.world.traffic.is_empty();
             if let Some(position) = replay.stop(history, self.position..history.position(upto), has_messages) {
@@ -109,7 +114,7 @@ impl Playback {
         self.replay.is_some()
     }
 
-    /// The messages that travel while a replay holds time still.
+    /// Returns the progress of the messages being animated, if a slow replay has frozen time to show them.
     pub fn stretched(&self) -> Option<Stretched> {
         self.replay.as_ref()?.stretched()
     }
@@ -125,9 +130,11 @@ impl Playback {
         }
     }
 
+    /// Seeks to a moment.
     fn go(&mut self, history: &History, at_cms: u64, upto: Moment) {
         self.replay = None;
         let position = history.position(upto);
+        // Going forwards, we can keep the current world, unless the records that follow it may have been dropped.
         if upto >= self.upto && self.position > history.first {
             history.forward(&mut self.world, self.position, position);
         } else {

@@ -94,6 +94,7 @@ impl Writer {
         self.out.write_all(b"\n")
     }
 
+    /// Writes the facts that have arrived since the last call.
     pub fn follow(&mut self, history: &History) -> io::Result<()> {
         for record in history.since(self.arrivals) {
             if matches!(record.fact, Fact::Journal(_)) {
@@ -145,6 +146,7 @@ pub fn read(path: &Path) -> Result<Vec<Record>, String> {
     if records.is_empty() { Err(format!("{name}: nothing was recorded")) } else { Ok(records) }
 }
 
+/// Parses a recording. An error holds the line number and the reason.
 fn parse(mut input: impl io::BufRead) -> Result<Vec<Record>, (usize, String)> {
     let mut version = 0;
     let mut records: Vec<Record> = Vec::new();

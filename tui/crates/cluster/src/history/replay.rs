@@ -33,6 +33,7 @@ pub struct Replay {
     hold: Option<Hold>,
 }
 
+/// Identifies a kind of message on one link in one term. The replay stops only for the first message of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Novelty {
     from: u64,
@@ -42,9 +43,10 @@ struct Novelty {
     refusal: i32,
 }
 
+/// A stop in progress, during which the cluster's time is frozen.
 #[derive(Clone, Copy, Debug)]
 struct Hold {
-    /// The first of the messages that travel, if the stop is for messages.
+    /// The first of the messages being animated. `None` if we stopped for another event, such as a role change.
     first: Option<SentMessage>,
     passed_ms: u64,
 }
@@ -59,6 +61,7 @@ impl Replay {
         // Allow a generous gap: the timeout is random, and an isolated leader waits as long again before it steps down.
         let gap_max_ms = 5 * election_timeout_ms;
 
+        // Walk back to the first related fault or candidacy, stopping at a long gap or at the previous leader's win.
         let mut first = history.find(before, true, is_part)?;
         while let Some(earlier) = history.find(first, true, is_part) {
             let gap_ms = between_ms(earlier, first);
@@ -72,6 +75,7 @@ impl Replay {
             }
             first = earlier;
         }
+        // Then walk forward until a leader is elected.
         let mut last = first;
         while new_role(history.fact(last)?.0) != Some(Role::Leader)
             && let Some(later) = history.find(last + 1, false, |fact, mark| is_part(fact, mark) && !is_fault(fact))
@@ -81,6 +85,7 @@ impl Replay {
         }
         // If no fault started it, begin early enough to include the pre-vote.
         let lead_in_ms = if is_fault(history.fact(first)?.0) { 1 } else { election_timeout_ms / 2 };
+        // If no election followed, play on for long enough to show that none starts.
         let aftermath_ms = if last == first { 2 * election_timeout_ms } else { election_timeout_ms / 2 };
         Some(Replay {
             from_ms: time(first).saturating_sub(lead_in_ms),
@@ -133,6 +138,7 @@ impl Replay {
         last
     }
 
+    /// Returns true if the message is worth a stop, and we have not stopped for one like it yet.
     fn is_new(&self, message: &SentMessage) -> bool {
         // An old leader's messages are only of interest if they are lost.
         let is_of_new_leader =

@@ -1,4 +1,5 @@
-//! Ranks facts by significance, which decides where playback stops when stepping through time.
+//! Ranks the history's facts (node reports and operator actions) by significance. This decides where playback stops
+//! when the user steps through time.
 
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::wire::{Role, observation::What};
@@ -15,7 +16,7 @@ pub enum Significance {
     /// An observation that has no line of its own in the events pane.
     Seen,
     Event,
-    /// A fault, a command of the operator, or a role that changed.
+    /// A turning point: a fault, an operator's command, or a node becoming a candidate or the leader.
     Turn,
     /// An invariant was broken.
     Broken,

@@ -11,7 +11,7 @@ use raftdeck_text::{span_ms, tone::Tone};
 use super::significance::Significance;
 use crate::world::fact::{Fact, NodeMsg, Record};
 
-/// A kind of record to stop at.
+/// A condition for stopping a simulation. `fits` returns true for the records to stop at.
 #[derive(Clone, Copy, Debug)]
 pub struct Stop {
     pub name: &'static str,
@@ -84,7 +84,7 @@ pub struct SimulationProgress {
     /// The time up to which the simulation has run.
     pub upto_ms: u64,
     pub goal: Option<Goal>,
-    /// How it ended.
+    /// The simulation's outcome, once it has ended.
     pub ending: Option<(Tone, String)>,
 }
 
@@ -99,13 +99,13 @@ impl SimulationProgress {
     }
 }
 
-/// The simulator's output for one stretch of time.
+/// One batch of the simulator's output, covering a period of simulated time.
 #[derive(Clone, Debug)]
 pub struct Stretch {
     pub records: Vec<Record>,
     /// All records before this time are known.
     pub upto_ms: u64,
-    /// Set only in the last stretch.
+    /// The simulation's outcome. Only the last batch has one.
     pub ending: Option<Ending>,
 }
 
@@ -119,7 +119,7 @@ pub struct Simulation {
     /// Where its faults come from: `scenario` or `seed`.
     pub source: &'static str,
     pub seed: u64,
-    /// The command that runs it again, without a screen.
+    /// The command line that reruns this simulation without the console.
     pub again: String,
 }
 

@@ -31,6 +31,7 @@ enum Worth {
     AroundShown,
 }
 
+/// A fact that may be dropped, with its time, significance and estimated size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate<'a> {
     pub(super) at_ms: u64,
@@ -72,6 +73,7 @@ impl Ranking {
     fn worth(&mut self, candidate: &Candidate<'_>) -> Option<Worth> {
         let Candidate { at_ms, fact, mark, .. } = *candidate;
         let period = Some(at_ms / SPARSE_STATUS_MS);
+        // First rank the fact by its kind. A disconnect is always kept, but the failed retries after it are routine.
         let own = match fact {
             _ if mark >= Significance::Turn => return None,
             Fact::Member { .. } | Fact::Moved { .. } | Fact::Group(_) => return None,
@@ -91,6 +93,7 @@ impl Ranking {
             _ if mark == Significance::Event => Worth::Event,
             _ => Worth::Routine,
         };
+        // Then raise its rank if it is close to a turn or to the time being viewed.
         let next_turn = self.turns_ms.partition_point(|turn_ms| turn_ms.saturating_add(AROUND_TURN_MS) < at_ms);
         let is_around_turn =
             self.turns_ms.get(next_turn).is_some_and(|turn_ms| turn_ms.abs_diff(at_ms) <= AROUND_TURN_MS);

@@ -14,7 +14,7 @@ const CELLS_MAX: u64 = 4096;
 /// Maximum number of ranges that we keep of a log.
 const RANGES_MAX: usize = 64;
 
-/// First index, last index, term.
+/// A run of entries with the same term: (first index, last index, term).
 type Range = (Index, Index, Term);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,7 @@ impl Tail {
         tail
     }
 
+    /// Appends a range, extending the last range if the new one continues it in the same term.
     fn push(&mut self, (first, last, term): Range) {
         match self.0.last_mut() {
             Some((_, end, of)) if *of == term && end.0.checked_add(1) == Some(first.0) => *end = last,
@@ -62,12 +63,12 @@ impl Tail {
         Some(self.0[before + 1].0)
     }
 
-    /// The oldest index shown.
+    /// Returns the oldest index in the tail.
     pub fn first(&self) -> Option<Index> {
         self.0.first().map(|range| range.0)
     }
 
-    /// The term of the entry at `index`, if it is shown.
+    /// Returns the term of the entry at `index`, if the tail includes it.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         let at = self.0.partition_point(|(_, last, _)| *last < index);
         self.0.get(at).filter(|(first, _, _)| *first <= index).map(|(_, _, term)| *term)
@@ -88,7 +89,7 @@ impl Tail {
         });
     }
 
-    /// Removes the entries from this index on.
+    /// Removes the entry at `from` and all later entries.
     pub fn cut(&mut self, from: Index) {
         self.0.retain_mut(|(first, last, _)| {
             *last = (*last).min(Index(from.0.saturating_sub(1)));
@@ -96,7 +97,7 @@ impl Tail {
         });
     }
 
-    /// Every entry shown, oldest first.
+    /// Returns the index and term of every entry in the tail, oldest first.
     pub fn cells(&self) -> impl Iterator<Item = (Index, Term)> + '_ {
         self.0.iter().flat_map(|(first, last, term)| (first.0..=last.0).map(|index| (Index(index), *term)))
     }

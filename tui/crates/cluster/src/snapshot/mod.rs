@@ -29,7 +29,7 @@ use crate::health::{
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Snapshot {
-    /// In the order of the cluster file, followed by the members that joined later.
+    /// The nodes in the order of the cluster file, followed by members that joined later.
     pub nodes: Vec<Node>,
     pub health: Health,
     /// The selected group. Each status describes this group in detail, and has only a summary of the others.
@@ -137,12 +137,12 @@ impl Snapshot {
         self.nodes.iter().find(|node| !node.answers() && node.id.is_some_and(leads))
     }
 
-    /// The status of the node that knows most about the members of the selected group.
+    /// Returns the status of the node with the selected group's newest log, which has the latest membership.
     pub fn newest(&self) -> Option<&Status> {
         self.status_of(self.selected_group().newest?)
     }
 
-    /// The status of the leader, or else of the node that has applied the most entries.
+    /// Returns the leader's status or, failing that, the status of the node that has applied the most entries.
     pub fn most_applied(&self) -> Option<&Status> {
         self.leader().or_else(|| self.statuses().max_by_key(|status| status.applied))
     }
@@ -157,7 +157,7 @@ impl Snapshot {
         if self.statuses().next().is_some() { self.health.groups().len() } else { 1 }
     }
 
-    /// The node to ask about a group: the leader, or else a replica that answers.
+    /// Picks the node to query about a group: the leader if possible, otherwise any replica that answers.
     pub fn server(&self, id: GroupId) -> Result<&Node, String> {
         let candidates = match self.health.group(id) {
             None => Vec::new(),

@@ -1,4 +1,4 @@
-//! What this program knows about one node. Polling and streaming both supply these reports.
+//! What this program knows about one node, whether from polling the node or from its status stream.
 
 use std::sync::Arc;
 
@@ -27,6 +27,7 @@ pub struct Node {
     pub received_ms: u64,
 }
 
+/// Whether this program can reach a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Reach {
     Up,

@@ -21,7 +21,7 @@ impl Snapshot {
         self.describe_quorum(&self.health)
     }
 
-    /// Describes the quorum of a present or predicted health in one line.
+    /// Describes the quorum in one line. `health` may be the current health or a prediction.
     pub fn describe_quorum(&self, health: &Health) -> String {
         if !health.has_several_groups() {
             return self.describe_voters(&health.first().network);
@@ -49,6 +49,7 @@ impl Snapshot {
         let verdict = if network.has_quorum() { "quorum" } else { "NO QUORUM" };
         let connected = if best.is_empty() { "none".to_owned() } else { self.names(&best, " ") };
         let mut line = format!("{connected} connected: {} of {} voters, {verdict}", share.have, share.of);
+        // List each missing voter under one reason only: down, else resyncing, else stalled, else cut off.
         let down = network.down();
         let others: Nodes = &(&network.voters.all() - &best) - &down;
         let resyncing = &others & &network.resyncing;

@@ -1,4 +1,5 @@
-//! A node's status: its status message, made safe to draw and updated with the node's later observations.
+//! A node's status message, sanitised for display. Between two status messages, we keep it current by applying the
+//! node's *observations*: the events it streams to us, such as role changes and appends.
 
 use std::ops::Deref;
 
@@ -52,6 +53,7 @@ impl From<NodeStatus> for Status {
 }
 
 impl Status {
+    /// Converts a status message for the console: sanitises its strings, bounds its lists and compacts its log tail.
     pub fn from_wire(mut message: NodeStatus) -> Status {
         let cells = std::mem::take(&mut message.log_tail).into_iter().rev().take(TAIL_MAX);
         let tail = Tail::of(cells.map(|cell| (Index(cell.index), Term(cell.term))).collect());
@@ -93,6 +95,7 @@ impl Status {
         let role = if leader == self.node { Role::Leader } else { Role::Follower }.into();
         let mut of =
             NodeStatus { group: group.0, role, term, leader, commit, last, voters, damaged, ..self.message.clone() };
+        // Clear the fields that describe the previously selected group and that the summary cannot replace.
         (of.voted_for, of.durable, of.applied, of.heard_ms, of.election_timeout_ms) = Default::default();
         (of.membership, of.queues, of.other_queues, of.commit_latency) = Default::default();
         of.first = 0;
@@ -139,6 +142,7 @@ impl Status {
     /// Estimates the status's memory use in bytes.
     pub fn weight(&self) -> usize {
         let figures: usize = self.queues.iter().map(|queue| size_of_val(&queue.handlers[..])).sum();
+        // The factors and the constant are rough allowances for nested strings and lists.
         size_of_val(self)
             + size_of_val(&self.peers[..])
             + size_of_val(&self.queues[..])
@@ -188,10 +192,11 @@ impl Status {
         let message = &mut status.message;
         (message.at_ms, message.uptime_ms, message.observation_seq, message.remembered) = (0, 0, 0, 0);
         message.known.clear();
-        // A new timeout is drawn each time the leader is heard.
+        // A follower picks a new random election timeout each time it hears from the leader.
         (message.heard_ms, message.election_left_ms, message.election_timeout_ms) = (0, 0, 0);
         for peer in &mut message.peers {
             let PeerStatus { node, match_index, link, heard_ms, .. } = *peer;
+            // Only keep whether the peer was heard recently.
             let heard_ms = heard_ms.filter(|ms| *ms <= SLOW_MS).map(|_| 0);
             *peer = PeerStatus { node, match_index, link, heard_ms, ..PeerStatus::default() };
         }
@@ -254,6 +259,7 @@ impl Status {
             Some(What::FaultEnded(fault)) => message.faults.retain(|known| known.id != fault.id),
             _ => {}
         }
+        // A sequence number of 0 means that the node does not report one, so leave it at 0.
         if message.observation_seq > 0 {
             message.observation_seq = o.seq;
         }

@@ -20,6 +20,7 @@ use crate::snapshot::status::Status;
 /// Maximum number of indexes or terms that each check remembers.
 const REMEMBERED_MAX: usize = 4096;
 
+/// Maximum number of violations whose evidence we keep.
 const BROKEN_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
@@ -42,10 +43,12 @@ pub struct Checks {
 }
 
 impl Checks {
+    /// Checks a node's status against everything that the nodes have reported so far.
     pub fn status(&mut self, s: &Status) {
         if s.role() == Role::Leader {
             self.leader(Term(s.term), s.id(), &s.name);
         }
+        // With several groups, a replica can move away and be deleted, which legitimately resets its commit index.
         let was_deleted = !s.groups.is_empty() && (s.commit == 0 || s.damaged);
         let before = self.commits.insert(s.id(), (s.boot_id.clone(), s.commit));
         if let Some((boot, commit)) = &before

@@ -1,4 +1,7 @@
-//! Tracks the clock of a slow-motion cluster. Facts carry wall times, and this module converts them to cluster time.
+//! Tracks the cluster's clock, which an operator can slow down or stop in a demo. Node reports carry wall-clock times,
+//! and this module converts them to cluster time.
+//!
+//! A *setting* is one change of the clock's speed, with the time at which it took effect.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -9,7 +12,7 @@ use super::World;
 /// Maximum number of settings that we keep. This allows one change per second over the whole history.
 const SETTINGS_MAX: usize = 1024;
 
-/// The settings of the clock, oldest first. Without any, the cluster's time is the wall time.
+/// The clock's settings, oldest first. If there are none, cluster time equals wall time.
 #[derive(Clone, Debug, Default)]
 pub struct Clock(Arc<VecDeque<ClusterClock>>);
 
@@ -18,6 +21,7 @@ impl Clock {
         self.0.back().copied().unwrap_or_default()
     }
 
+    /// Records a setting that a node has reported, unless it is outdated.
     pub fn learn(&mut self, setting: ClusterClock) {
         if !setting.supersedes(&self.newest()) {
             return;
@@ -30,11 +34,12 @@ impl Clock {
         }
     }
 
-    /// The number of settings that were made up to a wall time.
+    /// Counts the settings that took effect at or before `wall_ms`.
     fn made_until(&self, wall_ms: u64) -> usize {
         self.0.partition_point(|setting| setting.since_ms <= wall_ms)
     }
 
+    /// Converts a wall time to cluster time. Before the first setting, the clock is assumed to run at normal speed.
     pub fn time_at(&self, wall_ms: u64) -> u64 {
         let Some(first) = self.0.front() else { return wall_ms };
         match self.made_until(wall_ms).checked_sub(1) {
@@ -70,18 +75,18 @@ impl World {
         self.clock.span_ms(wall_ms, self.now.unix_ms)
     }
 
-    /// Whether all nodes that report to this console let it set the clock.
+    /// Returns true if the console can control the clock. Every live node must support this.
     pub fn has_clock(&self) -> bool {
         let was_offered = self.nodes.iter().any(|node| node.last_status().is_some_and(|status| status.clock.is_some()));
         was_offered && self.live_statuses().all(|status| status.clock.is_some())
     }
 
-    /// The speed of the cluster's time in percent, by the newest setting.
+    /// Returns the clock's current speed, in percent.
     pub fn speed_percent(&self) -> u32 {
         self.clock.newest().speed_at(self.now.unix_ms)
     }
 
-    /// Whether all nodes that report to this console have the newest setting.
+    /// Returns true if every live node has adopted the newest setting.
     pub fn is_clock_confirmed(&self) -> bool {
         let since_ms = self.clock.newest().since_ms;
         self.live_statuses().all(|status| status.clock.is_some_and(|own| own.since_ms == since_ms))

@@ -1,4 +1,5 @@
-//! Facts: everything that the console learns from outside. Each fact has a timestamp, and changes the `World`.
+//! A *fact* is anything that the console learns from outside, such as a node's report or an operator's command.
+//! Applying facts in order builds the `World`, the console's model of the cluster.
 //!
 //! A recording is a list of these facts as JSON, so all names here are part of its format.
 
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::submit_step::Step;
 use crate::snapshot::status::Status;
 
-/// A time that never comes.
+/// A sentinel time for something that will never happen.
 pub const NEVER: u64 = u64::MAX;
 
 /// A timestamp in two forms: the time since the console started (run time), for measuring, and Unix time, for display.
@@ -41,13 +42,13 @@ pub struct Record {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fact {
-    /// A node to watch. Slots are assigned in this order.
+    /// A node for the console to watch. Each new member gets the next [`Slot`].
     Member {
         id: Option<NodeId>,
         name: String,
         api: String,
     },
-    /// The node has another address.
+    /// A node's API address has changed.
     Moved {
         slot: Slot,
         api: String,
@@ -61,16 +62,16 @@ pub enum Fact {
     Job(Arc<Job>),
     /// A node's key summary, or the error from reading it. `None` when the console stops polling it.
     Keys(Slot, Option<KeysRead>),
-    /// A command of the operator.
+    /// A command that the operator ran.
     Did {
         text: String,
         action: ActionKind,
     },
-    /// A step of the submit with this number.
+    /// Progress of a job that the operator is submitting. The number identifies the submit.
     Submit(u64, Step),
     /// An event that this console noticed itself.
     Own(Tone, String),
-    /// A submit of this console was refused.
+    /// The cluster refused a job that this console submitted.
     Refused(String),
     /// The scenario line that is running, or a fault generated from a seed.
     Script {
@@ -85,6 +86,7 @@ pub enum Fact {
     Journal(Arc<JournalPage>),
 }
 
+/// A message from a node's stream, or a change in the state of that stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeMsg {
@@ -94,7 +96,7 @@ pub enum NodeMsg {
     Status(Arc<Status>),
     Observed(Arc<Observation>),
     Sent(SentMessage),
-    /// An observation from before its group was selected. It is listed, but changes no status.
+    /// An observation made before its group was selected. It appears in the events, but does not update the status.
     Earlier(Arc<Observation>),
     /// This many observations were dropped, at the node or here, because this console was too slow.
     Dropped(u64),

@@ -1,4 +1,5 @@
-//! The figures of the last day, merged from the journals of all nodes.
+//! The cluster's metrics for the last day, for the console's graphs. Each node records samples in its journal, and we
+//! merge the samples of all nodes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,14 +12,14 @@ pub const MINUTE_MS: u64 = 60_000;
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;
 pub const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A sample is valid until the next is overdue. Nodes keep one sample per minute, and more for the last hour.
+/// How long a sample stays valid: the longest sampling interval (a minute) plus some slack.
 const VALID_MS: u64 = MINUTE_MS + 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric<'a> {
-    /// The available jobs of the cluster.
+    /// The number of available jobs in the whole cluster.
     Depth,
-    /// The available jobs of one queue. A queue counts as empty unless it is among a node's 20 deepest.
+    /// The number of available jobs in one queue. Nodes only record their 20 deepest queues, so others count as empty.
     QueueDepth(&'a str),
     /// Finished jobs, excluding discarded ones.
     FinishedPerMinute,
@@ -48,7 +49,7 @@ struct Sample {
     commit_p99_us: Option<u64>,
 }
 
-/// The samples by Unix time. Clones of a world share them.
+/// The samples, keyed by Unix time. They are reference-counted, so that cloning a `World` is cheap.
 #[derive(Clone, Debug, Default)]
 pub struct Figures(BTreeMap<u64, Arc<Sample>>);
 
@@ -62,6 +63,7 @@ impl Figures {
         self.0.keys().next().copied()
     }
 
+    /// Merges one node's sample into the cluster's sample for that time.
     pub(super) fn add(&mut self, at_ms: u64, figures: &wire::Figures) {
         let sample = Arc::make_mut(self.0.entry(at_ms).or_default());
         sample.commit_p99_us = sample.commit_p99_us.max(figures.commit_p99_us);
@@ -126,7 +128,7 @@ impl Figures {
         }
     }
 
-    /// The mean rate from the last sample before an interval to the last one in it.
+    /// Returns the mean rate per minute, between the last sample before the interval and the last sample inside it.
     fn rate(&self, metric: Metric<'_>, from_ms: u64, until_ms: u64) -> Option<u64> {
         let count = match metric {
             Metric::FinishedPerMinute => |counts: &Counts| counts.finished,

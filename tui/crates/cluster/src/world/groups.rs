@@ -1,7 +1,8 @@
 //! Support for clusters with several Raft groups. Each status has a summary of every group, but its other fields and
 //! the observations are about the selected group.
 //!
-//! Selecting a group is itself a fact, so the past and recordings show whichever group was selected at the time.
+//! Selecting a group is recorded in the history like any other input. Playback therefore shows whichever group was
+//! selected at the time.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
@@ -16,6 +17,7 @@ use crate::{health::groups::Group, snapshot::status::Status};
 
 pub const ONE_GROUP: &str = "this cluster has one group; `raftdeck up --groups G` creates one with more";
 
+/// Each group's last known leader, for detecting changes.
 #[derive(Clone, Debug, Default)]
 pub struct GroupLeaders {
     known: BTreeMap<GroupId, NodeId>,
@@ -39,7 +41,7 @@ impl World {
         self.nodes.iter().filter_map(Node::last_status).any(|status| !status.groups.is_empty())
     }
 
-    /// The groups that the console lists, by id. It lists none if there is only one, or if no node answers.
+    /// Returns the groups to list, sorted by id. The list is empty if there is only one group, or if no node answers.
     pub fn listed_groups(&self) -> &[Group] {
         if self.has_groups() && self.live() > 0 { self.health().groups() } else { &[] }
     }
@@ -59,7 +61,7 @@ impl World {
         Some(QueueStatus { counts: newest.job_counts.clone(), ..QueueStatus::default() })
     }
 
-    /// The jobs of the whole cluster.
+    /// Returns the job counts, summed over all groups.
     pub fn all_jobs(&self) -> Option<QueueStatus> {
         let count = self.nodes.iter().filter_map(Node::last_status).map(|status| status.groups.len()).max()?;
         let groups = Vec::from_iter(GroupId::all(count).filter_map(|group| self.jobs_of(group)));
@@ -116,6 +118,7 @@ impl World {
         self.snapshot.take();
         (self.leadership, self.losses) = Default::default();
         self.timeline.forget_group();
+        // Reset the safety checks, but keep any violations that they have found.
         let broken = std::mem::take(&mut self.checks).broken;
         self.checks.broken = broken;
         self.events.forget_group();

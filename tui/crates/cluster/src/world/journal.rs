@@ -1,4 +1,5 @@
-//! The nodes' journals, which tell us what happened before the console opened and in groups that it is not watching.
+//! Loads the nodes' journals, the logs of notable events that they keep. These tell us what happened before the console
+//! opened, and in groups that it is not watching.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,7 +18,7 @@ use crate::diagnosis::{
     incidents::{History, Incident},
 };
 
-/// The maximum number of observations, of all nodes together.
+/// Maximum number of observations that we keep, across all nodes.
 const RECORDS_MAX: usize = 30_000;
 
 #[derive(Clone, Debug, Default)]
@@ -74,9 +75,10 @@ impl World {
         }
     }
 
+    /// Adds an event for the start or the end of a problem.
     fn list_problem(&mut self, at_ms: u64, reporter: NodeId, change: &ProblemChange) {
         let Some(problem) = &change.problem else { return };
-        // Faults, lost connections and elections already have events with exact times. Problems are only sampled.
+        // Skip faults, lost connections and elections. They have their own events, whose times are more exact.
         let kind = Kind::of(problem);
         if matches!(kind, Kind::FaultInjected | Kind::CutOff | Kind::Silent | Kind::Cause(ProblemCause::ClosedPort)) {
             return;

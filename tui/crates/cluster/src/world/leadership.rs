@@ -25,16 +25,17 @@ pub struct Leadership {
     last: Option<(NodeId, Term)>,
     /// When each of its followers last heard it.
     last_contact_at_ms: BTreeMap<NodeId, u64>,
-    /// The newest election that was observed, and its time.
+    /// The term, winner and time of the newest election that we observed.
     elected: Option<(Term, NodeId, u64)>,
     /// The newest term that began with a transfer, and its time.
     last_transfer: Option<(Term, u64)>,
-    /// Where the log of each candidate ended when it asked for votes in a term.
+    /// The term and index of each candidate's last log entry, at the time it asked for votes.
     pub logs: BTreeMap<(Term, NodeId), (Term, Index)>,
-    /// Since when there is no leader, by the console's clock.
+    /// When the cluster lost its leader, by the console's clock. `None` while there is a leader.
     pub lost: Option<Time>,
 }
 
+/// A change of leader. `without_ms` is how long the cluster had none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
     pub leader: NodeId,
@@ -104,6 +105,8 @@ impl Leadership {
         if before == self.last {
             return None;
         }
+        // We have a new leader. Find the last time at which a majority, counting the old leader, still heard the old
+        // leader.
         let last_contact_at_ms = std::mem::take(&mut self.last_contact_at_ms);
         let (old, voters) = (before.map(|(id, _)| id), leader.voters());
         let by_majority = |at_ms: &u64| {

@@ -1,5 +1,6 @@
-//! The `World`: the cluster as the console knows it at one moment. It is built by applying facts (`fact`), which are
-//! the nodes' reports and the operator's actions. Each submodule derives one thing from them, such as the overview, the
+//! The `World` is the console's model of the cluster at one moment. It is built by applying *facts*: the nodes' reports
+//! and the operator's actions. Nodes report periodic *statuses*, which hold their whole state, and *observations*,
+//! which are single events such as a vote. Each submodule derives one thing from the facts, such as the overview, the
 //! elections or the events.
 
 pub mod checks;
@@ -79,7 +80,7 @@ pub struct World {
     /// Empty until the first status arrives.
     pub cluster_id: String,
     pub nodes: Vec<Node>,
-    /// None until the operator selects a group.
+    /// The selected Raft group. `None` until the operator selects one.
     pub selected: Option<GroupId>,
     pub events: Events,
     pub checks: Checks,
@@ -212,7 +213,7 @@ impl World {
         self.nodes.iter().filter(|n| !self.gone(n)).count()
     }
 
-    /// The number of cut links and of other active faults. A link that is cut at both ends counts once.
+    /// Returns the number of cut links and the number of other active faults. A link cut at both ends counts once.
     pub fn faults(&self) -> (usize, usize) {
         let all = || self.live_statuses().flat_map(|s| s.faults.iter().map(|fault| (s.id(), faults::cut(fault))));
         let links: BTreeSet<_> = all().filter_map(|(a, b)| b.map(|b| (a.min(b), a.max(b)))).collect();
@@ -224,12 +225,12 @@ impl World {
         self.nodes.iter().filter_map(Node::last_status).any(|status| status.message_delay_ms > 0)
     }
 
-    /// The newest index any node has.
+    /// Returns the highest log index on any node.
     pub fn last_index(&self) -> Index {
         Index(self.nodes.iter().filter_map(Node::last_status).map(|s| s.last).max().unwrap_or_default())
     }
 
-    /// The oldest index that any node shows.
+    /// Returns the lowest log index that we know of on any node.
     pub fn first_index(&self) -> Index {
         self.nodes.iter().filter_map(|n| n.log.first()).min().unwrap_or(Index(1))
     }
@@ -257,6 +258,7 @@ impl World {
         if self.nodes.iter().any(|node| matches!(node.conn, Conn::Silent { .. })) {
             self.snapshot.take();
         }
+        // Vote requests that have gone unanswered for too long count as lost.
         while let Some(asked) = self.losses.expired(self.cluster_ms()) {
             for (to, fault) in asked.silent {
                 if let Some(why) = fault.or_else(|| self.silence(to)) {
@@ -275,6 +277,7 @@ impl World {
         (!self.health().is_up(id)).then(|| format!("{} is down", self.name(id)))
     }
 
+    /// Updates the world with a fact that arrived at `at`.
     pub fn apply(&mut self, at: Time, fact: &Fact) {
         self.advance(at);
         self.fact_at_ms = at.unix_ms;
@@ -347,6 +350,7 @@ impl World {
         self.note(tone, format!("> {text}"));
     }
 
+    /// Handles a message from a node's stream. Match arms that return early skip updating the derived state.
     fn node_message(&mut self, slot: Slot, news: &NodeMsg) {
         let (now, group) = (self.now, self.group());
         let is_other = |id: u64| id != 0 && id != group.0;
@@ -394,6 +398,7 @@ impl World {
                     Some(new)
                 };
                 self.accept_status(slot, due);
+                // While nothing changes, update the derived state at most once per `TRACK_EVERY_MS`.
                 let is_settled = self.leadership.lost.is_none() && self.group_leaders.is_complete();
                 if is_routine && is_settled && now.run_ms.saturating_sub(self.tracked_run_ms) < TRACK_EVERY_MS {
                     self.snapshot.take();
@@ -464,6 +469,7 @@ impl World {
         self.name_entries(&status);
         let node = &mut self.nodes[slot.0];
         self.losses.counted(node.last_status(), &status);
+        // If the status has no sequence number, compare timestamps instead.
         let is_newer = |known: &&Status| match status.observation_seq {
             0 => node.seen_at_ms >= status.at_ms,
             seq => known.observation_seq > seq,
@@ -499,6 +505,7 @@ impl World {
         node.conn = Conn::Live;
         node.failed = false;
         node.ahead = None;
+        // A new process numbers its observations from 1 again. `reborn` means that we have already noticed the restart.
         let begun = std::mem::take(&mut node.reborn);
         if rebooted && !begun {
             node.seen_seq = 0;
@@ -514,12 +521,14 @@ impl World {
         self.name_entries(status);
     }
 
+    /// Records what the log entries in a status do, and follows any new jobs among them.
     fn name_entries(&mut self, status: &Status) {
         for job in status.entries.iter().filter_map(|summary| self.entries.add(summary)) {
             self.followed.appeared(job);
         }
     }
 
+    /// Handles an observation that was made before its group was selected.
     fn earlier(&mut self, o: &Arc<Observation>) {
         if o.new_role() == Some(Role::Leader) {
             self.checks.leader(Term(o.term), NodeId(o.node), &self.name(NodeId(o.node)));
@@ -537,7 +546,8 @@ impl World {
 
     fn observed(&mut self, slot: Slot, o: &Arc<Observation>) {
         let node = &mut self.nodes[slot.0];
-        // A resumed stream may repeat observations.
+        // A resumed stream may repeat observations, which we skip. But a newer observation numbered 1 means that the
+        // node has restarted.
         if o.seq <= node.seen_seq {
             if o.seq != 1 || o.at_ms <= node.seen_at_ms {
                 return;
@@ -623,6 +633,7 @@ impl World {
                 }
             }
         }
+        // A status that we held back can be used once its observations have arrived.
         let due = node.ahead.take_if(|(status, _)| status.observation_seq <= o.seq);
         self.accept_status(slot, due);
     }

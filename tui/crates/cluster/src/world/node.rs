@@ -7,6 +7,7 @@ use raftdeck_shared::ids::{Index, NodeId, Term};
 use super::fact::{KeysRead, Time};
 use crate::snapshot::{log_tail::Tail, status::Status};
 
+/// The state of the console's connection to a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Conn {
     #[default]
@@ -33,13 +34,13 @@ pub enum Disconnect {
     AccessRefused,
     /// A node of another cluster has refused the stream.
     OtherCluster,
-    /// The node runs, and its own certificate has expired.
+    /// The node is running, but its own certificate has expired.
     CertificateExpired,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Node {
-    /// From the cluster file, or from its first status.
+    /// The node's id, from the cluster file or from its first status. `None` until we have either.
     pub id: Option<NodeId>,
     pub name: String,
     pub api: String,
@@ -55,9 +56,10 @@ pub struct Node {
     pub log: Tail,
     /// A status that is held back until the observations it includes have arrived.
     pub(super) ahead: Option<(Arc<Status>, Time)>,
-    /// The sequence number of the latest observation from the node's process.
+    /// The sequence number of the latest *observation* (a single event, such as a vote) from the node's current
+    /// process.
     pub seen_seq: u64,
-    /// The hybrid time of that observation.
+    /// That observation's timestamp, by the hybrid logical clock.
     pub(super) seen_at_ms: u64,
     /// True if the process has restarted but has not sent a status yet.
     pub(super) reborn: bool,
@@ -84,7 +86,7 @@ impl Discard {
 }
 
 impl Node {
-    /// A node of which only the address is known.
+    /// Creates a node that has not reported anything yet.
     pub fn new(id: Option<NodeId>, name: String, api: String) -> Node {
         Node { id, name, api, ..Node::default() }
     }
@@ -103,7 +105,7 @@ impl Node {
         self.status.as_ref().map(|(status, _)| &**status)
     }
 
-    /// Its last status, if that is current.
+    /// Returns the node's last status, if the node is live.
     pub fn live_status(&self) -> Option<&Status> {
         self.last_status().filter(|_| self.live())
     }

@@ -9,7 +9,7 @@ use crate::faults;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum By {
-    /// As in the cluster file. Once a group is selected, its replicas come first.
+    /// The order of the cluster file. If a group is selected, its replicas come first.
     #[default]
     Listed,
     Name,
@@ -73,8 +73,8 @@ impl Order {
     }
 }
 
-/// Trims `slots` to `count` nodes, preserving their order. The leader, the node under the cursor and nodes in trouble
-/// are dropped last.
+/// Keeps the `count` most important nodes in `slots`, preserving their order. The leader, the node under the cursor and
+/// nodes in trouble are dropped last.
 pub fn most_important(world: &World, overview: &Overview, slots: &mut Vec<Slot>, cursor: Slot, count: usize) {
     let near = slots.iter().position(|slot| *slot == cursor).unwrap_or_default();
     let rank = |(at, slot): &(usize, Slot)| {
@@ -84,6 +84,7 @@ pub fn most_important(world: &World, overview: &Overview, slots: &mut Vec<Slot>,
         let has_fault = node
             .last_status()
             .is_some_and(|status| status.faults.iter().any(|f| overview.sides.is_empty() || faults::cut(f).is_none()));
+        // Rank a node by the first of these reasons that applies, and then by its distance from the cursor.
         let reasons =
             [overview.leader == Some(*slot), *slot == cursor, !node.live() && !world.gone(node), is_apart || has_fault];
         (reasons.iter().position(|holds| *holds).unwrap_or(reasons.len()), at.abs_diff(near))

@@ -20,7 +20,7 @@ const CAUSES_MAX: usize = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outage {
-    /// Unix time.
+    /// When the outage began, in Unix time.
     pub at_ms: u64,
     causes: Vec<String>,
     /// For each node, the peers that it was cut off from.
@@ -61,6 +61,7 @@ impl Outage {
     pub fn name(&self) -> String {
         let (mut causes, mut cuts) = (Vec::new(), self.cuts.clone());
         let names = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.iter().map(String::as_str)).join(" ");
+        // Repeatedly take the node with the most cuts, and group it with all nodes that have the same cuts.
         while let Some(peers) =
             cuts.values().rev().max_by_key(|peers| peers.len()).filter(|peers| !peers.is_empty()).cloned()
         {
@@ -71,7 +72,7 @@ impl Outage {
         [causes, self.causes.clone()].concat().join("; ")
     }
 
-    /// What was measured, in words.
+    /// Describes the measurements, such as `no leader for 300 ms`.
     pub fn cost(&self) -> String {
         let leaderless_ms = (self.leaderless_ms > 0).then_some(self.leaderless_ms);
         let times = [
@@ -100,7 +101,7 @@ impl Outage {
 /// A fault that a node has reported.
 #[derive(Debug)]
 pub enum Cause {
-    /// The link between two nodes.
+    /// The link between these two nodes was cut.
     Cut(String, String),
     Other(String),
 }
@@ -108,15 +109,15 @@ pub enum Cause {
 #[derive(Clone, Debug, Default)]
 pub struct Outages {
     all: VecDeque<Outage>,
-    /// The term of the last commit, and the time of the first one in it.
+    /// The newest term that has a commit, and the time of its first commit.
     committed: Option<(Term, u64)>,
-    /// The last entry of the newest leader.
+    /// The term and index of the newest leader's last entry.
     appended: (Term, u64),
     awaited_since_ms: Option<u64>,
 }
 
 impl Outages {
-    /// Newest first.
+    /// Returns the outages, newest first.
     pub fn newest(&self) -> impl Iterator<Item = &Outage> {
         self.all.iter().rev()
     }
@@ -157,7 +158,9 @@ impl Outages {
         }
     }
 
+    /// Records a leader's commit, which ends the current stall of each open outage.
     pub fn committed(&mut self, at_ms: u64, term: Term, index: u64) {
+        // If some entries are still uncommitted, the wait for the next commit starts now.
         let since_ms = std::mem::replace(&mut self.awaited_since_ms, (self.appended > (term, index)).then_some(at_ms));
         for open in self.open().filter(|i| at_ms > i.at_ms) {
             let waited_ms = at_ms.saturating_sub(since_ms.unwrap_or(at_ms).max(open.at_ms));

@@ -1,4 +1,5 @@
-//! The overall state that the console draws: the selected group's health, with nodes identified by their slots.
+//! The summary that the console draws: the selected group's health. Nodes are identified by their *slot*, which is
+//! their index in the console's list of nodes.
 
 use std::collections::BTreeSet;
 
@@ -33,12 +34,12 @@ pub struct Overview {
     /// The job counts, summed over all groups.
     pub jobs: QueueStatus,
     pub commit: u64,
-    /// The groups that are listed, the worst first. The other fields are about the selected one.
+    /// All listed groups, the worst first. Except for `jobs`, the other fields describe the selected group.
     pub groups: Vec<Group>,
 }
 
 impl Overview {
-    /// The side of a partition that a node is on.
+    /// Returns the index in `sides` of the partition side that a node is on.
     pub fn side(&self, node: &Node) -> Option<usize> {
         self.sides.iter().position(|side| node.id.is_some_and(|id| side.contains(&id)))
     }
@@ -62,7 +63,8 @@ impl World {
         answering.or_else(|| self.slots().find(|(_, node)| is_its_row(node))).map(|(slot, _)| slot)
     }
 
-    /// The status to take jobs from: that of the leader, or else of the node that has applied most.
+    /// Returns the best status to read job counts from: the leader's, or else that of the node that has applied the
+    /// most entries.
     pub fn most_applied(&self) -> Option<&Status> {
         let leader = self.leader().and_then(|slot| self.node(slot)?.last_status());
         leader.or_else(|| self.nodes.iter().filter_map(Node::last_status).max_by_key(|status| status.applied))

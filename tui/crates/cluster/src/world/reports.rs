@@ -1,4 +1,5 @@
-//! Turns the state of each node's stream into a report, and the reports into a [`Snapshot`].
+//! Builds a [`Snapshot`] from the state of the console's connections, so that the console can use the same health and
+//! diagnosis code as the command line.
 
 use std::sync::Arc;
 
@@ -57,6 +58,7 @@ impl Node {
         }
     }
 
+    /// Returns the problem with our connection to this node, if any.
     fn problem(&self, now: Time) -> Option<Problem> {
         let age_ms = self.age_ms(now);
         let unreachable = |why: &str| {

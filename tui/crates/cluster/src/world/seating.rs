@@ -1,4 +1,5 @@
-//! Tracks which nodes are grouped together in the picture, and since when. Cards slide from one seating to the next.
+//! Decides how the console arranges its node cards during a network partition. A *seating* groups the nodes by their
+//! side of the partition. We keep the previous seating too, so that the cards can slide to their new places.
 
 use std::cmp::Reverse;
 
@@ -38,8 +39,10 @@ impl World {
         }
     }
 
+    /// Orders the sides for display, and assigns the nodes that are down to a side.
     fn seated(&self, mut found: Vec<Nodes>) -> Sides {
         let network = &self.snapshot().selected_group().network;
+        // A side that can elect a leader comes first.
         found.sort_by_key(|side| !side.iter().any(|node| network.can_lead(*node)));
         let mut sides = Vec::from_iter(found.into_iter().map(Vec::from_iter));
 
@@ -51,6 +54,7 @@ impl World {
             let place = sides.iter().position(was_beside).or_else(|| sides.iter().position(is_linked));
             sides[place.unwrap_or_default()].push(node);
         }
+        // Sort each side by id, then move the node that led most recently to the front.
         let last_led = |node: &NodeId| self.checks.leaders.iter().rev().find(|(_, leader)| *leader == node);
         for side in &mut sides {
             side.sort_unstable();

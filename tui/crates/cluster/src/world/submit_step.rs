@@ -1,4 +1,4 @@
-//! The steps of an operator's submit, as the console follows and records them.
+//! The steps that the console goes through when the operator submits a job.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub enum Step {
     Left,
 }
 
-/// What the client was told in the end.
+/// The final answer that the client received.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Told {

@@ -1,4 +1,5 @@
-//! Tracks when nodes were down, cut off or had another fault. The overview's graph shows these periods as bands.
+//! Tracks *troubles*: periods in which nodes were down, cut off or had another fault. The overview's graph shows each
+//! trouble as a band.
 
 use std::collections::VecDeque;
 
@@ -54,6 +55,7 @@ impl Trouble {
 }
 
 impl World {
+    /// Starts, updates or ends the current trouble to match the cluster's state.
     pub(super) fn track_troubles(&mut self) {
         let now_ms = self.now.unix_ms;
         let cause = self.trouble();
@@ -85,6 +87,7 @@ impl World {
         let is_down =
             |node: &&Node| node.failed && node.status.is_some() && !self.gone(node) && !node.id.is_some_and(is_up);
         let down = Vec::from_iter(self.nodes.iter().filter(is_down).map(|node| node.name.clone()));
+        // The first side is the majority, so the nodes on all other sides are cut off.
         let mut cut_off = Vec::from_iter(self.seating.sides.iter().skip(1).flatten());
         cut_off.sort_unstable();
         if !cut_off.is_empty() {

@@ -1,4 +1,5 @@
-//! Captions: one sentence on what just happened in Raft, and why. With two-letter node names, each fits in 76 cells.
+//! Writes the console's *caption*: one sentence that explains what just happened in Raft, and why. With two-letter node
+//! names, each caption fits in 76 columns.
 
 use raftdeck_shared::{
     ids::{NodeId, Term},
@@ -15,15 +16,18 @@ use crate::{
 /// After this time, the caption describes the cluster's state rather than the last event.
 const NEWS_MS: u64 = 12_000;
 
-/// A node that is cut off keeps asking for pre-votes. Those requests do not replace another caption within this time.
+/// The time that we allow for reading a caption. Pre-votes do not replace it sooner, because a cut-off node requests
+/// them constantly.
 const READING_MS: u64 = 2_500;
 
-/// One message may cause several events within this time. We prefer any of the others to a job's progress.
+/// Events this close together were probably caused by one message. Among them, a job's progress has the lowest
+/// priority.
 const SAME_CAUSE_MS: u64 = 50;
 
 pub type Caption = (Tone, String);
 
 impl World {
+    /// Chooses the caption to show now. Describes a recent event if there is one, and otherwise the cluster's state.
     pub fn caption(&self, overview: &Overview) -> Caption {
         let missing = Vec::from_iter(self.missing_first_members(overview).into_iter().map(|node| self.name(node)));
         if self.live() > 0 && !missing.is_empty() {
@@ -35,6 +39,7 @@ impl World {
         if let Some(split) = self.split_vote(overview) {
             return split;
         }
+        // An event is news if it is recent, and no node has gone down since.
         let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).max_by_key(|node| last_sign_ms(node));
         let is_news = |at_ms| at_ms >= down.map_or(0, last_sign_ms) && self.age_ms(at_ms) <= NEWS_MS;
         let recent = || self.events.rare().rev().take_while(|o| is_news(o.at_ms));
@@ -49,6 +54,7 @@ impl World {
             _ => false,
         };
         let refusals = recent().take_while(|o| is_try(o) && !is_progress(o)).filter(|o| refuses_stale_log(o));
+        // In order of preference: an event that is still being read, a refused pre-vote, or the newest event.
         let mut by_rank = unread.chain(refusals).chain(recent());
         let event = by_rank.find_map(|o| Some((o.at_ms, self.explain(overview, o)?)));
         let (event_ms, caption) = event.unwrap_or_else(|| (0, self.state(overview)));
@@ -66,6 +72,7 @@ impl World {
         }
         let votes_for = |node| in_term().filter(|status| status.voted_for == node).count();
         let most = candidates.iter().map(|candidate| votes_for(candidate.node)).max()?;
+        // A candidate can still win if the nodes that have not voted yet would give it a majority.
         let undecided = self.live_statuses().filter(|status| status.term < term || status.voted_for == 0).count();
         let needed = overview.network.voters.share(|_| true).needed();
         if most >= needed {
@@ -89,11 +96,12 @@ impl World {
         overview.network.voters.all().into_iter().filter(|voter| !overview.up(*voter)).collect()
     }
 
-    /// Whether neither the console nor another node has a connection to a member.
+    /// Returns true if a member is down: neither the console nor any other node is connected to it.
     pub fn is_down(&self, overview: &Overview, node: &Node) -> bool {
         node.failed && !self.gone(node) && !node.id.is_some_and(|id| overview.up(id))
     }
 
+    /// Returns a caption for the cluster's current state.
     fn state(&self, overview: &Overview) -> Caption {
         if self.live() == 0 {
             return (Tone::Warn, "No node reports to this console.".into());
@@ -296,7 +304,7 @@ fn refuses_stale_log(o: &Observation) -> bool {
     matches!(&o.what, Some(What::VoteCast(vote)) if vote.refusal() == VoteRefusal::LogBehind)
 }
 
-/// When a node last reported anything.
+/// Returns the time of the node's last status or observation.
 fn last_sign_ms(node: &Node) -> u64 {
     node.last_status().map_or(0, |status| status.at_ms).max(node.seen_at_ms)
 }

@@ -1,4 +1,5 @@
-//! An event: its text, its tone, and how much it matters.
+//! An [`Event`] is something that a node observed or that the console did. This module decides its text, its tone
+//! (colour), and its [`Weight`], which says how prominently it is shown.
 //!
 //! There may be thousands of observations per second, and few are ever read. So we compute an event's weight
 //! immediately, but only format its text when it is first shown.
@@ -35,7 +36,7 @@ pub enum Weight {
 const NODE: char = '\u{e000}';
 const PEER: char = '\u{e001}';
 
-/// The brief texts for the start and end of a cut. Both ends of a link report a cut, but we show only one line.
+/// The short templates for the start and the end of a cut, with [`NODE`] and [`PEER`] as placeholders.
 pub(crate) const CUT_TEMPLATES: [&str; 2] = ["\u{e000} cut off from \u{e001}", "\u{e000} reconnected to \u{e001}"];
 
 /// An event. Clones share their text.
@@ -157,7 +158,7 @@ impl Event {
     }
 }
 
-/// Whether [`common_text`] describes it.
+/// Returns true for the kinds of observation that [`common_text`] handles.
 fn has_common_text(o: &Observation) -> bool {
     matches!(o.what, Some(What::RoleChanged(_) | What::VoteCast(_) | What::MembershipChanged(_)))
 }
@@ -186,16 +187,17 @@ fn common_text(o: &Observation, names: Names<'_>) -> Option<String> {
     })
 }
 
+/// Replaces the node and peer placeholders in a template with names.
 pub fn fill(template: &str, nodes: &str, peers: &str) -> String {
     clean(&template.replace(NODE, nodes).replace(PEER, peers))
 }
 
-/// Describes an observation, safe to draw.
+/// Describes an observation. The text is sanitised for the terminal.
 pub fn text(o: &Observation, names: Names<'_>) -> String {
     clean(&describe(o, names).unwrap_or_default())
 }
 
-/// The other end of the link that an observation is about.
+/// Returns the peer at the other end, if the observation is about a link.
 pub fn peer(o: &Observation) -> Option<NodeId> {
     match o.what.as_ref()? {
         What::PeerConnected(link) => Some(NodeId(link.peer)),
@@ -205,6 +207,7 @@ pub fn peer(o: &Observation) -> Option<NodeId> {
     }
 }
 
+/// Returns true if the request injects or heals a fault, other than a kill.
 fn sets_faults(asked: &OperatorRequest) -> bool {
     match &asked.request {
         Some(Request::InjectFault(spec)) => !matches!(spec.fault, Some(Fault::Kill(_))),

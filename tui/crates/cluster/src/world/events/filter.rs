@@ -17,7 +17,7 @@ pub enum Takes {
     Any,
     /// A field of a job [`Query`]. The whole filter is then parsed as such a query, which only the nodes can evaluate.
     JobQuery,
-    /// A substring of an observation's kind, or of `lost`.
+    /// Part of the name of an observation kind, such as `vote`, or of the word `lost`.
     Kind,
 }
 
@@ -44,6 +44,7 @@ impl Takes {
     }
 }
 
+/// How a field is compared with a value: `:` (contains), `<` or `>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum How {
     Has,
@@ -62,12 +63,13 @@ impl How {
     }
 }
 
+/// One whitespace-separated word of a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Word {
     not: bool,
-    /// Without a field, the value is searched in the text.
+    /// The field to compare. If `None`, we search for the value in the line's text.
     field: Option<(&'static str, How)>,
-    /// In lower case.
+    /// The value to look for, in lower case.
     value: String,
 }
 
@@ -77,7 +79,7 @@ fn split(word: &str) -> Option<(&str, How, &str)> {
     by(':', How::Has).or_else(|| by('>', How::Above)).or_else(|| by('<', How::Below))
 }
 
-/// An empty filter matches every line.
+/// A parsed filter. An empty filter matches every line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     words: Vec<Word>,
@@ -148,6 +150,7 @@ impl Filter {
         })
     }
 
+    /// Returns true if a line matches the filter. `field` looks up the line's value for a field name.
     pub fn wants(&self, text: &str, field: impl Fn(&str) -> Option<String>) -> bool {
         if let Some((name, value)) = &self.exact
             && field(name).as_ref() != Some(value)

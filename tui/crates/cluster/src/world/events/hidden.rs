@@ -1,6 +1,6 @@
-//! The kinds of messages that the operator can hide.
+//! The categories of Raft messages that the operator can hide in the console.
 
-/// The kinds of messages that the message view can hide.
+/// A category of rows in the messages view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hidden {
     Appends,

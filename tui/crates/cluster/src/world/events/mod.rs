@@ -4,9 +4,10 @@
 //! therefore never sorts before its cause, whichever stream delivers it first. The console stamps its own events after
 //! everything that it has received.
 //!
-//! The long form has a line for every event. In the short form, an event's [`Weight`] decides: a headline gets its own
-//! line, echoes from several nodes are merged, and details are hidden. The leader's commits and job changes between two
-//! headlines share one growing line, so that an election is still on screen after a thousand jobs.
+//! The long form has a line for every event. The short form depends on each event's [`Weight`]. A *headline* gets its
+//! own line. *Echoes*, the same event from several nodes, are merged. *Details* are hidden. *Work*, meaning the
+//! leader's commits and job changes, shares one growing line until the next headline. That keeps an election on screen
+//! even after a thousand jobs.
 
 pub mod caption;
 pub mod event_text;
@@ -32,7 +33,7 @@ use self::{
     filter::{Fields, Filter, Takes},
 };
 
-/// Maximum number of rare events that we keep, and likewise of frequent events.
+/// Maximum number of events in each of the two buffers, `rare` and `frequent`.
 pub const KEPT_MAX: usize = 4000;
 
 /// Maximum number of events used to build the notable lines.
@@ -61,7 +62,7 @@ pub struct Events {
     rare: VecDeque<(Stamp, Event)>,
     /// Events about entries and jobs. They are kept separately, because hundreds arrive per second.
     frequent: VecDeque<(Stamp, Event)>,
-    /// A summary of the events evicted from the oldest line, so that the line's text does not change.
+    /// A summary of the evicted events that belong to the oldest work line, so that eviction does not change its text.
     dropped: Option<Work>,
     /// The newest stamp of any event: this console's side of the hybrid clock.
     clock: Stamp,
@@ -88,6 +89,7 @@ impl Events {
         if self.rare.len() > KEPT_MAX {
             self.rare.pop_front();
         }
+        // When we evict a work event, fold it into `dropped`. Start a new summary if the event begins a new line.
         if self.frequent.len() > KEPT_MAX
             && let Some(oldest) = self.frequent.pop_front().filter(|(_, event)| event.weight == Weight::Work)
         {
@@ -122,12 +124,12 @@ impl Events {
         self.insert(stamp, Event::own(tone, text));
     }
 
-    /// All events, oldest first.
+    /// Returns all events, oldest first.
     fn all(&self) -> impl Iterator<Item = &(Stamp, Event)> {
         merged(self.rare.iter(), self.frequent.iter())
     }
 
-    /// The observations of nodes from a stamp on, oldest first.
+    /// Returns the nodes' observations at or after `from`, oldest first.
     pub fn since(&self, from: Stamp) -> impl Iterator<Item = &Arc<Observation>> {
         let later = |kept: &VecDeque<(Stamp, Event)>| kept.partition_point(|(at, _)| *at < from)..;
         let all = merged(self.rare.range(later(&self.rare)), self.frequent.range(later(&self.frequent)));
@@ -151,11 +153,13 @@ impl Events {
         let mut dropped = self.dropped.as_ref().filter(|_| !every);
         let is_shown = |(_, event): &&(Stamp, Event)| every || event.weight != Weight::Detail;
         for kept @ (stamp, event) in merged(self.rare.iter().filter(is_shown), self.frequent.iter().filter(is_shown)) {
+            // Resume the oldest work line from the summary of its evicted events.
             if let Some(work) = dropped.take_if(|work| work.last < *stamp) {
                 run.work = Some(work.clone());
             }
             match event.weight {
                 Weight::Work if !every => {
+                    // Each leader gets its own work line.
                     if run.work.as_ref().is_some_and(|work| work.first.0.node != stamp.node) {
                         lines.extend(std::mem::take(&mut run).lines(names));
                     }
@@ -177,6 +181,7 @@ impl Events {
         lines
     }
 
+    /// Records that the console has its own event for this term's election, so that `notable` skips the node's event.
     pub(super) fn announce(&mut self, term: Term) {
         self.announced.push_back(term);
         if self.announced.len() > NOTABLE_MAX {
@@ -184,7 +189,7 @@ impl Events {
         }
     }
 
-    /// The lines of the newest notable events, oldest first. An election has one line.
+    /// Returns lines for the newest notable events, oldest first. Each election gets a single line.
     pub(super) fn notable(&self, names: Names<'_>) -> Vec<Line> {
         let is_announced = |o: &Arc<Observation>| o.new_role().is_some() && self.announced.contains(&Term(o.term));
         let notable =
@@ -228,13 +233,13 @@ fn merged<'a>(
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// The stamp of its first event, so that a line that grows stays in place.
+    /// The stamp of the line's first event, so that the line stays in place as it grows.
     pub stamp: Stamp,
     pub tone: Tone,
     pub text: String,
-    /// The term of its node; 0 if it has none.
+    /// The term in which the node observed the event, or 0 for the console's own events.
     pub term: u64,
-    /// How often it happened.
+    /// How many times the event happened.
     times: u32,
 }
 
@@ -297,6 +302,7 @@ impl<'a> PendingEvents<'a> {
     }
 
     fn lines(self, names: Names<'_>) -> Vec<Line> {
+        // Merge echoes that the same nodes made about different peers.
         let mut echoes: Vec<Echo<'_>> = Vec::new();
         for echo in self.echoes {
             match echoes.iter_mut().find(|e| (&e.nodes, e.template) == (&echo.nodes, echo.template)) {
@@ -304,6 +310,7 @@ impl<'a> PendingEvents<'a> {
                 None => echoes.push(echo),
             }
         }
+        // Both sides report a cut. Keep only the smaller side's line, as in "n1 cut off from n2 n3".
         let is_mirrored = |echo: &Echo<'_>, other: &Echo<'_>| {
             let is_other_end =
                 (&echo.nodes, &echo.peers, echo.template) == (&other.peers, &other.nodes, other.template);

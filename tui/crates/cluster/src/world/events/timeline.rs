@@ -1,4 +1,4 @@
-//! The elections and faults that a time axis shows.
+//! Collects the elections and faults that the console marks on its time axis.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub enum TimelineEvent {
     /// A node was killed, or the connection to it was lost.
     Down,
     Fault,
-    /// An invariant does not hold.
+    /// A safety invariant was violated.
     Broken,
     Elected(Term),
     Healed,

@@ -9,7 +9,8 @@ use raftdeck_shared::{
 
 use crate::world::{World, node::Node, overview::Overview};
 
-/// The limit is per term, so that a busy leader does not evict the entries of a leader that is cut off.
+/// How many entries we keep per term. With only an overall limit, a busy leader would evict the entries of an old
+/// leader that is cut off.
 const KEPT_PER_TERM: u64 = 128;
 const KEPT_MAX: usize = 512;
 
@@ -68,6 +69,7 @@ impl Entries {
             return None;
         }
         self.0.insert(id, content);
+        // Evict this term's entries that are more than `KEPT_PER_TERM` behind the new one.
         let outdated =
             EntryId { index: Index(0), ..id }..EntryId { index: Index(id.index.0.saturating_sub(KEPT_PER_TERM)), ..id };
         while let Some((&old, _)) = self.0.range(outdated.clone()).next() {

@@ -1,4 +1,5 @@
-//! Follows one job from its submit, through the logs, to the reply that its client got.
+//! Follows one job through the cluster for the console: from its submit, through the Raft logs, to the reply that its
+//! client got.
 //!
 //! Nodes do not report who submitted an entry's job. We attribute an entry to one of this console's submits if the
 //! reply names the entry, or if it is the only job that the contacted node appended in the meantime.
@@ -31,11 +32,12 @@ const CANDIDATES_MAX: usize = 8;
 pub struct Followed {
     /// The submits, with the most recently updated one last.
     submits: VecDeque<Submit>,
-    /// The job of another client, if it is newer than all submits.
+    /// The entry of a job from another client, if that job is newer than all of our submits.
     other: Option<EntryId>,
     last_step_ms: u64,
 }
 
+/// A job submission that this console made.
 #[derive(Clone, Debug, Default)]
 struct Submit {
     id: u64,
@@ -47,7 +49,7 @@ struct Submit {
     told: Option<Told>,
 }
 
-/// A part of the line about the job.
+/// One coloured part of the line that describes the job.
 pub type Phrase = (Tone, String);
 
 impl Followed {
@@ -56,6 +58,7 @@ impl Followed {
         self.submits.iter().any(|submit| submit.id == id)
     }
 
+    /// Handles a new log entry with a job. It may belong to our newest pending submit, or else to another client.
     pub(crate) fn appeared(&mut self, entry: EntryId) {
         let is_confirmed =
             |submit: &Submit| matches!(submit.told, Some(Told::Done { index, .. }) if index == entry.index.0);
@@ -69,6 +72,7 @@ impl Followed {
         }
     }
 
+    /// Makes `submit` the one that we follow.
     fn turn_to(&mut self, submit: Submit) {
         self.other = None;
         self.submits.push_back(submit);
@@ -130,6 +134,7 @@ impl World {
         entry.into_iter().chain(client).collect()
     }
 
+    /// Returns the log entry that holds a submit's job, if we can identify it.
     fn entry_of(&self, submit: &Submit) -> Option<EntryId> {
         // With several groups, the job may not belong to the group whose logs are shown.
         if self.has_groups() {
@@ -141,6 +146,8 @@ impl World {
             let in_log = committed.find_map(|node| Some(EntryId { term: node.log.term_at(index)?, index }));
             return in_log.or_else(|| self.entries.applied_at(index));
         }
+        // No reply names the entry. Accept a candidate only if its leader is a node that we contacted, and it is the
+        // only candidate in its term.
         let was_asked = |entry: &&EntryId| {
             let leader = self.checks.leaders.get(&entry.term).and_then(|leader| self.by_id(*leader));
             leader.is_some_and(|leader| submit.asked.contains(&leader.api))

@@ -1,4 +1,5 @@
-//! Captions for a job or write moving through the logs, and for compaction. They are only readable in slow motion.
+//! Writes captions, the console's one-sentence explanations, as a job or a key-value write is replicated and committed,
+//! and when a log is compacted. These happen too fast to read unless the cluster runs in slow motion.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -11,7 +12,7 @@ use raftdeck_text::tone::Tone;
 use super::entries::EntryId;
 use crate::world::{World, events::caption::Caption};
 
-/// Enough for the appends and commits of two entries on nine nodes.
+/// How many observations we keep: enough for the appends and commits of two entries on nine nodes.
 const KEPT_MAX: usize = 36;
 
 /// The last appends, commits and compactions, oldest first.
@@ -33,7 +34,8 @@ impl World {
     /// Returns the caption for the latest log change whose wall time passes `is_news`.
     pub(crate) fn log_caption(&self, is_news: impl Fn(u64) -> bool) -> Option<Caption> {
         let news = || self.log_news.0.iter().rev().filter(|o| is_news(o.at_ms));
-        // Only describe followers if the leader has just acted too. A follower that is catching up is old news.
+        // Only describe a follower's append or commit if the leader's is recent too. Otherwise the follower is just
+        // catching up on old entries.
         let is_by_leader = |o: &Observation| self.checks.leaders.get(&Term(o.term)) == Some(&NodeId(o.node));
         let has_cause = news().any(|o| is_by_leader(o) && self.explain_log(o).is_some());
         news().filter(|o| has_cause || matches!(o.what, Some(What::Compacted(_)))).find_map(|o| self.explain_log(o))

@@ -27,7 +27,8 @@ pub fn difference(world: &World, overview: &Overview, node: &Node) -> Option<Dif
     let reference = reference(world, overview)?;
     let reference_last = reference.last_status()?.last;
 
-    // Only uncommitted entries can conflict, starting either at the first of them or where a log changes its term.
+    // Only uncommitted entries can conflict. The first conflict is either the first uncommitted entry or at a term
+    // change in one of the logs, so we only check those indexes.
     let starts = node.log.changes().chain(reference.log.changes()).chain([status.commit.saturating_add(1)]);
     let is_conflict = |index: &u64| *index > status.commit && conflicts(node, reference, Index(*index));
     let first_conflict = starts.filter(|_| overview.leader.is_some()).filter(is_conflict).min();
@@ -35,13 +36,13 @@ pub fn difference(world: &World, overview: &Overview, node: &Node) -> Option<Dif
     Some(Difference { behind: reference_last.saturating_sub(agreed), conflicting: status.last.saturating_sub(agreed) })
 }
 
-/// The node with which the others are compared: the leader, or else the one with the newest log.
+/// Returns the node to compare the others with: the leader or, without one, the node with the newest log.
 pub fn reference<'a>(world: &'a World, overview: &Overview) -> Option<&'a Node> {
     let leader = overview.leader.and_then(|slot| world.node(slot));
     leader.or_else(|| world.nodes.iter().max_by_key(|node| node.last_status().map(Status::log_end)))
 }
 
-/// Whether the leader will overwrite an entry of a node.
+/// Returns true if the leader will overwrite the node's entry at `index`.
 pub fn conflicts(node: &Node, leader: &Node, index: Index) -> bool {
     let Some(term) = node.log.term_at(index) else { return false };
     let differs = leader.log.term_at(index).is_some_and(|there| there != term);

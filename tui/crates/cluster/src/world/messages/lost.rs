@@ -24,10 +24,10 @@ use crate::{
 /// A vote request without an answer for this long is lost.
 const ANSWER_TIMEOUT_MS: u64 = 1_000;
 
-/// Messages that a fault drops within this time share one row.
+/// Messages that a fault drops within this time share one row in the messages view.
 const TOGETHER_MS: u64 = 1_000;
 
-/// Maximum number of rows that we keep, and likewise of pending requests.
+/// Maximum number of losses that we keep. The same limit applies to pending vote requests.
 const KEPT_MAX: usize = 500;
 
 /// One or more messages that never arrived.
@@ -37,7 +37,7 @@ pub struct Lost {
     pub from: NodeId,
     pub to: NodeId,
     pub what: Loss,
-    /// The fault that dropped them.
+    /// Why the messages were lost, usually the description of a fault.
     pub why: String,
 }
 
@@ -50,7 +50,7 @@ pub enum Loss {
 }
 
 impl Lost {
-    /// Returns the short text shown in the chart's lane.
+    /// Returns the short label for the message chart.
     pub fn word(&self) -> String {
         match &self.what {
             Loss::Request(request) => format!("{}? lost: {}", vote(request), self.why),
@@ -84,6 +84,7 @@ fn vote(request: &Observation) -> &'static str {
     if request.new_role() == Some(Role::PreCandidate) { "pre-vote" } else { "vote" }
 }
 
+/// A vote request that is waiting for replies.
 #[derive(Clone, Debug)]
 pub struct Asked {
     pub request: Arc<Observation>,
@@ -127,8 +128,9 @@ impl Losses {
         self.asked.pop_front_if(|asked| asked.until_cluster_ms <= cluster_ms)
     }
 
+    /// Records that a vote request to `to` was lost.
     pub fn request(&mut self, request: Arc<Observation>, to: NodeId, why: String) {
-        // Choose a stamp that sorts directly after the request.
+        // Use a sequence number far above any real one, so that the loss sorts directly after the request.
         let stamp = Stamp { seq: (u64::MAX / 4 * 3).saturating_add(to.0), ..Stamp::of(&request) };
         push(&mut self.kept, Lost { stamp, from: NodeId(request.node), to, what: Loss::Request(request), why });
     }
@@ -167,7 +169,7 @@ fn push<T>(kept: &mut VecDeque<T>, new: T) {
     }
 }
 
-/// The fault on the way from one node to another, as either of them reports it.
+/// Describes a fault that could stop messages from `from` reaching `to`, if either node reports one.
 pub fn on_the_way(from: Option<&Status>, to: Option<&Status>) -> Option<String> {
     let (a, b) = (from.map(Status::id), to.map(Status::id));
     let find = |status: Option<&Status>, fits: &dyn Fn(&Fault) -> bool| {

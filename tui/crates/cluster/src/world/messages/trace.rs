@@ -30,6 +30,7 @@ const FIRST_ENTRY_MS: u64 = 1_000;
 /// How long after an election we look for the new leader's first commit.
 const COMMIT_MS: u64 = 5_000;
 
+/// A row in the messages view.
 #[derive(Clone, Copy, Debug)]
 pub enum TraceStep<'a> {
     Heard(&'a Arc<Observation>),
@@ -53,7 +54,7 @@ impl TraceStep<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answered {
     Client,
-    /// A worker and the jobs it claimed. A node's own executor goes by the node's name.
+    /// A worker's name and the jobs it claimed. A node's built-in executor uses the node's name.
     Worker(String, JobIds),
 }
 
@@ -68,7 +69,8 @@ pub fn with_acks(o: &Arc<Observation>) -> impl Iterator<Item = TraceStep<'_>> {
     (!acks(o).is_empty()).then_some(TraceStep::Acks(o)).into_iter().chain([TraceStep::Heard(o)])
 }
 
-/// The nodes that have acknowledged what this leader commits. The leader itself may be among them.
+/// For a leader's commit, returns the nodes that acknowledged the entry, possibly including the leader. Empty if no
+/// other node did.
 pub fn acks(o: &Observation) -> &[u64] {
     match &o.what {
         Some(What::Committed(committed)) if committed.on_disk.iter().any(|node| *node != o.node) => &committed.on_disk,
@@ -90,7 +92,7 @@ fn group(o: &Observation) -> Option<Option<Hidden>> {
 }
 
 impl<'a> Trace<'a> {
-    /// The observations that have a row, oldest first, without those of hidden groups.
+    /// Returns the observations that have a row, oldest first, leaving out the `hidden` categories.
     pub fn rows(self, hidden: &BTreeSet<Hidden>) -> impl Iterator<Item = &'a Arc<Observation>> {
         let is_shown = |o: &&Arc<Observation>| group(o).is_some_and(|group| group.is_none_or(|g| !hidden.contains(&g)));
         self.events.observations().filter(is_shown)
@@ -102,6 +104,7 @@ impl<'a> Trace<'a> {
         let term = election.term.0;
         let until_ms = election.won.map_or(u64::MAX, |(_, at_ms)| at_ms.saturating_add(COMMIT_MS));
         let later = || self.events.since(election.begun()).take_while(move |o| o.at_ms <= until_ms);
+        // The index of the first entry that the winner appended in its new term.
         let own = election.won.and_then(|(leader, at_ms)| {
             let mut soon = later().take_while(|o| o.at_ms <= at_ms.saturating_add(FIRST_ENTRY_MS));
             soon.find_map(|o| match &o.what {
@@ -148,14 +151,14 @@ impl<'a> Trace<'a> {
         sender.filter(|sender| sender.0 != o.node)
     }
 
-    /// The voters that have answered a candidate. A voter's stream may be ahead of the candidate's.
+    /// Returns the voters that have already answered a request. A voter's stream may be ahead of the candidate's.
     pub fn voted(self, request: &Observation) -> BTreeSet<NodeId> {
         let pre = request.new_role() == Some(Role::PreCandidate);
         let later = self.events.observations().skip_while(|o| Stamp::of(o) <= Stamp::of(request));
         later.filter(|o| is_vote(o, request.node, pre)).map(|o| NodeId(o.node)).collect()
     }
 
-    /// The client or worker that the leader answers when a job changes.
+    /// Returns the client or worker that the leader replies to, if `o` is a job change on the leader.
     pub fn answered(self, o: &Observation) -> Option<Answered> {
         let Some(What::Job(JobsChanged { event: Some(event), .. })) = &o.what else { return None };
         if self.leader(o) != Some(NodeId(o.node)) {
@@ -214,7 +217,7 @@ impl<'a> Trace<'a> {
     }
 }
 
-/// The log index that an observation is about.
+/// Returns the log index that an observation is about, if any.
 pub fn index(o: &Observation) -> Option<u64> {
     Some(match o.what.as_ref()? {
         What::Appended(new) => new.first,

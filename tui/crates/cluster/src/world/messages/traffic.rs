@@ -1,4 +1,5 @@
-//! Tracks the messages that nodes report as sent, and computes where each one is at a given moment.
+//! Tracks the Raft messages that nodes report as sent, so that the console can animate them. Computes how far along its
+//! link each message is at a given moment.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,10 +13,11 @@ use crate::{
     world::{World, events::Stamp, node::Node},
 };
 
-/// Enough for a second of nine busy nodes.
+/// How many messages we keep: enough for one second of traffic between nine busy nodes.
 const KEPT_MAX: usize = 256;
 
-/// A faster message arrives within a frame or two, so only a replay can show it in flight.
+/// The minimum delay for a message to be visible in flight. Faster messages arrive within a frame or two, so only a
+/// slow replay can animate them.
 const VISIBLE_DELAY_MS: u32 = 100;
 
 /// How long a message stays visible after it arrives, so that it can be read.
@@ -32,15 +34,15 @@ pub const CUT_AT: f32 = 0.5;
 #[derive(Clone, Debug, Default)]
 pub struct Traffic(VecDeque<SentMessage>);
 
-/// A replay holds time still while the messages from `first` on travel.
+/// The state of a slow replay, which freezes time while it animates the messages sent at or after `first`.
 #[derive(Clone, Copy, Debug)]
 pub struct Stretched {
     pub first: Stamp,
-    /// From 0 to 1.
+    /// How far the messages have travelled, from 0 to 1.
     pub progress: f32,
 }
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Copy, Debug)]
 pub struct Flight {
     pub message: SentMessage,
@@ -121,12 +123,12 @@ pub fn is_eventful(message: &SentMessage) -> bool {
     !is_routine(message) || (message.kind() == MessageKind::Append && message.entries > 0)
 }
 
-/// How time passes on the screen.
+/// How to animate messages that are too fast to watch in real time.
 #[derive(Clone, Copy, Debug)]
 pub enum Pace {
-    /// Fast messages are shown where they have arrived.
+    /// Show them at their destination.
     Still,
-    /// A sample of the fast messages travels at a speed that the eye can follow.
+    /// Animate a sample of them, slowly enough for the eye to follow.
     Running,
     Stretched(Stretched),
 }
@@ -145,7 +147,7 @@ impl World {
         self.age_ms(message.at_ms) <= u64::from(message.delay_ms) + linger_ms
     }
 
-    /// Whether the picture of the overview has a message to show.
+    /// Returns true if the overview has a message to animate.
     pub fn has_eventful_traffic(&self) -> bool {
         let is_shown = |message: &SentMessage| {
             if is_routine(message) { self.age_ms(message.at_ms) < SAMPLE_MS } else { self.travels_or_lingers(message) }
@@ -159,6 +161,7 @@ impl World {
         let mut recent = Vec::new();
         for message in self.traffic.0.iter().filter(|message| is_wanted(message)) {
             let is_shown = if matches!(pace, Pace::Running) && is_routine(message) {
+                // Sample fast messages: show the first of each kind per link and interval, and skip the replies.
                 let is_reply = matches!(message.kind(), MessageKind::AppendAccepted | MessageKind::HeartbeatReply);
                 let is_first = sampled.insert((message.from, message.to, message.kind, message.at_ms / SAMPLE_MS));
                 is_first && !is_reply && self.age_ms(message.at_ms) < SAMPLE_MS
@@ -172,7 +175,7 @@ impl World {
         recent
     }
 
-    /// Whether a fault drops all messages from one node to another, as either of them reports it.
+    /// Returns true if either node reports a fault that drops all messages from `from` to `to`.
     pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         let faults = |id| {
             let status = self.by_id(id).and_then(Node::live_status);
@@ -205,6 +208,7 @@ impl World {
             };
             (stretch(message).is_some(), weight, stamp(message))
         };
+        // Keep the highest-ranking message in each direction of each link.
         let mut lanes: BTreeMap<(u64, u64), &SentMessage> = BTreeMap::new();
         for message in shown {
             let chosen = lanes.entry((message.from, message.to)).or_insert(message);

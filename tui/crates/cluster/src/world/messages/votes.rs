@@ -1,6 +1,7 @@
-//! Elections: which candidates asked for votes, and how each voter answered.
+//! Reconstructs elections from the nodes' observations: which candidates asked for votes, and how each voter answered.
 //!
-//! A vote belongs to the newest request of its candidate. Stamps are causal, so a request always comes before its answers.
+//! We attribute a vote to its candidate's newest request. This is safe because observations are in causal order, so a
+//! request always comes before its answers.
 
 use std::{
     cmp::Reverse,
@@ -50,6 +51,8 @@ pub fn elections<'a>(observations: impl Iterator<Item = &'a Observation>) -> Vec
                     }
                     Role::Follower | Role::Unspecified => continue,
                 };
+                // If this election follows the node's pre-vote for the same term, the campaign began with that
+                // pre-vote.
                 let asked_before = newest.get(&o.node).filter(|(of, _)| !pre && *of == (Reverse(term), true));
                 let begun = asked_before.map_or(Stamp::of(o), |(_, begun)| *begun);
                 newest.insert(o.node, ((Reverse(term), pre), begun));
@@ -82,7 +85,7 @@ impl Election {
         Election { term, pre, at_ms: 0, candidates, won: None, received, cast }
     }
 
-    /// When the first candidate began.
+    /// Returns when the first candidate began its campaign.
     pub fn begun(&self) -> Stamp {
         self.candidates.values().min().copied().unwrap_or_default()
     }
@@ -91,14 +94,14 @@ impl Election {
         self.won.is_some_and(|(winner, _)| winner == candidate)
     }
 
-    /// Whether a vote was granted after the candidate had won without it.
+    /// Returns true if the candidate won before this voter's reply arrived.
     pub fn is_late(&self, candidate: NodeId, voter: NodeId) -> bool {
         let is_counted = |voter| voter == candidate || self.received.contains(&(candidate, voter));
         let has_reported = self.received.iter().any(|(of, _)| *of == candidate);
         self.has_won(candidate) && has_reported && !is_counted(voter)
     }
 
-    /// The last answer of a voter to a candidate. A candidate votes for itself.
+    /// Returns a voter's last answer to a candidate. A candidate always grants its own vote.
     pub fn answer(&self, candidate: NodeId, voter: NodeId) -> Option<VoteCast> {
         if candidate == voter {
             return self.candidates.contains_key(&candidate).then(VoteCast::default);
@@ -107,7 +110,7 @@ impl Election {
         cast.find(|(at, vote)| (vote.candidate, at.node) == (candidate.0, voter.0)).map(|(_, vote)| *vote)
     }
 
-    /// The voters that granted their vote in time, the candidate among them.
+    /// Returns the voters that granted their vote in time, including the candidate itself.
     pub fn granted(&self, candidate: NodeId) -> BTreeSet<NodeId> {
         let granted = |vote: &VoteCast| vote.candidate == candidate.0 && vote.refusal() == VoteRefusal::None;
         let voters = self.cast.iter().filter(|(_, vote)| granted(vote)).map(|(at, _)| NodeId(at.node));

@@ -17,12 +17,14 @@ impl Depth {
             Some((at, maximum, last)) if *at >= second => (*maximum, *last) = (waiting.max(*maximum), waiting),
             _ => self.0.push_back((second, waiting, waiting)),
         }
+        // Keep one expired entry, because its value still holds at the start of the window.
         while self.0.get(1).is_some_and(|(at, ..)| at.saturating_add(KEPT_S) < second) {
             self.0.pop_front();
         }
     }
 
-    /// Returns the maximum between two run times, or `None` if we have no data from then.
+    /// Returns the maximum between two times, or `None` if we have no data for them. Times count from the console's
+    /// start.
     pub(crate) fn peak(&self, from_ms: u64, until_ms: u64) -> Option<u64> {
         let first = self.0.partition_point(|(at, ..)| *at < from_ms / 1000);
         let before = self.0.range(..first).next_back().map(|(.., last)| *last);

@@ -1,6 +1,7 @@
 //! Prepares jobs for display, either as a page of those that match a filter or as one job with all its details.
 //!
-//! The console polls for jobs while a view shows them. The replies are facts, so they enter the history and recordings.
+//! The console polls for jobs while a view shows them. The replies are stored in the history and in recordings, so we
+//! limit their size.
 
 use raftdeck_shared::{
     query::error_line,
@@ -16,7 +17,7 @@ const HISTORY_MAX: usize = 200;
 /// Maximum number of bytes that we keep of a payload, a result or an error.
 const BYTES_MAX: usize = 4096;
 
-/// Makes the texts of a page safe to draw.
+/// Truncates a page of jobs, and sanitises its texts for the terminal.
 pub fn clean_page(mut page: ListReply) -> ListReply {
     page.jobs.truncate(PAGE_MAX as usize + 1); // Earlier releases recorded one extra job per page.
     for job in &mut page.jobs {
@@ -26,7 +27,7 @@ pub fn clean_page(mut page: ListReply) -> ListReply {
     page
 }
 
-/// Makes a job's texts safe to draw, keeping the line breaks in its error.
+/// Truncates a job's data, and sanitises its texts for the terminal. Keeps the line breaks in its error.
 pub fn clean_job(mut job: Job) -> Job {
     for text in [&mut job.queue, &mut job.handler, &mut job.worker] {
         *text = clean(text);

@@ -1,4 +1,4 @@
-//! The queues of all groups, the worst first.
+//! Lists the queues of all Raft groups for the console, with those in the worst condition first.
 //!
 //! Invariants:
 //! - the order depends only on a queue's [`Condition`] and name, never on its figures, so rows do not keep swapping
@@ -36,14 +36,14 @@ const MANY_FAILURES_PERCENT: u64 = 25;
 pub const RECENT_STEPS: usize = 12;
 const STEP_MS: u64 = 5_000;
 
-/// From the worst to the best.
+/// A queue's condition, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
-    /// Its group cannot commit, and no election will change that.
+    /// The queue's group cannot commit, and an election will not fix that.
     Down,
     Critical,
     Warning,
-    /// Its jobs wait or fail, but the diagnosis names no problem.
+    /// Jobs wait for long or fail often, but the diagnosis reports no problem.
     Strained,
     Active,
     Idle,
@@ -52,7 +52,7 @@ pub enum Condition {
 #[derive(Debug)]
 pub struct Queue<'a> {
     pub name: &'a str,
-    /// The last report, with all partitions summed up; none if only a problem or a journal names the queue.
+    /// The last report, summed over all partitions. `None` if we only know of the queue from a problem or a journal.
     pub status: Option<&'a QueueStatus>,
     pub group: &'a Group,
     pub problem: Option<&'a Finding>,
@@ -66,7 +66,7 @@ pub struct KnownQueues {
     by_name: BTreeMap<String, Known>,
 }
 
-/// What we remember about a queue. All times are run times.
+/// What we remember about a queue. All times count from the console's start.
 #[derive(Clone, Debug)]
 struct Known {
     status: Arc<QueueStatus>,
@@ -94,6 +94,7 @@ impl Known {
 
     fn recently_completed(&self) -> Vec<u64> {
         let pairs = self.totals.iter().zip(self.totals.iter().skip(1));
+        // If steps are missing between two totals, use the average per step.
         pairs.map(|((from, before), (until, after))| after.saturating_sub(*before).div_ceil(until - from)).collect()
     }
 }
@@ -119,7 +120,7 @@ pub fn fails_often(queue: &QueueStatus) -> bool {
     failed >= MANY_FAILURES && failed.saturating_mul(100) / attempts >= MANY_FAILURES_PERCENT
 }
 
-/// The attempts that have failed lately.
+/// Returns the number of recently failed attempts.
 pub fn failed(queue: &QueueStatus) -> u64 {
     queue.handlers.iter().map(|figures| figures.failed).fold(0, u64::saturating_add)
 }
@@ -176,7 +177,7 @@ impl World {
         let mut by_name = std::mem::take(&mut self.known_queues.by_name);
         for status in self.reported_queues().into_iter().map(Arc::new) {
             let known = by_name.entry(status.name.clone()).or_insert_with(|| Known::new(Arc::clone(&status)));
-            // A follower's report has no figures, so a difference from it would not be new failures.
+            // Count new failures only if the previous report had per-handler figures. A follower's report has none.
             if !known.status.handlers.is_empty() {
                 let failed = failed(&status).saturating_sub(failed(&known.status)) as f64;
                 self.throughput.add(run_ms, Work { failed, ..Work::default() });
@@ -200,6 +201,7 @@ impl World {
         self.known_queues.by_name = by_name;
     }
 
+    /// Returns the queues that the leaders report, summing a queue's partitions across groups.
     fn reported_queues(&self) -> Vec<QueueStatus> {
         let mut parts = Vec::from_iter(self.live_statuses().flat_map(|status| &status.led_queues));
         if parts.is_empty() {

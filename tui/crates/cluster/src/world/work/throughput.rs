@@ -12,7 +12,7 @@ use crate::world::World;
 /// How many seconds of history we keep.
 const KEPT_S: u64 = 600;
 
-/// A rate is the mean of at least this many seconds.
+/// Rates are averaged over at least this many seconds.
 const WINDOW_S: u64 = 5;
 
 /// Job counts, either as totals or per second.
@@ -92,7 +92,7 @@ impl Work {
 }
 
 impl World {
-    /// The present rates, once they are known.
+    /// Returns the current rates, or `None` if we have no measurements yet.
     pub fn work_per_s(&self) -> Option<Work> {
         self.throughput.mean(self.now.run_ms / 1000, WINDOW_S)
     }
