@@ -53,6 +53,7 @@ pub fn verbs() -> Verbs {
     Verbs::new(FIRST.iter().chain(command::VERBS).chain(LATER), FAMILIES)
 }
 
+/// The commands that group subcommands, such as `schedule` in `schedule add`.
 const FAMILIES: &[Family] = &[
     Family { name: "schedule", help: "Submit jobs on a cron schedule" },
     Family { name: "config", help: "Show, compare and change the settings and addresses of a running cluster" },
@@ -122,7 +123,7 @@ static FIRST: &[Verb] = &[
     Verb::of::<certificates::List>("certificates", "List certificates, as `cert list` does"),
 ];
 
-/// These follow [`command::VERBS`] in the palette and in completions.
+/// The commands that come after [`command::VERBS`] in the console's command palette and in completions.
 static LATER: &[Verb] = &[
     Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file"),
     Verb::change::<restore::Restore>(

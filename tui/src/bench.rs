@@ -135,7 +135,7 @@ fn warn_if_unoptimized(snapshot: &Snapshot) {
     }
 }
 
-/// The cluster that a case is measured on.
+/// The cluster that one benchmark case runs against.
 struct Site {
     target: Target,
     snapshot: Snapshot,
@@ -183,6 +183,8 @@ impl Cluster for Site {
             let nodes = directory.file.nodes.iter();
             return nodes.filter_map(|node| Some((node.name.clone(), directory.process(node)?.pid))).collect();
         }
+        // For a running cluster, only trust a pid if the node is on this machine and that process runs the node's
+        // binary.
         let is_local = |api: &str| api.parse::<SocketAddr>().is_ok_and(|api| api.ip().is_loopback());
         let local = self.snapshot.nodes.iter().filter(|row| is_local(&row.api));
         let pids = local.filter_map(|row| Some((row.name.clone(), row.status()?.pid)));

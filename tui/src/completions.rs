@@ -31,7 +31,8 @@ enum Shell {
 /// The script sets this environment variable to make the program complete a command line and exit.
 const VARIABLE: &str = "RAFTDECK_COMPLETE";
 
-/// When zsh loads the script from `$fpath`, it does so during the first completion, which the script must also answer.
+/// Appended to the zsh script. Zsh loads a script from `$fpath` only when the first completion is requested, so the
+/// script must also answer that request.
 const ZSH_FIRST: &str = "
 if [ \"$funcstack[1]\" = \"_raftdeck\" ]; then
     _clap_dynamic_completer_raftdeck \"$@\"

@@ -118,6 +118,7 @@ impl Execute for WithConsole<Replay> {
     }
 }
 
+/// Renders a recording as an SVG picture or animation, without opening a terminal.
 fn draw(args: &Replay, picture: &Path, console_args: &ConsoleArgs) -> Result<Outcome, Failure> {
     let mut headless = Headless::replaying(&args.file, console_args)?;
     let end_ms = headless.length_ms();
@@ -160,7 +161,7 @@ impl Execute for WithConsole<BareKeys> {
 
     async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
         let (page, _) = raftdeck_console::keys(&self.console_args).map_err(|mistakes| mistakes.join("; "))?;
-        // Without a command, the JSON of `keys` is the page as one string.
+        // For `keys` without a subcommand, the JSON output is the whole help page as one string.
         Ok(Outcome::new(&page, raftdeck_admin::legacy::keys_text(&page)))
     }
 }

@@ -209,6 +209,7 @@ impl Init {
         check_name("--name", &cluster_id).map_err(Failure::Usage)?;
         let default = Timing::default();
         let election_min_ms = round_trip::election_min_ms(ms(self.round_trip)).max(default.election_min_ms);
+        // Send about a dozen heartbeats per election timeout, so that a few lost ones do not start an election.
         let heartbeat_ms = (election_min_ms / 12).max(default.heartbeat_ms);
         let groups = GroupSettings::default();
         let ipv6_hosts = ipv6_only(&self.hosts);

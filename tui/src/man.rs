@@ -74,12 +74,14 @@ fn section(verb: clap::Command) -> Result<String, Failure> {
     Ok(format!(".SS {name}\n{}", parts.concat()))
 }
 
+/// Runs one of `clap_mangen`'s render functions, and returns its output as a string.
 fn part(render: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> Result<String, Failure> {
     let mut page = Vec::new();
     render(&mut page)?;
     Ok(String::from_utf8(page)?)
 }
 
+/// Removes the section headings (`.SH`), and the preamble (`.ie`, `.el`) that each rendered part repeats.
 fn without_headings(page: &str) -> String {
     page.lines()
         .filter(|line| ![".SH ", ".ie ", ".el "].iter().any(|start| line.starts_with(start)))

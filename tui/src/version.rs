@@ -1,4 +1,4 @@
-//! `version`: prints what `--version` prints.
+//! `version`: prints the program's version, like `--version`.
 
 use clap::Args;
 use raftdeck_admin::{

@@ -1,4 +1,4 @@
-//! `raftdeck watch`: streams the observations of all nodes, one per line.
+//! `raftdeck watch`: streams the nodes' *observations* (events such as votes, commits and faults), one per line.
 //!
 //! It uses the same connection code as the console. Each node's lines appear in that node's order; use the timestamps
 //! to compare lines from different nodes. We also print a line when a node is unreachable, and when a slow reader has
@@ -119,6 +119,7 @@ impl Streams {
         mem::take(&mut self.waiting).into_values().map(|(_, line)| line)
     }
 
+    /// Buffers the line for a message from a node's stream, if it needs one. An unreachable node is reported only once.
     fn take(&mut self, msg: Msg) {
         let (node, text) = match msg.body {
             Body::Node(_, NodeMsg::Observed(seen)) => return self.observed(&seen),

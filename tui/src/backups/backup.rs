@@ -65,6 +65,7 @@ const NO_QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 /// If a node sends no part of the backup for this long, we assume that it hangs.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The name prefix of a *draft*: the temporary file that we write a backup to before renaming it.
 const DRAFT_PREFIX: &str = ".raftdeck-backup-";
 
 #[derive(Debug, Args)]
@@ -260,6 +261,7 @@ pub fn gaps(headers: &[BackupHeader]) -> (Vec<Gap>, String) {
             }
             BackupSource::None => {
                 gaps.push(Gap { group: id, left_out: true, node: None, index: None, corrupt: None });
+                // With several groups, the first one holds the users and keys, and the others hold the jobs.
                 let what = if id == 1 { "users and keys" } else { "jobs" };
                 lines += &format!("\n{group} had no healthy replica to copy and is left out: its {what} are missing");
             }
@@ -431,6 +433,7 @@ async fn try_sources(
     let start = file.stream_position()?;
     for source in sources {
         let is_corrupt = failures.iter().any(|failure| failure.node == source.name && failure.is_corrupt());
+        // Only ask a node for a partial copy if its full copy has failed because of corruption.
         if source.request.without_corrupt_jobs && !is_corrupt {
             continue;
         }
@@ -515,6 +518,7 @@ fn in_order(members: &MembersReply) -> Vec<&Member> {
     order
 }
 
+/// Streams one group's backup from a node, and appends it to `file`.
 async fn copy_from(target: &Target, source: &Source, file: &mut File, room: &Room) -> anyhow::Result<()> {
     let mut admin = one_node::admin(&target.credentials, &source.api)?;
     let first = async {

@@ -1,4 +1,5 @@
-//! `release`: ends the hold on a cluster that was restored with `--hold`, so that it starts working.
+//! `release`: ends the hold on a cluster that was restored with `--hold`. While held, a cluster runs no jobs or
+//! schedules and deletes nothing, so that an operator can inspect it.
 
 use clap::Args;
 use raftdeck_admin::{
@@ -25,7 +26,7 @@ impl Change for Release {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    /// The groups that are held.
+    /// The groups that are still on hold.
     type Facts = Vec<GroupId>;
     type Plan = Vec<GroupId>;
 

@@ -226,6 +226,7 @@ async fn write(checked: &Checked, is_held: bool) -> Result<Outcome, Failure> {
     Ok(Outcome::new(&report, text))
 }
 
+/// Describes what the restored cluster will do as soon as it runs, such as running or deleting jobs.
 fn forecast_line(forecast: RestoreForecast, is_held: bool, has_all_groups: bool) -> String {
     let effects = [
         ("run", forecast.due_jobs, "job"),
@@ -263,6 +264,7 @@ pub async fn blocking<T: Send + 'static>(
     Ok(patiently(&Caller::CommandLine, what, task::spawn_blocking(work)).await??)
 }
 
+/// Verifies a whole backup file, and returns the header of each group.
 fn check(path: &Path) -> Result<Vec<BackupHeader>, String> {
     let failed = |error: BackupError| format!("{}: {error}", path.display());
     let file = File::open(path).map_err(|e| failed(e.into()))?;

@@ -8,7 +8,8 @@ use serde::Serialize;
 /// Print at most this many ids per line. The limit does not apply if the user cannot rerun the command.
 pub(super) const IDS_SHOWN: usize = 5;
 
-/// The records that a backup or a recovered replica lacks. The list of ids may be incomplete.
+/// The records that are missing from a backup or a recovered replica because they were corrupt. The list of ids may be
+/// incomplete.
 #[derive(Serialize)]
 pub(super) struct CorruptRecords {
     pub(super) corrupt_jobs: u64,

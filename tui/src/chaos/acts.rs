@@ -40,13 +40,13 @@ pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) struct Operator {
-    /// The cluster as it is now.
+    /// The cluster, with its current members.
     pub(super) target: Target,
     /// The timeout for each step.
     timeout: Duration,
     /// The cluster's initial nodes.
     founders: Vec<NodeId>,
-    /// The initial nodes of each group, except group 1.
+    /// For each group except group 1, the nodes that held its replicas at the start.
     first_nodes: Vec<Vec<String>>,
     /// The highest node number used so far.
     newest: u64,
@@ -93,6 +93,7 @@ impl Operator {
         let all: Vec<String> = file.nodes.iter().map(|node| node.name.clone()).collect();
         let has_groups = file.groups.count > 1;
         let voters = if has_groups { file.groups.replicas } else { all.len() };
+        // The number of nodes that we can drain while every group still has room for all its replicas.
         let spare = all.len().saturating_sub(voters);
         let any = vec![all[act.choice % all.len()].clone()];
         let nodes = match act.kind {
@@ -106,8 +107,8 @@ impl Operator {
                 self.newest += 1;
                 vec![format!("n{}", self.newest)]
             }
-            // Usually remove the added node. Once an initial node is gone, a node with a new disk no longer considers
-            // itself an initial node.
+            // Usually remove the node that we added, to keep the initial members intact. Once one of those is gone, a
+            // node with a new disk no longer considers itself an initial member.
             Kind::Remove if all.len() > self.founders.len() && act.hits_any => any,
             Kind::Remove if all.len() > self.founders.len() => all.last().into_iter().cloned().collect(),
             _ => Vec::new(),
@@ -158,6 +159,7 @@ impl Operator {
         self.insist(&format!("remove {name}")).await?;
         let directory = self.directory()?;
         directory.forget(&node);
+        // If all initial nodes remain, mark exactly those as initial members in the cluster file again.
         if self.founders.iter().all(|id| directory.file.by_id(*id).is_some()) {
             directory
                 .change(|file| file.nodes.iter_mut().for_each(|node| node.joins = !self.founders.contains(&node.id)))?;

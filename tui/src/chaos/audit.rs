@@ -46,7 +46,7 @@ pub(super) async fn run(clients: &Clients, finished: Finished, timeout: Duration
 }
 
 async fn of_group(client: &Client, mut unseen: Finished) -> Result<Vec<String>, Failure> {
-    // List the jobs in bulk first, and tick off those that are unchanged.
+    // List the jobs in bulk first, newest first, and remove those whose finish time is unchanged.
     let mut before_id = unseen.keys().last().map_or(0, |id| id + 1);
     while unseen.keys().next().is_some_and(|id| *id < before_id) {
         let request = ListRequest { before_id, limit: 1_000, allow_empty: true, ..ListRequest::default() };

@@ -11,6 +11,7 @@ use super::{
 
 /// The width of the left margin, which holds the labels.
 const LEFT: f64 = 110.0;
+/// The width of the plot area. All sizes are in SVG units.
 const PLOT: f64 = 1050.0;
 const WIDTH: f64 = LEFT + PLOT + 20.0;
 
@@ -73,6 +74,7 @@ impl Chart {
             "<rect class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height}\"><title>{}</title></rect>",
             xml(tip)
         ));
+        // Only label the bar if the text fits, at about 7 units per character.
         if width > 7.0 * text.len() as f64 + 3.0 {
             let (x, y) = (x + width / 2.0, y + 11.5);
             self.add(format_args!("<text class=\"bar\" x=\"{x:.1}\" y=\"{y:.1}\">{}</text>", xml(text)));
@@ -136,6 +138,7 @@ impl Chart {
         svg
     }
 
+    /// Returns the time axis, using the smallest round step that gives at most 15 intervals.
     fn axis(&self, bottom: f64) -> String {
         let steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1_800, 3_600, 7_200];
         let step = steps.into_iter().find(|step| self.seconds / *step as f64 <= 15.0).unwrap_or(36_000);
@@ -214,7 +217,7 @@ impl Chart {
         self.y += PLOT_HEIGHT + GAP;
     }
 
-    /// Draws a labelled horizontal grid line.
+    /// Draws a labelled horizontal grid line at `part`, a fraction of the plot's height.
     fn level(&mut self, part: f64, label: &str) {
         let y = self.y + PLOT_HEIGHT * (1.0 - part);
         self.add(format_args!("<path class=\"grid\" d=\"M{LEFT} {y:.1}H{}\"/>", LEFT + PLOT));

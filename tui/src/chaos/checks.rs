@@ -83,7 +83,7 @@ pub(super) struct Checks {
     lock: Cell<Holder>,
 }
 
-/// Maps each fire time in a schedule's history to the job that it created.
+/// Maps each *fire* (a scheduled run, identified by its due time) in a schedule's history to the job that it created.
 #[derive(Default)]
 struct Fires(BTreeMap<u64, u64>);
 
@@ -95,6 +95,7 @@ struct Written {
     value: String,
 }
 
+/// The latest holder of the lock, with its fencing token.
 #[derive(Clone, Copy, Default)]
 struct Holder {
     token: i64,
@@ -117,6 +118,7 @@ impl Fires {
                 None => return Err(format!("its time {time_ms} had job {job}, and is gone")),
             }
         }
+        // Every job created since the history's oldest fire must belong to one of its fires.
         let oldest = now.values().min().copied().unwrap_or(u64::MAX);
         if let Some(job) = jobs.iter().find(|job| **job > oldest && now.values().all(|known| known != *job)) {
             return Err(format!("job {job} has no time of its own, so a time has fired twice"));
@@ -303,6 +305,7 @@ impl Checks {
                     self.violated(format!("lock {key}: {why}"));
                 }
                 self.checked.borrow_mut().locks += 1;
+                // Abandon the lock on every fourth attempt, so that its lease has to expire.
                 if number % 4 == 0 {
                     return Ok(());
                 }

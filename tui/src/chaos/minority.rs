@@ -4,7 +4,7 @@
 //! To add a kind of fault, add a variant to [`Defect`]. Both the option and the random draw use its variants.
 //!
 //! After the workload we heal the faults, and the broken nodes must catch up by themselves while writes continue.
-//! Finally we cut off as many other nodes, and each group must still acknowledge a write.
+//! Finally we cut off the same number of healthy nodes, and each group must still acknowledge a write.
 
 use std::{
     cell::{Cell, RefCell},
@@ -78,6 +78,7 @@ pub(super) struct Minority {
     pub(super) is_throwaway: bool,
 }
 
+/// The faults drawn for one run.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Drawn {
     pub(super) lasting: Vec<plan::Planned>,
@@ -104,7 +105,7 @@ impl Minority {
         let mut random = StdRng::seed_from_u64(seed);
         let mut order: Vec<&str> = nodes.iter().map(String::as_str).collect();
         order.shuffle(&mut random);
-        // The seed decides whether the leader is hit, whichever node that is.
+        // Move the leader to the front or the back, so that the seed alone decides whether the leader is broken.
         let hits_leader = random.random_bool(0.5);
         order.sort_by_key(|node| (Some(*node) == leader) != hits_leader);
         let (broken, healthy) = order.split_at(count);

@@ -145,6 +145,7 @@ async fn run(context: &Context, args: &Chaos, subject: Subject) -> Result<Outcom
             [tick_ms, heartbeat_ms, election_min_ms, election_max_ms].into_iter().for_each(|ms| *ms *= factor);
             file.executor.lease_ms = factor * LEASE_MS;
             file.groups = groups;
+            // Keep enough finished jobs for the audit, which would otherwise mistake retention for data loss.
             file.jobs.keep_finished = audit::KEPT_PER_GROUP * file.groups.count as u64;
             let own = Temporary::create("chaos", context.cluster_args.dir.as_deref(), &file)?;
             // If all nodes are running but slow to start, carry on. The run waits for them again.

@@ -1,6 +1,7 @@
 //! Draws random faults from a seed. Each fault is represented by the command lines that inject it.
 //!
-//! A round depends only on the seed, the round number, the nodes and the leader, and not on earlier rounds.
+//! A run consists of *rounds*, each of which injects some faults and then heals them. A round depends only on the seed,
+//! the round number, the nodes and the leader, and not on earlier rounds.
 
 use std::time::Duration;
 
@@ -42,7 +43,8 @@ pub(super) enum Kind {
     Remove,
 }
 
-/// An operator action. The nodes it affects are derived from `choice` and the membership at that time.
+/// An *act*: an operator's action, such as replacing a disk. We pick its nodes when it runs, using the random number
+/// `choice`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Act {
     pub kind: Kind,
@@ -99,6 +101,7 @@ impl Kind {
 
 /// Draws a round. Nodes are only killed if `can_restart` says that we can start them again.
 pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str>, can_restart: bool) -> Round {
+    // Spread out the seeds with a large multiplier, so that neighbouring seeds do not share rounds.
     let mut random = StdRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
     let mut order: Vec<&str> = nodes.iter().map(String::as_str).collect();
     order.shuffle(&mut random);
@@ -123,8 +126,10 @@ pub(super) fn draw(seed: u64, number: u64, nodes: &[String], leader: Option<&str
 
 /// Draws the act for a round. Each cycle runs every kind once, followed by rounds with a random act or none.
 pub(super) fn draw_act(seed: u64, number: u64) -> Option<Act> {
+    // Invert the seed's bits, so that the acts are independent of the faults.
     let mut random = StdRng::seed_from_u64(!seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(number));
     let all = Kind::ACTS.len() as u64;
+    // A cycle has `3 * all` rounds. After the first `all`, half of the draws are out of range, which means no act.
     let place =
         Some(number % (3 * all)).filter(|place| *place < all).unwrap_or_else(|| random.random_range(0..2 * all));
     Some(Act {

@@ -255,6 +255,7 @@ pub(super) async fn run(
 
 /// Returns one queue name for each group that holds jobs.
 fn queues(groups: usize) -> Vec<String> {
+    // Try many names and keep one per group. Later names overwrite earlier ones, so the lowest number wins.
     let names = (0..100 * groups).rev().map(|number| format!("chaos-{number}"));
     names.map(|name| (group_of_queue(&name, groups), name)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
@@ -345,6 +346,7 @@ impl Jobs<'_> {
             }
             News::Gone { .. } | News::Waited | News::Violation(_) => {}
         }
+        // Print the violations that are new since the last call.
         for what in &self.load.violations[std::mem::replace(&mut self.told, self.load.violations.len())..] {
             let _ = self.out.note(&format!("{:>6}  {what}", since(self.start.elapsed()))); // Also in the verdict.
         }
@@ -369,6 +371,7 @@ impl Jobs<'_> {
     }
 }
 
+/// Runs the rounds: injects and heals the faults, and performs the operator actions (*acts*) around them.
 struct Rounds<'a> {
     operator: Operator,
     /// Publishes membership changes to the workloads, since another program may soon reuse a removed node's port.
@@ -650,6 +653,7 @@ impl Record {
         latencies.sort_unstable();
         let at = |percent: usize| {
             let latency = latencies.get(latencies.len().saturating_sub(1) * percent / 100);
+            // Convert to milliseconds, rounded to one decimal place.
             latency.map_or(0.0, |latency| (latency.as_secs_f64() * 10_000.0).round() / 10.0)
         };
         Verdict {

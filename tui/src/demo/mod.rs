@@ -98,7 +98,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<Outco
         file.timing = TIMING;
         file.executor.lease_ms = LEASE_MS;
     }
-    // If an outer demo process started us inside its tmux, hand it the summary to print.
+    // If another demo process started us inside its own tmux (see `own_tmux`), pass our summary to it for printing.
     if let Some(outer) = Outer::find()? {
         let shown = async {
             let terminal = args.place.find(Some(TMUX.name), &file.cluster_id, out)?;

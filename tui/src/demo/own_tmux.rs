@@ -59,6 +59,7 @@ pub(super) async fn run(shape: Shape, signals: &mut Signals) -> Result<Summary, 
         _ = tmux.wait() => {}
         _ = signals.next() => {}
     }
+    // Releasing ownership tells the inner process to exit. Its lock on the summary file then tells us when it has.
     drop(owner);
     let status = tmux.wait().await?;
     let path = dir.path().join(SUMMARY_FILE);
@@ -70,6 +71,7 @@ pub(super) async fn run(shape: Shape, signals: &mut Signals) -> Result<Summary, 
     Ok(read.await?.ok_or_else(|| format!("demo: it ended in tmux without a verdict (tmux: {status})"))?)
 }
 
+/// Builds the tmux command that reruns our own command line in a new tmux server.
 fn command(dir: &Path, shape: Shape) -> Result<Command, Failure> {
     let options = [
         ("escape-time", "10"),

@@ -1,4 +1,5 @@
-//! The demo's steady load: the jobs and workers of a pretend web shop. The handlers contact no real services.
+//! The demo's steady load: the jobs and workers of a pretend web shop. The handlers contact no real services. They fail
+//! for some job ids, so that the console has errors and retries to show.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +19,8 @@ use super::LEASE_MS;
 
 const FIRST_ORDER: u64 = 1_000;
 
-/// Submits and runs `rate` jobs per second, and records each in the ledger. Stops when the returned set is dropped.
+/// Submits and runs `rate` jobs per second. Records each job in the ledger, which checks that none is lost. Stops when
+/// the returned set is dropped.
 pub(crate) fn start(client: Arc<Client>, ledger: Arc<Ledger>, rate: u32) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for name in ["shop-1", "shop-2"] {
@@ -65,6 +67,7 @@ fn jobs_of_order(order: u64) -> [NewJob; 4] {
 
 /// Simulates work by sleeping for between `min_ms` and twice that.
 async fn work(job: &Job, min_ms: u64) {
+    // Derive the duration from the job id, so that it varies without a random number generator.
     sleep(Duration::from_millis(min_ms + job.id * 37 % min_ms)).await;
 }
 

@@ -26,8 +26,9 @@ const RUNNING_MAX: u32 = 2;
 const FRAMES: u64 = 20;
 const FRAME: Duration = Duration::from_millis(200);
 
-/// The number of encoding jobs in a pipeline. One more job waits for them. A pipeline ends before the next one starts.
+/// The number of encoding jobs in a pipeline. A final job waits for all of them, and then publishes the video.
 const PARTS: usize = 6;
+/// The interval between pipelines, long enough for each to finish before the next starts.
 const PIPELINE_EVERY: Duration = Duration::from_secs(16);
 
 const LOCK_HELD_FOR: Duration = Duration::from_secs(8);

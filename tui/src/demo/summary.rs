@@ -46,7 +46,8 @@ impl Summary {
         Summary { lines: Vec::new(), error: Some(failure.message().to_owned()) }
     }
 
-    /// The outcome has no JSON, because the demo opens no console with `--json`.
+    /// Converts the summary into the command's result. We need no JSON, because `--json` runs the narrated demo
+    /// instead.
     pub(super) fn into_outcome(self) -> Outcome {
         Outcome { text: self.lines.join("\n"), json: String::new(), failed: self.error }
     }

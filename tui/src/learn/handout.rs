@@ -40,6 +40,7 @@ pub async fn markdown(entry: &Entry, seed: u64, verbs: &Verbs) -> Result<String,
     Ok(format!("# {}\n\n{intro}\n{}{answers}", lesson.title, page.text))
 }
 
+/// A handout under construction. The answers are collected separately, to be appended at the end.
 #[derive(Debug, Default)]
 struct Page {
     text: String,
@@ -51,6 +52,7 @@ struct Page {
 }
 
 impl Page {
+    /// Appends one of the lesson's statements, such as a step heading, an explanation or a question.
     fn part(&mut self, part: &Part) {
         self.end_commands();
         self.text += &match part {
@@ -73,6 +75,7 @@ impl Page {
         };
     }
 
+    /// Appends a command to the current code block. Setup commands before the first step are left out.
     fn command(&mut self, line: &str) {
         if self.steps > 0 {
             let begin = if self.in_commands { "" } else { "\n```text\n" };

@@ -139,7 +139,7 @@ async fn take(entry: Entry, console_args: &ConsoleArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Reports `lessons` as JSON. The text lists all lessons by section instead.
+/// Lists the lessons. The JSON output has only `lessons`, while the text output always has all lessons, by section.
 fn list(lessons: &[Entry], out: &Out) -> Result<Outcome, Failure> {
     let row = |entry: &Entry| {
         Row::new(&entry.name)

@@ -1,4 +1,5 @@
-//! `scenario`: plays a scenario on a running cluster, and checks its expectations.
+//! `scenario`: plays a scenario on a running cluster. A scenario is a script of faults, commands and expectations, and
+//! the command fails if an expectation is not met.
 
 pub(crate) mod check;
 
@@ -112,6 +113,7 @@ fn list(out: &Out) -> Result<Outcome, Failure> {
     let scenarios: Result<Vec<_>, String> = library::scenarios()
         .map(|(name, text)| {
             let scenario = Scenario::parse(text).map_err(|error| format!("{name}: {error}"))?;
+            // The comment at the top of a scenario says which rule it demonstrates.
             let rule: Vec<&str> = text.lines().map_while(|line| line.strip_prefix('#')).map(str::trim).collect();
             let runs_on = if check(&scenario).is_ok() && waits_for_leader(&scenario) {
                 "real nodes, simulator"
@@ -184,6 +186,7 @@ fn fits(scenario: &Scenario, snapshot: &Snapshot) -> Result<(), String> {
             let found = count(voters.len(), "voter");
             return Err(format!("line {}: expected a cluster of n1 to n{nodes}, found {found}", line.number));
         }
+        // We recognise a slow-motion cluster by its long election timeout.
         let timeout_ms = snapshot.statuses().map(|status| status.election_timeout_ms).max().unwrap_or_default();
         let slow = timing != Timing::default();
         if timeout_ms > 0 && slow != (timeout_ms >= Timing::slow_motion().election_min_ms) {

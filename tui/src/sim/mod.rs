@@ -149,7 +149,7 @@ struct FailedSeed {
     faults: usize,
     /// How many faults are left after shrinking.
     needed: Option<usize>,
-    /// The command that runs the seed again.
+    /// The command line that reproduces the failure.
     again: String,
 }
 

@@ -12,6 +12,7 @@ use raftdeck_shared::{
 /// since the node may see different mounts. The node's measurement is up to a second old.
 const SAME_DISK_TOLERANCE_BYTES: u64 = 256 * MB;
 
+/// Checks whether a backup fits on its destination disk.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     /// The name of a node on the same disk, and the number of bytes to keep free for it.
@@ -25,6 +26,7 @@ impl Room {
         Ok(Room::beside(free_bytes(file)?, disks))
     }
 
+    /// Finds the node on our disk that needs the most free space, if any node shares the disk.
     fn beside(free_bytes: u64, disks: impl Iterator<Item = (String, DiskSpace)>) -> Room {
         let neighbours = disks.filter(|(_, disk)| disk.free_bytes.abs_diff(free_bytes) <= SAME_DISK_TOLERANCE_BYTES);
         // Keep 1.5 times the node's free space limit. At exactly the limit, the node would refuse the next submit.
@@ -32,6 +34,7 @@ impl Room {
         Room { neighbour: kept.max_by_key(|(_, bytes)| *bytes) }
     }
 
+    /// Fails unless `bytes` more can be written to the disk that holds `file`.
     pub(super) fn check(&self, file: &File, bytes: u64) -> io::Result<()> {
         self.check_against(free_bytes(file)?, bytes)
     }

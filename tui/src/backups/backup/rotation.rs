@@ -23,7 +23,8 @@ use super::DRAFT_PREFIX;
 /// The pattern of a file name's suffix, with zeros in place of digits. The names sort chronologically.
 const SUFFIX_SHAPE: &str = "0000-00-00T000000.000Z.backup";
 
-/// A draft that has not been modified for this long is assumed to be left over from a killed process.
+/// A *draft* is the temporary file of a backup in progress. If one has not been modified for this long, we assume that
+/// a killed process left it behind.
 const ABANDONED_AFTER: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// Creates the directory if needed, deletes abandoned drafts in it, and returns a new draft.
@@ -53,8 +54,10 @@ fn headers_of(path: &Path) -> Vec<BackupHeader> {
     headers
 }
 
-/// Returns true if `next` may lack the history in `earlier`. Releases up to 0.4.0 recorded no origin. For their
-/// backups, we use the timestamp in the origin of `next` to check whether that origin is newer.
+/// Returns true if `next` may lack the history in `earlier`, so that we must keep `earlier`.
+///
+/// A backup's *origin* identifies the history that it belongs to, and contains a timestamp. Releases up to 0.4.0
+/// recorded no origin. For their backups, we check whether the origin of `next` is newer than the backup.
 fn begins_anew(earlier: &BackupHeader, next: &BackupHeader) -> bool {
     let is_other_origin = match earlier.origin {
         0 => earlier.jobs > 0 && next.origin > Origin::new(0, earlier.at_ms, NodeId(0)).id,
@@ -93,6 +96,7 @@ impl Series {
         others.sort();
         let surplus = (others.len() + 1).saturating_sub(self.keep);
         others.push(written.to_owned());
+        // Compare each surplus backup with its successor, and keep it if the successor starts a new history.
         for pair in others.windows(2).take(surplus) {
             let path = &pair[0];
             if !headers_of(path).iter().zip(&headers_of(&pair[1])).any(|(own, next)| begins_anew(own, next)) {

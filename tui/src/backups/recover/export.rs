@@ -1,5 +1,6 @@
-//! `recover NODE --set-aside`: lists the data that a node has set aside, and can export it as a backup. The node may be
-//! running. `--merge --to` does the same for all the files of several nodes.
+//! `recover NODE --set-aside`: lists the data that a node has *set aside*, meaning the old files that it keeps as
+//! `*.damaged`. It can also export that data as a backup, even while the node is running. `--merge --to` does the same
+//! for all the files of several nodes.
 
 use std::{io::Write as _, path::Path};
 
@@ -27,7 +28,7 @@ use crate::backups::{
     salvage::{GroupReport, IDS_SHOWN, LossReport, loss_lines},
 };
 
-/// A marker file that the node writes next to data from release 0.2.0.
+/// A marker file that the node writes next to data from release 0.2.0. It means that retention counts per group.
 const PER_GROUP_MARKER: &str = "keep-finished-per-group";
 
 /// The files to read.
@@ -105,6 +106,7 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
     for group in GroupId::all(file.groups.count) {
         let temp_dir = tempfile::tempdir()?;
         let mut copy = Directory::open(&temp_dir.path().join("copy"))?;
+        // A backup needs every group, so we write an empty database for a group that has nothing readable.
         let (sealed, header) = match describe(export, group, &copy, &mut file) {
             Ok(Some((row, sealed, header))) => {
                 rows.push(row);
@@ -202,6 +204,7 @@ fn describe(
     Ok(Some((GroupExport { report, text: lines.join("\n  ") }, sealed, backup::lacking(header, &losses))))
 }
 
+/// Adds the cluster's id and layout to a group's header. Only the first group's header holds the cluster file.
 fn of_cluster(file: &ClusterFile, group: GroupId, header: BackupHeader) -> BackupHeader {
     let cluster_file = if group == GroupId::FIRST { file.to_toml() } else { String::new() };
     let mut header = BackupHeader { cluster_id: file.cluster_id.clone(), at_ms: now_ms(), cluster_file, ..header };

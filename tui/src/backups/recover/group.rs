@@ -1,4 +1,7 @@
 //! `recover --group`: recovers groups that have lost their quorum, while the surviving nodes keep running.
+//!
+//! We choose one node's data as the *source*, and restart the group from it as a new *generation*. Replicas of older
+//! generations then set their data aside. A trial run first shows what would be lost.
 
 use std::time::Duration;
 
@@ -57,6 +60,7 @@ struct Plan {
 /// The plan for each group, and what its trial run was able to keep.
 pub(super) struct Tried(Vec<(Plan, RecoverReply)>);
 
+/// Plans the recovery of each named group and does a trial run, without changing anything.
 pub(super) async fn try_all(target: &Target, args: &Recover) -> Result<Tried, Failure> {
     let mut ids: Vec<GroupId> = args.group.iter().copied().map(GroupId).collect();
     ids.sort_unstable();
@@ -112,6 +116,7 @@ async fn try_out(
     let others = snapshot.nodes.iter().filter_map(|row| plan(snapshot, id, args, Some(&row.name)).ok());
     let equals = others
         .filter(|other| other.name != chosen.name && !other.own.second_copy && rank(&other.own) == rank(&chosen.own));
+    // `kept` is the best trial result so far, and `whys` collects the errors of failed trials.
     let (mut kept, mut whys) = first.map_or_else(|why| (None, vec![why]), |kept| (Some(kept), Vec::new()));
     for other in Vec::from_iter(equals) {
         let losses = kept.as_ref().map(losses_of);
@@ -133,6 +138,7 @@ async fn try_out(
     if whys.is_empty() {
         return Ok(kept);
     }
+    // A failed replica only matters if our best result loses data, since that replica might have had the data.
     if losses_of(&kept).is_empty() {
         print_to_stderr(&format!("group {group}: not used: {failed}"));
         return Ok(kept);
@@ -205,6 +211,7 @@ fn plan(snapshot: &Snapshot, id: GroupId, args: &Recover, node: Option<&str>) ->
             return Err(format!("no node that answers has entries of group {number}: {how}").into());
         }
     };
+    // Use a generation above any that a node has or has been told to expect.
     let generation = replicas().map(|(_, own)| own.generation.max(own.wanted_generation)).max().unwrap_or(0) + 1;
     let longer = match source {
         RecoverySource::Replica => longer_log(own, replicas().map(|(status, its)| (status.node, its))),
@@ -307,6 +314,7 @@ fn report(plan: &Plan, kept: &RecoverReply, is_done: bool) -> Outcome {
     let RecoverReply { last, corrupt_jobs, corrupt_ids, corrupt_tables } = kept.clone();
     let Plan { request, name, own, passed_over, other_log, .. } = plan;
     let losses = losses_of(kept);
+    // The other replica's log was used if the recovered log ends where that log does.
     let used_log = other_log.as_ref().filter(|(_, its_last)| *its_last == last).map(|(node, _)| node);
     let lost = Vec::from_iter(plan.lost.iter().filter(|node| Some(*node) != used_log).map(String::as_str));
     let (group, source) = (request.group, request.source());

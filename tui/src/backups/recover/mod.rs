@@ -127,6 +127,7 @@ impl Change for Recover {
     }
 }
 
+/// A recovery that has been checked and is ready to run.
 pub struct Surveyed {
     recovery: Recovery,
     /// A summary of the surviving data. Empty unless a preview is shown.
@@ -152,6 +153,7 @@ struct NewCluster {
 }
 
 impl Recovery {
+    /// Returns the reason to stop after the report, such as a missing `--accept-data-loss`.
     fn refusal(&self, args: &Recover) -> Result<Option<&'static str>, Failure> {
         Ok(match self {
             Recovery::Groups(_) if !args.accept_data_loss => {
@@ -261,6 +263,7 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
     Ok(Recovery::NewCluster(Box::new(new)))
 }
 
+/// Turns the survivor into the only member of a new cluster.
 async fn begin(new: &NewCluster) -> Result<Outcome, Failure> {
     let NewCluster { cluster_id, file, node, survivor, data, directory, cluster_dir } = new;
     let name = node.name.clone();

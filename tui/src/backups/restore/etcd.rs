@@ -21,6 +21,7 @@ use tempfile::NamedTempFile;
 /// The number of nodes to assume, since a snapshot doesn't say how many members its cluster had.
 const NODES: u32 = 3;
 
+/// A backup made from an etcd snapshot, with statistics for the report.
 #[derive(Serialize)]
 pub(super) struct Converted {
     #[serde(skip)]
@@ -89,6 +90,7 @@ impl Converted {
         let budget = memory::budget(file);
         let room = budget.share(GroupId::FIRST, budget.state_bytes, 0) / 1_000_000;
         let mb = self.memory_bytes / 1_000_000;
+        // Warn from half of the memory budget on, well before the limit is reached.
         let memory = (mb >= room / 2).then(|| {
             format!(
                 "the keys and their history take {mb} MB of memory, and the memory budget on this machine leaves {room} MB: \
@@ -96,6 +98,7 @@ impl Converted {
             )
         });
         let (changes, kept) = (self.changes, file.keys.keep_changes);
+        // Warn if the history is at least twice as long as what the new cluster keeps.
         let history = (changes / 2 >= kept && file.keys.keep_for_s == 0).then(|| {
             format!(
                 "the history has {changes} changes, and keys.keep_changes is {kept}: \

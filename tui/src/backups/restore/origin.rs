@@ -10,6 +10,7 @@ use raftdeck_shared::{
 
 use super::{blocking, check, check_id, etcd, gaps, settings};
 
+/// The backup that a new cluster will be restored from.
 pub struct Origin {
     /// The backup's path. It is absolute, so that `scp` can't mistake it for a host or an option.
     pub path: PathBuf,
@@ -39,7 +40,8 @@ impl Origin {
         self.settings.as_ref()?.nodes.iter().find_map(address).map(Address::port)
     }
 
-    /// Copies the old cluster's groups and settings into `file`, except for the timing, which suits the new network.
+    /// Copies the old cluster's groups and settings into `file`. Keeps the timing in `file`, which was chosen for the
+    /// new network.
     pub fn pass_on(&self, file: &mut ClusterFile, with_handlers: bool) -> Result<(), Failure> {
         check_id(file, self.cluster_id())?;
         let header = &self.headers[0];

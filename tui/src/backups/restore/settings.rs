@@ -85,9 +85,11 @@ impl fmt::Display for Loss {
     }
 }
 
+/// Compares two cluster files, and returns the protections and handlers that only `old` has.
 pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
     let mut losses = Vec::from_iter((old.tls.is_some() && new.tls.is_none()).then_some(Loss::Tls));
     let queues: BTreeSet<&String> = old.jobs.queues.keys().chain(new.jobs.queues.keys()).collect();
+    // Compare the default retention first (`None`), and then that of each queue with its own settings.
     for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
         for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
             let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
@@ -191,6 +193,7 @@ fn labels(file: &ClusterFile) -> BTreeSet<&String> {
     file.nodes.iter().flat_map(|node| node.labels.keys()).collect()
 }
 
+/// Describes what a handler does. Leaves out the credentials in a proxy URL.
 fn action(handler: &Handler) -> String {
     let Handler { command, url, secret_file, proxy, user, working_directory, env, headers, .. } = handler;
     let mut text = match url {
