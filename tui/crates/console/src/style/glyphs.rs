@@ -3,7 +3,8 @@
 use raftdeck_look::terminal;
 use ratatui::symbols::border;
 
-/// A set of glyphs. Those in [`UNICODE`] are one cell wide only in terminals that do not use East Asian widths.
+/// The symbols for one character set. The [`UNICODE`] symbols are one cell wide, except in terminals that use East
+/// Asian character widths.
 #[derive(Clone, Copy, Debug)]
 pub struct Glyphs {
     pub leader: &'static str,
@@ -17,37 +18,39 @@ pub struct Glyphs {
     pub good: &'static str,
     pub bad: &'static str,
     pub bar: &'static str,
-    /// The parts of an arrow: its shaft and its heads.
+    /// The line of an arrow. The next four fields are arrowheads that point right, left, up (`here`) and down.
     pub shaft: &'static str,
     pub right: &'static str,
     pub left: &'static str,
     pub here: &'static str,
     pub below: &'static str,
-    /// Leads to a remedy, or from a sender to a receiver.
+    /// A small arrow that points from a problem to its fix, or from a sender to a receiver.
     pub leads_to: &'static str,
     /// Whether the terminal has half blocks and Braille dots.
     pub has_blocks: bool,
-    /// The pieces of a link, indexed by a bit mask of the cell's sides that they touch: 1 right, 2 down, 4 left, 8 up.
+    /// Line-drawing characters for the links between nodes. The index is a bit mask of the cell's sides that the line
+    /// touches: 1 right, 2 down, 4 left, 8 up.
     pub link: [char; 16],
     pub heavy_link: [char; 16],
     pub broken_link: [char; 16],
-    /// One entry in the bar of a log.
+    /// A committed entry in the one-row drawing of a log.
     pub committed: &'static str,
     pub uncommitted: &'static str,
-    /// Stands for entries that are left out.
+    /// Shown in place of log entries that are left out.
     pub fold: &'static str,
     /// Card borders for themes without background surfaces: a normal node, a leader, and a stopped node.
     pub card: border::Set<'static>,
     pub card_leader: border::Set<'static>,
     pub card_stopped: border::Set<'static>,
     pub paused: &'static str,
+    /// Bars of increasing height for graphs, from one eighth of a cell to a full cell.
     pub rises: [&'static str; 8],
     /// A filled cell of a gauge. It is thin, so that the gauges of neighbouring rows stay apart.
     pub gauge: &'static str,
     pub border: border::Set<'static>,
-    /// The upper corners of a frame directly below another.
+    /// Replace a frame's two upper corners when it shares that border with the frame above.
     pub joints: [&'static str; 2],
-    /// A conflicting entry.
+    /// Marks a log entry that conflicts with the leader's log.
     pub cross: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! How text looks: colours, marks, and its width in cells.
+//! The appearance of text: colours, symbols, and fitting text into terminal cells.
 
 pub mod glyphs;
 pub mod text;

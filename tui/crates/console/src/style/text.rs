@@ -8,7 +8,7 @@
 pub use raftdeck_text::cells::{CHARS_MAX, clean, natural, width};
 use raftdeck_text::{abbreviation::abbreviate, cells, span_ms};
 
-/// Pads a text to `cells` cells, or cuts it and ends it with `~`.
+/// Pads text to `cells` cells, aligned to the right if `right` is set. Longer text is truncated and ends with `~`.
 pub fn fit(text: &str, cells: usize, right: bool) -> String {
     cells::fit(text, cells, right, '~')
 }
@@ -25,7 +25,8 @@ pub fn shorten(text: &str, cells: usize) -> String {
         return text.to_owned();
     }
     let ends = CLAUSE_STARTS.into_iter().flat_map(|start| text.match_indices(start)).map(|(end, _)| end);
-    // Reject boundaries that keep too little to be useful, such as just the name before a colon.
+    // Only cut at a clause if at least two fifths of the width stay filled. Also avoid a cut that would leave a
+    // dangling name, such as `n2` in `n1: down; n2: slow`.
     let is_useful = |end: &usize| {
         let (kept, rest) = text.split_at(*end);
         let ends_with_name = rest.starts_with(": ") && kept.contains([':', ';']);
@@ -34,7 +35,7 @@ pub fn shorten(text: &str, cells: usize) -> String {
     ends.filter(is_useful).max().map_or_else(|| fit(text, cells, false), |end| text[..end].to_owned())
 }
 
-/// Formats a count with a comma between thousands, from five digits on: `9120`, `204,651`.
+/// Formats a count, with thousands separators if it has five or more digits: `9120`, `204,651`.
 pub fn grouped(n: u64) -> String {
     let mut digits = n.to_string();
     if n >= 10_000 {
@@ -45,7 +46,7 @@ pub fn grouped(n: u64) -> String {
     digits
 }
 
-/// Breaks a text between words into lines of at most `cells` cells.
+/// Wraps text at spaces into lines of at most `cells` cells. A word that is longer than that is not split.
 pub fn wrap(text: &str, cells: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
@@ -73,6 +74,7 @@ pub fn count(n: u64) -> String {
 
 /// Formats a rate: `0`, `0.02`, `0.4`, `38`, `12k`. A non-zero rate is never shown as zero.
 pub fn rate(per_s: f64) -> String {
+    // Each threshold is the point at which rounding would reach 0.1 or 10, which need one decimal less.
     if per_s > 0.0 && per_s < 0.095 {
         format!("{:.2}", per_s.max(0.01))
     } else if per_s > 0.0 && per_s < 9.95 {
@@ -95,11 +97,13 @@ pub fn fold(mut line: &str, cells: usize) -> Vec<&str> {
     let mut rows = Vec::new();
     loop {
         let mut used = 0;
+        // Find the first character that does not fit. A row always takes at least one character, so the loop ends.
         let over = line.char_indices().find(|(at, c)| {
             used += cells::width_of(*c);
             used > cells && *at > 0
         });
         let Some((end, _)) = over else { break };
+        // Break after the last space, unless that space is in the first half of the row.
         let (row, rest) =
             line.split_at(line[..end].rfind(' ').filter(|space| *space > end / 2).map_or(end, |space| space + 1));
         rows.push(row);

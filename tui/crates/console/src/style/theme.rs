@@ -1,4 +1,4 @@
-//! Turns meanings into colours.
+//! The console's themes, which decide the colour and style of everything on screen.
 //!
 //! The views say what a cell means ([`Tone`], [`Surface`], [`Fill`]), and only this file decides how that looks. A
 //! *painted* theme has its own background, tints and gradients. The other themes keep the terminal's background, and
@@ -44,7 +44,7 @@ impl Theme {
     /// All themes, in the order in which the theme key cycles through them.
     pub const ALL: [Theme; 5] = [Theme::Dark, Theme::Light, Theme::ColourBlind, Theme::Mono, Theme::Terminal];
 
-    /// Its name on the command line and in the config file.
+    /// Returns the theme's name, as written on the command line and in the config file.
     pub fn name(self) -> &'static str {
         ["dark", "light", "colour-blind", "mono", "terminal"][self as usize]
     }
@@ -54,7 +54,8 @@ impl Theme {
         found.ok_or_else(|| format!("{name:?} is no theme: {}", Theme::ALL.map(Theme::name).join(", ")))
     }
 
-    /// Returns the mono theme if `NO_COLOR` is set or the terminal has no colours, and the light one if `COLORFGBG` says so.
+    /// Chooses a theme from the environment: mono if `NO_COLOR` is set or the terminal has no colours, light if
+    /// `COLORFGBG` indicates a light background, and dark otherwise.
     pub fn detect() -> Theme {
         if Colours::detect() == Colours::None {
             Theme::Mono
@@ -66,12 +67,12 @@ impl Theme {
     }
 }
 
-/// A background that sets something apart without giving it a meaning.
+/// A neutral background colour that sets an area apart from its surroundings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Surface {
     Bar,
     Card,
-    /// The title of a follower's card, and the open section.
+    /// The title bar of a follower's card, and the selected tab or row.
     Title,
 }
 
@@ -81,16 +82,17 @@ pub enum Fill {
     Uncommitted,
     JustCommitted,
     Committed,
-    /// The leader will overwrite it, or has just done so.
+    /// The leader will overwrite the entry, or has just done so.
     Conflicting,
 }
 
+/// Everything that determines how the console looks: the theme, the terminal's capabilities and the user's settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Skin {
     pub theme: Theme,
     pub colours: Colours,
     pub glyphs: Glyphs,
-    /// The colours of the config file, in the order of [`ROLES`]. The mono theme does not use them.
+    /// The user's colour overrides from the config file, in the order of [`ROLES`]. The mono theme ignores them.
     pub own: [Option<Color>; ROLES.len()],
     pub zone: Zone,
 }
@@ -127,7 +129,8 @@ impl Skin {
         self.palette().is_some()
     }
 
-    /// Gives a finished frame its background, and reduces its colours to those of the terminal.
+    /// Post-processes a frame in a painted theme: fills in the default colours, and converts RGB colours to the
+    /// 256-colour palette if the terminal needs that.
     pub fn finish(&self, frame: &mut Buffer) {
         let Some(palette) = self.palette() else { return };
         let reduce = |wanted: Color, otherwise: Rgb| match (wanted, self.colours) {
@@ -139,7 +142,7 @@ impl Skin {
         };
         let mut last = None;
         for cell in &mut frame.content {
-            // Neighbouring cells mostly have the same colours.
+            // Neighbouring cells mostly have the same colours, so reuse the previous conversion.
             let wanted = (cell.fg, cell.bg);
             let reduced = match last {
                 Some((before, reduced)) if before == wanted => reduced,
@@ -150,6 +153,7 @@ impl Skin {
         }
     }
 
+    /// Returns the user's override for a tone, if any. The numbers are indexes into [`ROLES`].
     fn own_colour(&self, tone: Tone) -> Option<Color> {
         let role = match tone {
             Tone::Dim => 0,
@@ -163,7 +167,7 @@ impl Skin {
         self.own[role]
     }
 
-    /// Returns the colour of a tone in a painted theme, for mixing.
+    /// Returns a tone's colour in a painted theme, as an RGB value that can be mixed with others.
     fn rgb(&self, palette: &Palette, tone: Tone) -> Rgb {
         let own = match self.own_colour(tone) {
             Some(Color::Rgb(red, green, blue)) => Some(Rgb(red, green, blue)),
@@ -182,6 +186,7 @@ impl Skin {
         })
     }
 
+    /// Returns the text colour for a tone.
     fn ink(&self, tone: Tone) -> Color {
         if self.theme == Theme::Mono {
             return Color::Reset;
@@ -203,6 +208,7 @@ impl Skin {
         Span::styled(text, self.style(tone))
     }
 
+    /// Like [`Skin::span`], but bold.
     pub fn strong<'a>(&self, tone: Tone, text: impl Into<Cow<'a, str>>) -> Span<'a> {
         Span::styled(text, self.style(tone).patch(BOLD))
     }

@@ -1,5 +1,5 @@
-//! Draws messages as a sequence chart, with a lane for each node, an optional lane for clients, and a row for each
-//! event. Rows are ordered by hybrid time, so a cause is always above its effect.
+//! Draws messages as a sequence chart. Each node has a *lane* (a vertical line), and the clients may share one more.
+//! Each event has a row. Rows are ordered by hybrid logical time, so a cause is always above its effect.
 //!
 //! An arrow runs from sender to receiver, in the row where the message was received. A lost message ends in a cross, in
 //! the row where it was sent. An arrow to the clients is a reply. Acknowledgements share one row, above the commit that
@@ -65,6 +65,7 @@ impl<'a> Chart<'a> {
             TraceStep::Lost(lost) => [Some(lost.from), Some(lost.to)],
         };
         let mut nodes: Vec<(usize, &Node)> = world.nodes.iter().enumerate().collect();
+        // The number of lanes available to nodes, which is at least one.
         let lanes = (room / LANE_MIN).max(1 + clients) - clients;
         if nodes.len() > lanes {
             let mentioned: BTreeSet<NodeId> = rows.iter().flat_map(ends).flatten().collect();
@@ -82,19 +83,22 @@ impl<'a> Chart<'a> {
         self.clients + self.nodes.len()
     }
 
+    /// Returns the screen column of a lane's vertical line.
     fn middle(&self, lane: usize) -> usize {
         STAMP + lane * self.wide + self.wide / 2
     }
 
+    /// Returns the lane of the first node that matches.
     fn find(&self, is_meant: impl Fn(&Node) -> bool) -> Option<usize> {
         self.nodes.iter().position(|node| is_meant(node)).map(|at| self.clients + at)
     }
 
+    /// Returns a node's lane, if it has one.
     fn of(&self, id: NodeId) -> Option<usize> {
         self.find(|node| node.id == Some(id))
     }
 
-    /// Returns the names of the lanes.
+    /// Returns the header row, with each node's name and term centred above its lane.
     pub(super) fn head(&self, model: &Model, overview: &Overview) -> Line<'static> {
         let skin = &model.skin;
         let centred = |text: &str| {
@@ -130,6 +134,7 @@ impl<'a> Chart<'a> {
         match trace.answered(o) {
             None => {
                 let sender = trace.sender(o).and_then(|id| self.of(id));
+                // Without a client lane (the election view), draw a vote as the reply from voter to candidate.
                 match o.what {
                     Some(What::VoteCast(_)) if clients.is_none() => (text, tone, Some(own), sender),
                     _ => (text, tone, sender, Some(own)),
@@ -144,13 +149,14 @@ impl<'a> Chart<'a> {
         }
     }
 
-    /// The short text of a row in its lane.
+    /// Returns the short text and the tone that describe an observation.
     fn label(&self, o: &wire::Observation) -> (String, Tone) {
         let term = Term(o.term);
         let Some(what) = &o.what else { return (String::new(), Tone::Plain) };
         match what {
             What::VoteCast(vote) => {
                 let kind = if vote.pre { "pre-vote" } else { "vote" };
+                // With a client lane, the arrow is the vote request, so the label reads as a question and its answer.
                 let mark = if self.clients > 0 { '?' } else { ':' };
                 match vote.refusal() {
                     VoteRefusal::None => (format!("{kind}{mark} yes"), Tone::Good),
@@ -190,7 +196,7 @@ impl<'a> Chart<'a> {
         }
     }
 
-    /// Draws a row into the first row of the canvas.
+    /// Draws one event into the first row of the canvas.
     pub(super) fn row(&self, model: &Model, shown: TraceStep<'_>, canvas: &mut Canvas<'_>) {
         let glyphs = &model.skin.glyphs;
         canvas.text(0, Tone::Dim, &model.skin.zone.stamp(shown.stamp().at_ms));
@@ -206,6 +212,8 @@ impl<'a> Chart<'a> {
             self.acks(model, acks(o), to, canvas);
             return;
         }
+        // An event without a second lane gets a mark instead of an arrow. Its text goes to the right of the mark if it
+        // fits, and otherwise to the left.
         let Some(from) = from.map(|lane| self.middle(lane)).filter(|from| *from != to) else {
             canvas.text_at(to, 0, tone, glyphs.marked);
             let end = STAMP + self.wide * self.lanes();

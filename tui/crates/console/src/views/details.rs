@@ -1,4 +1,5 @@
-//! The details of the row under the cursor, shown beside or below its list. Omits fields that the row shows in full.
+//! Draws the details of the selected row, beside or below its list. Fields that the row already shows in full are
+//! omitted.
 
 use raftdeck_text::{
     cells::{clean, width},
@@ -36,8 +37,8 @@ pub(super) struct Details<'a> {
 }
 
 impl<'a> Details<'a> {
-    /// `in_row` names the fields that the list shows in full. Returns `None` if there is nothing more to show or to
-    /// fetch.
+    /// Collects the details for the row `listed`. `in_row` names the fields that the list already shows in full.
+    /// Returns `None` if there is nothing more to show or to fetch.
     pub(super) fn new(model: &'a Model, list: &'static List, listed: &Row, in_row: &[&str]) -> Option<Details<'a>> {
         // A cursor that follows the newest row may move faster than details arrive. Keep showing the last details, with
         // their id in the title.
@@ -47,7 +48,7 @@ impl<'a> Details<'a> {
         let read = model.answer(list, Part::Details).map(|(table, _)| table).or(last_read);
         let mut row = read.and_then(|table| table.rows.first()).unwrap_or(listed).clone();
         let title = if row.id == listed.id { "Details".to_owned() } else { format!("Details of {}", clean(&row.id)) };
-        // Always keep a leading field, such as an error, since it may have more lines than its cell shows.
+        // Keep the list's declared detail fields, such as an error, because a table cell shows only one line of them.
         row.fields.retain(|(label, ..)| list.details.contains(label) || !in_row.contains(label));
         (!row.fields.is_empty() || list.read_details.is_some()).then_some(Details { model, list, title, row })
     }
@@ -64,6 +65,7 @@ impl<'a> Details<'a> {
         let label_cells = row.fields.iter().map(|(label, ..)| width(label) + 2).fold(LABEL_CELLS_MIN, usize::max);
         let room = canvas.width().saturating_sub(label_cells);
         let mut fields = fields(model, list, row, room, canvas.height());
+        // The declared detail fields come first, and get their rows first. The other fields share what is left.
         let leading = fields.partition_point(|field| field.is_leading);
         let left = share(&mut fields[..leading], canvas.height());
         share(&mut fields[leading..], left);
@@ -90,10 +92,12 @@ impl<'a> Details<'a> {
     }
 }
 
+/// Wraps each field's value to `room` cells, and sorts the list's declared detail fields to the front.
 fn fields(model: &Model, list: &List, row: &Row, room: usize, height: usize) -> Vec<Field> {
     let mut fields = Vec::new();
     for (label, value, tone) in &row.fields {
         let whole = value.whole(model.skin.zone, model.shown().now.unix_ms);
+        // Keep more lines than can be shown, because `draw` packs the overflow of a JSON value into its last row.
         let lines = whole.iter().flat_map(|line| fold(line, room)).take(2 * height).map(str::to_owned).collect();
         fields.push(Field { label, tone: *tone, lines, is_leading: list.details.contains(label), shown: 0 });
     }

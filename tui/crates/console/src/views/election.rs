@@ -22,7 +22,7 @@ use crate::{
 /// The widths of the table's first column and of each voter's column.
 const WIDTHS: (usize, usize) = (11, 6);
 
-/// The width reserved after the voters' columns.
+/// The width reserved to the right of the voters' columns, for a candidate's vote count and last log entry.
 const RESULT: usize = 28;
 
 /// Minimum height of the chart, including its header.
@@ -64,6 +64,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
 }
 
+/// Returns two lines: the election's term, time and outcome, and a reminder of the voting rule.
 fn title(model: &Model, overview: &Overview, election: &Election, is_newest: bool) -> Vec<Line<'static>> {
     let (world, skin) = (model.shown(), &model.skin);
     let needed = overview.network.voters.needed();
@@ -106,6 +107,7 @@ fn voters<'a>(model: &'a Model, election: &Election, width: usize) -> Vec<&'a No
     nodes
 }
 
+/// Returns the table of votes, with a row for each candidate and a column for each voter.
 fn table(model: &Model, overview: &Overview, election: &Election, width: usize) -> Vec<Line<'static>> {
     let (world, skin) = (model.shown(), &model.skin);
     let voters = voters(model, election, width);
@@ -121,6 +123,7 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
         row.push(Span::raw(log.map_or(String::new(), |(term, last)| format!("  entry {last} of {term}"))));
         lines.push(row.into());
     }
+    // A vote that was granted after the winner already had its majority is shown in brackets, which we explain.
     let is_late = |voter: &&Node| {
         election.won.zip(voter.id).is_some_and(|((winner, _), id)| {
             election.is_late(winner, id)
@@ -138,11 +141,12 @@ fn table(model: &Model, overview: &Overview, election: &Election, width: usize) 
     lines
 }
 
-/// Draws the messages. If they do not fit, drops the pre-votes first, and then the oldest rows.
+/// Draws the election's sequence chart. If it does not fit, drops the pre-votes first, and then the oldest rows.
 fn messages(model: &Model, overview: &Overview, election: &Election, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let room = canvas.height() - 1;
     let mut rows = world.trace().election(election);
+    // Add the lost vote requests that belong to this election. A pre-candidate asks for the term after its own.
     let is_of = |request: &raftdeck_shared::wire::Observation| {
         let is_pre = request.new_role() == Some(Role::PreCandidate);
         let term = request.term.saturating_add(is_pre.into());

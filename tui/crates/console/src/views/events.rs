@@ -1,5 +1,5 @@
-//! The events pane, with the newest event at the bottom. Below the events are the invariants that we check
-//! continuously.
+//! Draws the events pane, with the newest event at the bottom. Below the events are the *checks*: Raft invariants that
+//! the console verifies continuously.
 
 use raftdeck_cluster::world::{
     events::{Line as Event, Stamp, shown},
@@ -26,7 +26,7 @@ const CHECKS_FROM: usize = 11;
 /// Minimum width for showing how many comparisons each check has made.
 const CHECKS_WIDTH: usize = 70;
 
-/// In the overview, an event keeps its colour for this long.
+/// How long a warning or an error keeps its colour in the overview.
 const NEWS_MS: u64 = 15_000;
 
 pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
@@ -83,6 +83,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     // Fill the rows from the newest event upwards. If a long event only partly fits, show its start.
     let mut lines: Vec<Line<'_>> = Vec::new();
     for event in events[..end].iter().rev() {
+        // If the pinned event is visible anyway, it no longer needs a row of its own.
         pinned.take_if(|pinned| pinned.stamp == event.stamp);
         let room = rows - lines.len() - usize::from(pinned.is_some());
         if room == 0 {

@@ -1,4 +1,4 @@
-//! The lesson pane below the view, which shows one page of text at a time.
+//! Draws the lesson pane below the view. A lesson is a series of steps, whose text is shown one page at a time.
 
 use raftdeck_text::tone::Tone;
 use ratatui::layout::Margin;
@@ -42,6 +42,7 @@ pub(super) fn draw(model: &Model, canvas: Canvas<'_>) {
     part.join_to_frame_above();
 }
 
+/// Returns the current page's lines, plus a warning if the reader has changed the cluster since the step began.
 fn lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
     let mut lines = page_lines(model, lesson, room);
     if lesson.is_altered && !lesson.is_free && lesson.wrong().is_none() {
@@ -52,6 +53,8 @@ fn lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>>
     lines
 }
 
+/// Returns the current page, wrapped to `room` cells. `is_free` means that the reader has left the guided steps to
+/// explore.
 fn page_lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'static>> {
     let skin = &model.skin;
     let text = |label: &str, tone, text: &str| {
@@ -93,7 +96,7 @@ fn page_lines(model: &Model, lesson: &LessonState, room: usize) -> Vec<Line<'sta
     }
 }
 
-/// As [`labelled`], but the lines after the first begin at the margin.
+/// Like [`labelled`], but does not indent the lines after the first.
 fn labelled_first(
     label: Span<'static>,
     text: &str,

@@ -1,5 +1,5 @@
-//! The links pane: a matrix showing how each node (row) receives messages from each peer (column). Below it are the
-//! votes of the latest election.
+//! Draws the links pane: a matrix that shows how long ago each node (row) last heard from each peer (column). Below it
+//! are the votes of the latest election.
 
 use raftdeck_cluster::{
     faults,
@@ -23,6 +23,7 @@ use crate::{
 /// The width of a column, including its separator.
 const COLUMN: usize = 7;
 
+/// Returns the width of the first column, which holds the cursor and the node's name.
 fn label(model: &Model) -> usize {
     model.shown().nodes.iter().map(|n| cells(&n.name)).max().unwrap_or(2).clamp(2, 12) + 3
 }
@@ -66,11 +67,12 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let end = height.saturating_sub(legend.len()).max(rows + 2);
     canvas.below(end).lines(legend);
     let votes = newest_votes(model, &peers, (label, COLUMN), width);
-    // A title without a row of votes is of no use.
+    // Skip the votes if there is only room for their title.
     let room = Some(end.saturating_sub(rows + 3)).filter(|room| *room > 1).unwrap_or(0);
     canvas.below(rows + 2).lines(votes.into_iter().take(room));
 }
 
+/// Returns the matrix cell that says how well `node` receives messages from `peer`.
 fn link(model: &Model, overview: &Overview, node: &Node, peer: &Node) -> (String, Tone) {
     let (world, glyphs) = (model.shown(), &model.skin.glyphs);
     let (Some(id), Some(other)) = (node.id, peer.id) else { return ("?".into(), Tone::Dim) };

@@ -1,4 +1,6 @@
-//! Draws a view's lists, either stacked vertically or one at a time.
+//! Draws a view's lists (jobs, queues and so on), either stacked vertically or one at a time.
+//!
+//! A list fetches its rows, its total count and a row's details in separate requests. Each of these is a [`Part`].
 
 use std::collections::BTreeMap;
 
@@ -39,7 +41,7 @@ const LAST_COLUMN_MAX: usize = 20;
 /// How many rows around the cursor we measure to choose the column widths.
 const MEASURED_MAX: usize = 200;
 
-/// From this width on, the selected row's details go beside the lists.
+/// Minimum width for showing the selected row's details beside the lists rather than below them.
 const WIDTH_DETAILS: u16 = 160;
 
 /// Minimum height of the details below the lists, including their title.
@@ -49,6 +51,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let area = canvas.area;
     let beside = Rect { width: area.width - area.width / 3, ..area };
     let is_wide = area.width >= WIDTH_DETAILS && !model.zoom;
+    // The details omit fields that the table shows in full, so they depend on how wide the table is.
     let details = |lists: Rect| {
         let (list, row) = model.list().zip(model.row())?;
         let table = fitted(model, list, &model.listed(list), lists.width.saturating_sub(2).into());
@@ -91,6 +94,8 @@ fn lists(model: &Model, selected: Option<Details<'_>>, mut canvas: Canvas<'_>) {
     let mut left = room.saturating_sub(below + lists.len());
     while left > 0 {
         let needy = (0..lists.len()).filter(|at| heights[*at] < wanted[*at]);
+        // The list with the lowest score gets the next row. An unfocused list's score grows twice as fast, so the
+        // focused list ends up about twice as tall.
         let share = |at: &usize| if Some(lists[*at].0) == focus { heights[*at] } else { 2 * heights[*at].max(2) - 3 };
         let next = needy.min_by_key(share).unwrap_or(lists.len() - 1);
         heights[next] += 1;
@@ -127,7 +132,7 @@ fn siblings(model: &Model, mut canvas: Canvas<'_>) -> usize {
     1
 }
 
-/// Returns a notice if the data for a part of a list is refused, missing or stale.
+/// Returns a notice if the requested data is unavailable, was refused, is still loading or is stale.
 pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, String)> {
     if !model.is_live() {
         let when = if matches!(model.source, Source::Cluster) {
@@ -158,8 +163,10 @@ pub(super) fn trouble(model: &Model, list: &List, part: Part) -> Option<(Tone, S
     if list.has_query && part == Part::Rows && feed.error.is_none() && model.answer(list, part).is_none() {
         return Some((Tone::Dim, "loading".into()));
     }
+    // If the current query has no reply yet, use the age of the last rows that we received.
     let last_ms = feed.answer.as_ref().map(|(.., at_ms)| model.now.run_ms.saturating_sub(*at_ms));
     let age_ms = model.answer(list, part).map(|(_, age_ms)| age_ms).or(last_ms.filter(|_| part == Part::Rows));
+    // An expensive list is refreshed less often, so its data may be older before we call it stale.
     let fresh_ms = if list.is_costly { 10 * FRESH_MS } else { FRESH_MS };
     let old = age_ms.filter(|age_ms| *age_ms > fresh_ms).map(|age_ms| format!("{} old", span_ms(age_ms)));
     let is_long_search = list.has_query && model.filter().is_some() && (!feed.is_open || feed.so_far.is_some());
@@ -188,7 +195,7 @@ fn notes(model: &Model, list: &List, listed: &Listed) -> Vec<(Tone, String)> {
         .collect()
 }
 
-/// Returns the title of a list or a row's page, including the group and node that it refers to.
+/// Returns the title of a list or of a row's full-screen page, including the group and node that it refers to.
 pub(super) fn title(model: &Model, list: &List, name: &str) -> String {
     let name = format!("{}{}", name[..1].to_uppercase(), &name[1..]);
     match list.scope {
@@ -198,6 +205,7 @@ pub(super) fn title(model: &Model, list: &List, name: &str) -> String {
     }
 }
 
+/// Draws one list: its frame, any notes, and its table.
 fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mut canvas: Canvas<'_>) {
     let (listing, filter) = (model.listing(list), model.filters.get(list.name).filter(|filter| !filter.is_empty()));
     let notes = notes(model, list, listed);
@@ -212,6 +220,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
     };
     let more = if listed.table.next.is_some() { "+" } else { "" };
     let is_whole = listed.table.next.is_none() && listing.pages.is_empty();
+    // Build the status text in the frame's upper border: the filter, row count, paging and sort order.
     let state = [
         filter.map(|filter| format!("/{}", filter.text)),
         Some(empty.clone()).filter(|_| canvas.height() < 3),
@@ -224,6 +233,7 @@ fn one(model: &Model, list: &'static List, listed: &Listed, is_focused: bool, mu
     ];
     let state = Vec::from_iter(state.into_iter().flatten().filter(|part| !part.is_empty())).join("  ");
     let mut canvas = canvas.frame(&title(model, list, list.name), Tone::Dim, &state);
+    // Notes may take at most half of the height, unless there are no rows to show.
     let (above, room) = (
         notes.len().min(if listed.len() > 0 { canvas.height() / 2 } else { usize::MAX }),
         canvas.width().saturating_sub(1),
@@ -264,6 +274,7 @@ fn draw_table(model: &Model, list: &'static List, listed: &Listed, is_focused: b
     let start = window(listed.len(), canvas.height(), listed.cursor);
     let rows = Vec::from_iter(listed.rows().skip(start).take(canvas.height()));
     let texts = |column: usize| Vec::from_iter(rows.iter().map(|row| cell(model, list, row, column).0));
+    // Collect each column's visible texts, so that abbreviated names stay distinct from each other.
     let neighbours = BTreeMap::from_iter(table.columns.iter().map(|column| (column.key, texts(column.key))));
     for (line, row) in rows.iter().enumerate() {
         let is_chosen = is_focused && start + line == listed.cursor;
@@ -288,6 +299,7 @@ fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usi
     for (key, column) in list.columns.iter().enumerate() {
         let name = column.field;
         let widest = measured.clone().map(|row| width(&cell(model, list, row, key).0)).max().unwrap_or(0);
+        // Skip an empty column, unless it has weight 0, which means that it is always shown.
         if widest == 0 && column.weight > 0 {
             continue;
         }
@@ -302,12 +314,14 @@ fn fitted(model: &Model, list: &List, listed: &Listed, room: usize) -> Table<usi
             weight: column.weight,
         });
     }
-    // The last cell of a row need not stay empty.
+    // `Table` keeps a row's last cell empty. We want to use that cell, so we offer one more.
     let mut table = Table::new(columns, 1, room + 1);
     let cells = |table: &Table<usize>| MARGIN + table.columns.iter().map(|column| column.width + 1).sum::<usize>();
+    // If the table is still too wide, shrink the widest column, one cell at a time.
     for _ in room + 1..cells(&table) {
         table.columns.iter_mut().max_by_key(|column| column.width).into_iter().for_each(|widest| widest.width -= 1);
     }
+    // Hand any spare cells to the truncated columns, narrowest first.
     for _ in 0..table.spare() {
         let cut = table.columns.iter_mut().filter(|column| column.width < wanted[&column.key]);
         cut.min_by_key(|column| column.width).into_iter().for_each(|narrowest| narrowest.width += 1);

@@ -55,6 +55,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
 /// Returns the node's fields, packing as many into each row as fit.
 fn details(model: &Model, node: &Node, room: usize) -> Vec<Line<'static>> {
     let (skin, mut lines) = (&model.skin, vec![Line::default()]);
+    // Skip the first field, the node's name, which is already in the title.
     for (label, value, tone) in nodes::row(model.shown(), node).fields.iter().skip(1) {
         let text = value.brief(skin.zone, 0);
         for (at, part) in fold(&text, room.saturating_sub(label.len() + 2)).into_iter().enumerate() {
@@ -91,6 +92,7 @@ fn rows(model: &Model, line: &str, room: usize) -> Vec<Line<'static>> {
     fold(text, room).into_iter().map(row).collect()
 }
 
+/// Draws the events that the node has reported, as a substitute for its log file.
 fn observed(model: &Model, name: &str, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let why = if model.browse.log.why.is_empty() { "the past has no logs" } else { &model.browse.log.why };

@@ -17,10 +17,10 @@ use crate::{
 const FIRST_WITH_CLOCK: [&str; 8] = ["pause", "event-on", "kill", "restart", "cut", "submit", "write-x", "read-x"];
 
 pub(super) struct MainKey {
-    /// The name of its binding; empty for a key of a lesson.
+    /// The name of the key's binding. Empty for a lesson's own keys.
     pub(super) name: &'static str,
     pub(super) label: String,
-    /// The word in the footer. A key without one is only in the help.
+    /// The key's one-word description in the footer. If `None`, the key appears only in the help.
     pub(super) word: Option<&'static str>,
     pub(super) help: String,
 }
@@ -36,6 +36,7 @@ impl MainKey {
     }
 }
 
+/// Returns the main keys for what is on screen: a lesson, a playback, or the live cluster.
 pub(super) fn list(model: &Model) -> Vec<MainKey> {
     match &model.lesson {
         Some(lesson) if !lesson.is_free => {
@@ -57,7 +58,7 @@ pub(super) fn has_clock(model: &Model) -> bool {
     model.keys_set_clock() && model.view == View::Cluster && model.is_stage()
 }
 
-/// Returns the keys that have a word for the footer, are allowed, and have an effect here.
+/// Returns the keys for a live cluster: those that have a footer label, are permitted, and have an effect in this view.
 fn of_the_present(model: &Model) -> Vec<MainKey> {
     let place = model.place();
     let is_main = |BoundKeys { binding, keys }: &&BoundKeys| {
@@ -122,7 +123,7 @@ fn has_effect(model: &Model, action: Action, place: Place) -> bool {
     }
 }
 
-/// Returns the keys that move through time.
+/// Returns the keys for playing back history, a recording or a simulation.
 fn of_the_past(model: &Model) -> Vec<MainKey> {
     let play = match model.goal() {
         Some(_) => "stop",

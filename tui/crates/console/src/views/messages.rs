@@ -1,4 +1,4 @@
-//! The messages between the nodes, and the cause of the one under the cursor.
+//! Draws the messages view: a sequence chart of the messages between nodes, with the selected message's details below.
 
 use raftdeck_cluster::world::{
     events::{Stamp, event_text, hidden::Hidden, shown},
@@ -21,6 +21,7 @@ use crate::{
     style::text::fit,
 };
 
+/// The height of the details panel, including its frame.
 const DETAILS: usize = 5;
 
 pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
@@ -28,6 +29,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let end = shown(&rows, model.browse.message, |row| row.stamp());
     let details_height = if canvas.height() > DETAILS + 8 && !rows.is_empty() { DETAILS } else { 0 };
     let height = canvas.height() - details_height;
+    // The frame and the chart's header take three rows.
     let start = end.saturating_sub(height.saturating_sub(3));
     let chart = Chart::new(model, overview, &rows[start..end], true, canvas.width());
 
@@ -69,6 +71,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
 }
 
+/// Draws what the selected message is, where it came from, and which earlier event caused it.
 fn details(model: &Model, shown: TraceStep<'_>, mut canvas: Canvas<'_>) {
     let (world, skin) = (model.shown(), &model.skin);
     let name = |id| world.name(id);

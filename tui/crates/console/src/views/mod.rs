@@ -2,6 +2,12 @@
 //!
 //! Information must always be in the text; colour only reinforces it. Each view has its own file and must cope with
 //! whatever [`Canvas`] it is given, however small.
+//!
+//! The views share these terms:
+//! - The *world* is the console's knowledge of the cluster at one moment. `model.shown()` is the world on screen.
+//! - The *picture* is the drawing of the nodes and the messages between them.
+//! - The cluster view has two layouts: the *overview*, a dashboard, and the *stage*, which has a large picture.
+//! - A *tone* is the meaning of a text, such as a warning. The theme turns it into a colour.
 
 mod bars;
 mod chart;
@@ -77,7 +83,7 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
     let findings = (!model.is_teaching()).then(|| verdict::findings(model));
     header::draw(model, &overview, findings.as_deref(), canvas.part(top));
     let whole = tabs.union(body);
-    // The overview's graph shows the tally in its title, so no separate row is needed.
+    // The overview's graph shows the demo's job counts (the tally) in its title, so they need no row of their own.
     let has_graph = model.is_overview() && !model.zoom && model.focus == Pane::Nodes;
     let tally = model.tally.as_ref().filter(|_| !has_graph);
     let [body, tally_row] = rows(body, [FILL, Length(tally.is_some().into())]);
@@ -95,8 +101,8 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         view => single(view, model, &overview, canvas.part(panes)),
     }
     lesson::draw(model, canvas.part(lesson));
-    // Draw the timeline on the panes' lower border, so that pausing does not move them. The overview's graph has its
-    // own.
+    // During playback, draw the timeline on the panes' lower border, so that pausing does not move the panes. The
+    // overview needs none, because its graph has a time axis.
     if model.playback.is_some() && model.lesson.is_none() && !model.is_overview() {
         timeline::draw_position(model, canvas.part(Rect { y: body.bottom() - 1, ..bar }.inner(Margin::new(1, 0))));
     }
@@ -113,23 +119,23 @@ fn screen(model: &Model, mut canvas: Canvas<'_>) {
         Some(Dialog::Leaving(_)) => leaving::draw(model, canvas.part(body)),
         Some(Dialog::Filter(_)) | None => {}
     }
-    // The toast covers the lower edge of the panes, where there is nothing to read.
+    // The toast (a short-lived message) covers the panes' lower border, where there is nothing to read.
     footer::toast(model, canvas.part(panes));
 }
 
 const FILL: Constraint = Constraint::Fill(1);
 
-/// Cuts an area into rows.
+/// Splits an area vertically into areas of the given heights.
 fn rows<const N: usize>(area: Rect, heights: [Constraint; N]) -> [Rect; N] {
     Layout::vertical(heights).areas(area)
 }
 
-/// Adds the selected group to the title of a pane, if there are several.
+/// Prefixes a pane's title with the selected Raft group, if the cluster has several groups.
 fn in_group(model: &Model, title: &str) -> String {
     if model.shown().has_groups() { format!("{}: {title}", model.shown().group()) } else { title.to_owned() }
 }
 
-/// Whether the page of a lesson points at a node.
+/// Returns true if the current page of a lesson highlights this node.
 fn is_lit(model: &Model, node: &Node) -> bool {
     model.lesson.as_ref().is_some_and(|lesson| lesson.lights(node.id))
 }

@@ -1,5 +1,5 @@
-//! Node state shared by the table, the logs and the picture: a node's role, its side of a partition and its election
-//! timer.
+//! Describes a node's role, its side of a partition and its election timer. The nodes table, the logs pane and the
+//! picture all use these descriptions.
 
 use raftdeck_cluster::{
     health::quorum::is_frozen,
@@ -21,7 +21,7 @@ pub(super) fn side(overview: &Overview, node: &Node) -> Option<Tone> {
     Some(if has_quorum { Tone::Good } else { Tone::Bad })
 }
 
-/// Returns the mark of a node that leads, is down, is cut off from the majority, or has another fault.
+/// Returns the symbol to show beside a node that is the leader, is down, is cut off from the majority or has a fault.
 pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&'static str, Tone)> {
     let (world, glyphs) = (model.shown(), &model.skin.glyphs);
     if overview.leader.and_then(|slot| world.node(slot)).is_some_and(|leader| leader.id == node.id) {
@@ -37,6 +37,7 @@ pub(super) fn mark(model: &Model, overview: &Overview, node: &Node) -> Option<(&
     }
 }
 
+/// Returns the word for a node's role. If we have no working connection to the node, describes that problem instead.
 pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, Tone) {
     let node = &model.shown().nodes[slot.0];
     let glyphs = &model.skin.glyphs;
@@ -72,19 +73,19 @@ pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, T
     (text.to_owned(), tone)
 }
 
-/// Returns the time until a node would start an election, and its timeout.
+/// Returns the time left on a node's election timer, and the full timeout. Returns `None` if no timer is running.
 pub(super) fn until_election(status: &Status) -> Option<(u64, u64)> {
     let timeout = status.election_timeout_ms;
     (timeout > 0 && status.role() != Role::Leader).then(|| (status.election_left_ms.min(timeout), timeout))
 }
 
-/// Returns how many of the cells of an election timer are filled, and their tone.
+/// Returns how many of `cells` cells to fill in the bar that shows a node's election timer, and the bar's tone.
 pub(super) fn election_bar(model: &Model, status: &Status, cells: usize) -> Option<(usize, Tone)> {
     let (left, timeout) = until_election(status)?;
     // In the picture layout all bars share one scale, so the shortest bar is the one that expires first.
     let timeouts = model.shown().nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
     let scale = if model.is_stage() { timeouts.fold(timeout, u64::max) } else { timeout };
     let filled = (left.saturating_mul(cells as u64).div_ceil(scale) as usize).min(cells);
-    // The last quarter is a warning.
+    // Warn when less than a quarter of the timeout is left.
     Some((filled, if left < timeout / 4 { Tone::Warn } else { Tone::Plain }))
 }

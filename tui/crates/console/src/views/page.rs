@@ -1,4 +1,4 @@
-//! The page of a row: all its fields with all their lines, wrapped.
+//! Draws one row of a list as a full-screen *page*, which shows every field in full and can be scrolled and filtered.
 
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
         (*label, *tone, value.whole(skin.zone, model.shown().now.unix_ms))
     };
     let mut fields = Vec::from_iter(row.iter().flat_map(|row| &row.fields).map(whole));
+    // Move the error to the top, since it is usually what the user is looking for.
     if let Some(at) = fields.iter().position(|(label, ..)| *label == "error") {
         fields[..=at].rotate_right(1);
     }
@@ -35,6 +36,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     }
     let part = if list.read_details.is_some() { Part::Details } else { Part::Rows };
     let gone = row.is_none().then(|| (Tone::Warn, format!("it is not among the {} of this moment", list.name)));
+    // Put any notice first. A dim notice such as "loading" is only worth showing while we have no row.
     let trouble = trouble(model, list, part).or(gone).filter(|(tone, _)| row.is_none() || *tone != Tone::Dim);
     fields.splice(..0, trouble.map(|(tone, text)| ("", tone, Arc::new(vec![text]))));
 
@@ -46,6 +48,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
             lines.iter().enumerate().map(move |(at, line)| (*label, at == 0, *tone, line))
         })
     };
+    // Stop scrolling once the last line is visible. Lines may wrap, so count back from the end to see how many fit.
     let all: usize = fields.iter().map(|(.., lines)| lines.len()).sum();
     let mut used = 0;
     let fit_at_end = lines().rev().take_while(|(label, .., line)| {

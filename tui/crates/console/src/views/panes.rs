@@ -20,14 +20,14 @@ use crate::model::{Hit, Model, bindings::Action, view::Pane};
 pub(super) struct Panes<'a> {
     pub(super) model: &'a Model,
     pub(super) overview: &'a Overview,
-    /// Lessons and simulations have no diagnosis.
+    /// The problems that the diagnosis has found. `None` in lessons and simulations, which have no diagnosis.
     pub(super) findings: Option<&'a [Finding]>,
 }
 
 impl Panes<'_> {
     pub(super) fn draw(self, which: Pane, canvas: Canvas<'_>) {
         let Panes { model, overview, .. } = self;
-        // On the stage, the picture stands for both the nodes and the links.
+        // The picture replaces the links pane. On the stage, it replaces the nodes pane too.
         let is_picture = |pane: Pane| pane == Pane::Links || (pane == Pane::Nodes && model.is_stage());
         let has_focus = model.focus == which || (is_picture(which) && is_picture(model.focus));
         // Do not highlight the nodes pane: it nearly always has the focus, and its cursor shows that.
@@ -66,7 +66,7 @@ impl Panes<'_> {
         let faults = injected::describe(&statuses, &|id| world.name(NodeId(id)));
         let problem = findings.into_iter().flatten().find(|finding| finding.kind != Kind::FaultInjected);
         let may_heal = model.is_live() && model.lesson.is_none() && model.allows(Action::Heal);
-        // The picture itself shows a partition, so its title needs only the remedy.
+        // The picture itself shows a partition, so if there is no other fault, the title only says how to heal it.
         let is_only_partition = !world.seating.sides.is_empty() && world.faults().1 == 0;
         let mut down = world.slots().filter(|(_, node)| world.is_down(overview, node));
         let restart =
@@ -93,9 +93,10 @@ impl Panes<'_> {
 pub(super) struct Spare(pub(super) usize);
 
 impl Spare {
+    /// Grows a pane's `height` towards `wanted`, as far as the spare rows allow.
     pub(super) fn grow(&mut self, height: &mut usize, wanted: usize) {
         let more = wanted.saturating_sub(*height).min(self.0);
-        // A border alone is of no use.
+        // A pane with a single row would show only its border, so give it two rows or none.
         if *height + more >= 2 {
             *height += more;
             self.0 -= more;

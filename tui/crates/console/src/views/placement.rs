@@ -1,4 +1,4 @@
-//! Draws the placement view.
+//! Draws the placement view, a scrollable report on how replicas would be spread over the nodes.
 
 use raftdeck_text::tone::Tone;
 
@@ -10,6 +10,7 @@ pub(super) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let lines = model.browse.placement.text.lines();
     let first = model.browse.row(View::Placement).min(lines.clone().count().saturating_sub(canvas.height()));
     canvas.lines(lines.enumerate().skip(first).map(|(at, line)| {
+        // The report draws its bars with `#`. Use block characters instead, if the terminal has them.
         let line = format!(" {}", line.replace('#', model.skin.glyphs.rises[6]));
         model.skin.span(if at == 0 { Tone::Title } else { Tone::Plain }, line).into()
     }));

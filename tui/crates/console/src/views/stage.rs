@@ -1,4 +1,5 @@
-//! The stage, which is the cluster view's layout for demonstrations: the picture, the logs, and the events if they fit.
+//! Lays out the *stage*, the cluster view's layout for demonstrations. From top to bottom, it has a large picture of
+//! the cluster, the nodes' Raft logs, and the events if they fit.
 //!
 //! The layout depends only on the size of the screen and of the cluster, so panes never move when something happens.
 
@@ -25,7 +26,9 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
         return panes.draw(Pane::Groups, canvas);
     }
     let replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.gone(node)).count();
+    // The rows that the logs pane needs besides the logs: its upper border, and perhaps a line that tracks a job.
     let around_logs = 1 + usize::from(panes.has_job_line());
+    // Hand out rows in order of priority. `grow` takes what is available, and `grow_fully` takes all or nothing.
     let [mut picture, mut logs, mut events] = [0; 3];
     let mut spare = Spare(canvas.height().saturating_sub(1));
     // A lesson's long question may take a row from the logs, most of which are identical anyway.
@@ -35,7 +38,7 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     if replicas > 5 {
         spare.grow(&mut picture, PICTURE_ROWS[1]);
     }
-    // Identical logs can share a row, so give the room between the cards priority.
+    // Space between the picture's nodes matters more than a row for every log, since identical logs can share a row.
     spare.grow(&mut picture, PICTURE_ROWS[0] + 2);
     spare.grow_fully(&mut logs, around_logs + replicas);
     spare.grow(&mut logs, around_logs + replicas.min(4));

@@ -1,4 +1,4 @@
-//! A time axis with labelled marks for elections and faults.
+//! Draws the time axis shown during playback, with a label (*mark*) for each election, fault and recovery.
 
 use std::ops::RangeInclusive;
 
@@ -9,15 +9,17 @@ use ratatui::layout::Rect;
 use super::widgets::canvas::Canvas;
 use crate::model::Model;
 
-/// How far a mark may be shifted to make room for a later one. If that is not enough, the mark is dropped.
+/// How far a mark may be shifted left, beyond its own width, to make room for a later mark. If that is not enough, it
+/// is dropped.
 const SHIFT_MAX: usize = 14;
 
 /// Below this width, we omit heals and restarts to leave room for faults and elections.
 const WIDTH_WITH_REPAIRS: usize = 60;
 
-/// The axis of the past covers at most this time on each side of the moment that is shown.
+/// Maximum time that the axis covers before and after the moment being shown.
 const AROUND_MS: u64 = 60_000;
 
+/// Maps a time within `span` to one of `cells` columns.
 fn column(at_ms: u64, span: &RangeInclusive<u64>, cells: usize) -> usize {
     let share = at_ms.saturating_sub(*span.start()) as f64 / span.end().saturating_sub(*span.start()).max(1) as f64;
     (share * cells.saturating_sub(1) as f64) as usize
@@ -37,6 +39,7 @@ fn label(model: &Model, mark: TimelineEvent) -> (Tone, String) {
 
 /// Draws the marks within `span` (Unix time) over the line in the first row.
 pub(super) fn draw_marks(model: &Model, timeline: &Timeline, span: &RangeInclusive<u64>, mut canvas: Canvas<'_>) {
+    // Place the newest marks first. `free_cells` is the width that is still free to the left of them.
     let mut free_cells = canvas.width();
     let mut later = None;
     for (at_ms, mark) in timeline.marks().rev().filter(|(at_ms, _)| span.contains(at_ms)) {
@@ -48,6 +51,7 @@ pub(super) fn draw_marks(model: &Model, timeline: &Timeline, span: &RangeInclusi
         let wanted = column(at_ms, span, canvas.width()).saturating_sub(1);
         let Some(last_start) = free_cells.checked_sub(width(&text)) else { break };
         let shift = wanted.saturating_sub(last_start);
+        // Do not shift a mark just to repeat the label next to it.
         let is_repetition = shift > 0 && later == Some(mark);
         if is_repetition || shift > SHIFT_MAX + width(&text) {
             continue;

@@ -12,8 +12,8 @@ use crate::{
     style::text::{fit, fit_name},
 };
 
-/// Returns the row of a candidate: its name, and its mark if it won; then the answer of each voter.
-/// `label` is the width of the name, and `column` the width of each answer.
+/// Returns a candidate's row: its name, the leader symbol if it won, and each voter's reply. `label` is the width of
+/// the name, and `column` is the width of each reply.
 pub(super) fn row(
     model: &Model,
     (election, candidate): (&Election, NodeId),
@@ -29,6 +29,7 @@ pub(super) fn row(
     let answer = |voter: &&Node| {
         let vote = voter.id.and_then(|id| Some((id, election.answer(candidate, id)?)));
         let (mark, tone) = match vote {
+            // A vote granted after the candidate had already won is shown in brackets.
             Some((id, vote)) if vote.refusal() == VoteRefusal::None => match election.is_late(candidate, id) {
                 true => ("(yes)", Tone::Dim),
                 false => ("yes", Tone::Good),
@@ -48,7 +49,7 @@ pub(super) fn head(voters: &[&Node], column: usize) -> String {
     names.iter().map(|name| fit_name(name, &names, column - 1, true) + " ").collect()
 }
 
-/// Returns the reason of each refusal, with the voters that gave it.
+/// Returns one wrapped line for each reason why votes were refused, naming the voters that gave that reason.
 pub(super) fn refusals(model: &Model, election: &Election, width: usize) -> Vec<Line<'static>> {
     let world = model.shown();
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();

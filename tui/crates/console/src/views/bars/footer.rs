@@ -1,4 +1,4 @@
-//! The footer, which lists the keys that work here, and the toast above it.
+//! Draws the footer, which lists the keys for the current view, and the *toast*, a short-lived message above it.
 
 use raftdeck_cluster::world::events::filter::Filter;
 use raftdeck_text::{cells::width, tone::Tone};
@@ -21,7 +21,8 @@ use crate::{
 /// Maximum height of a toast, in rows.
 const TOAST_ROWS_MAX: usize = 3;
 
-/// Draws the toast, or else the progress of a running command, over the last rows.
+/// Draws the toast over the bottom rows. Without a toast, shows the progress of a running command. While a simulation
+/// runs towards a goal, that goal is shown instead of either.
 pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     let pending = model.pending.iter().next_back();
     let (tone, text) = match (&model.toast, pending, model.goal()) {
@@ -33,11 +34,13 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
         }
         (None, None, None) => return,
     };
-    // The picture already shows a success, and a second row would cover the line that tracks the job.
+    // In the large picture, cut a success message to one row. The picture shows the result anyway, and a second row
+    // would cover the line that tracks a job's progress.
     let is_brief = tone == Tone::Good && model.view == View::Cluster && model.is_stage();
     let text = if is_brief { fit(text.trim(), canvas.width().saturating_sub(4), false) } else { text };
     let rows = fold(text.trim(), canvas.width().saturating_sub(4));
     let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
+    // A single row is only as wide as its text. Several rows are padded to the full width, to form a box.
     let cells = if let [only] = &rows[..] { width(only.trim_end()) } else { canvas.width().saturating_sub(4) };
     for (at, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
         let text = model.skin.span(tone, format!(" {} ", fit(row.trim_end(), cells, false)));
@@ -45,12 +48,14 @@ pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Draws the keys, or the filter being typed. Keys that do not fit are dropped from the end. We always keep a list's
-/// open and filter keys. We also keep the final key (usually `:`), unless the clock keys are shown.
+/// Draws the key hints, or the filter being typed. Hints that do not fit are dropped from the end, but a list's open
+/// and filter keys always stay. The final key (usually `:`) also stays, unless the footer shows the keys that control
+/// the cluster's clock.
 pub(crate) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     if let Some(Dialog::Filter(field)) = &model.dialog {
         let (_, fields) = model.filtered().unwrap_or_default();
+        // Suggest the field names that the filter accepts, skipping names that contain a space.
         let names = fields.iter().map(|(name, _)| format!(" {name}:")).filter(|name| !name[1..].contains(' '));
         let (tone, hint) = match Filter::new(&field.text(), &fields) {
             Ok(_) => (Tone::Dim, format!("enter keep   esc clear   words !words{}", String::from_iter(names.take(6)))),
@@ -77,11 +82,13 @@ pub(crate) fn keys(model: &Model, mut canvas: Canvas<'_>) {
         |keys: &[(String, &str)]| -> usize { keys.iter().map(|(label, word)| width(label) + word.len() + 3).sum() };
     let basic: &[&str] = if When::Lists.holds(place) { &["open", "filter"] } else { &[] };
     let kept = usize::from(!main_keys::has_clock(model));
+    // Drop hints until the rest fit. The extra cell is the space after the last hint, which need not fit.
     while total(&keys) > room + 1
         && let Some(last) = keys[..keys.len().saturating_sub(kept)].iter().rposition(|(_, word)| !basic.contains(word))
     {
         keys.remove(last);
     }
+    // Spread the hints out if there is room for one more space after each.
     let gap = if total(&keys) + keys.len() <= room { "  " } else { " " };
     let mut line = Line::from(skin.span(Tone::Focus, marked));
     for (label, word) in keys {

@@ -1,6 +1,7 @@
-//! The header: the verdict, the leader and the quorum on the left, and the cluster's name and the time on the right.
+//! Draws the header. The left side has the *verdict* (a short statement of the cluster's health), the leader and the
+//! quorum. The right side has the cluster's name and the time.
 //!
-//! If the header is too narrow, parts are dropped in order of their weight.
+//! Each of these items is a [`Part`] with a weight. If the header is too narrow, the heaviest parts are dropped first.
 
 use raftdeck_admin::users::rows::role_list;
 use raftdeck_cluster::{
@@ -27,14 +28,14 @@ use crate::{
 const NAME_CELLS_MAX: usize = 16;
 const CLUSTER_CELLS_MAX: usize = 24;
 
-/// From this width on, the header shows the time zone and the number of groups in every state.
+/// Minimum width for showing the time zone, and a count of groups for every state rather than just the worst two.
 const WIDTH_WORDY: usize = 130;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
-    /// At the left, after a dividing line.
+    /// On the left side, separated from the previous part by a vertical line.
     Left,
-    /// Continues the part before it.
+    /// On the left side, directly after the previous part.
     Attached,
     Right,
 }
@@ -69,6 +70,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: Option<&[Findin
     canvas.overlay_right(0, 0, right);
 }
 
+/// Joins the parts into the header's left and right sides.
 fn joined(model: &Model, verdict: &Span<'static>, parts: &[Part]) -> (Line<'static>, Line<'static>) {
     let mut left = Line::from(verdict.clone());
     let mut right = Line::default();
@@ -85,6 +87,7 @@ fn joined(model: &Model, verdict: &Span<'static>, parts: &[Part]) -> (Line<'stat
     (left, right)
 }
 
+/// Returns the parts on the left side: leader, quorum, waiting jobs and commit latency.
 fn cluster_parts(model: &Model, overview: &Overview, findings: Option<&[Finding]>, is_wordy: bool) -> Vec<Part> {
     let (world, skin) = (model.shown(), &model.skin);
     if let Some(why) = world.refusal() {
@@ -174,6 +177,7 @@ fn quorum(model: &Model, overview: &Overview) -> Vec<Part> {
         // A cluster of one or two nodes never has a vote to spare.
         (if have < of { Tone::Warn } else { Tone::Plain }, ", one more failure stops it".to_owned())
     };
+    // A warning about the quorum stays on a narrow screen longer than good news does.
     let (margin_tone, margin_weight) = if tone == Tone::Plain { (Tone::Dim, 5) } else { (tone, 3) };
     vec![
         part(Place::Left, 2, skin.span(tone, format!("{have} of {}", values::count(of, "node")))),

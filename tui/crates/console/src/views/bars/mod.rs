@@ -1,4 +1,4 @@
-//! The lines above and below every view.
+//! The header, tabs and footer that surround every view.
 
 pub(super) mod footer;
 pub(super) mod header;

@@ -1,4 +1,5 @@
-//! The bar of five sections below the view, and the open section's tabs above the view.
+//! Draws the navigation. Views are grouped into five *sections*, which are listed in a bar below the view. The open
+//! section's views appear as tabs above it.
 
 use raftdeck_text::tone::Tone;
 
@@ -19,7 +20,7 @@ use crate::{
     },
 };
 
-/// The minimum room in which the bar shows a scenario's current line.
+/// Minimum free width for showing the line that a running scenario is executing.
 const SCRIPT_CELLS_MIN: usize = 12;
 
 /// Returns the height of the tab row. The overview, the picture and lessons have no tabs.
@@ -35,6 +36,7 @@ pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let open = model.tab();
     let mut line = Line::default();
     for &tab in open.section().tabs {
+        // Hide the placement tab if the cluster has only one Raft group, unless that tab is open.
         if tab == open || tab != Tab::View(View::Placement) || model.shown().has_groups() {
             let start = line.width();
             line.extend(entry(model, tab.name(), tab.label(), tab == open));
@@ -53,6 +55,7 @@ pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
         canvas.hit(0, start..line.width(), Hit::Action(section.tabs[0].action()));
     }
     canvas.fill(model.skin.surface(Surface::Bar));
+    // Add the help and quit keys from the right edge, as long as they do not overlap the sections.
     let mut end = canvas.width();
     for key in main_keys::list(model).into_iter().rev().filter(main_keys::MainKey::is_in_bar) {
         let hint = key_hint(&model.skin, &key.label, key.word.unwrap_or_default());
@@ -75,6 +78,7 @@ pub(crate) fn draw_bar(model: &Model, mut canvas: Canvas<'_>) {
 fn entry(model: &Model, binding: &str, title: &str, is_open: bool) -> [Span<'static>; 2] {
     let skin = &model.skin;
     let place = model.place();
+    // Several bindings may share a name, so prefer the binding that applies in the current view.
     let here = model.keys.rows.iter().find(|row| row.binding.name == binding && row.binding.when.holds(place));
     let key = here.map_or_else(|| model.keys.label(binding), |row| row.label());
     let key = if key.is_empty() { " ".to_owned() } else { format!(" {key} ") };

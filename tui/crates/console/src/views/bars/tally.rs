@@ -1,4 +1,4 @@
-//! The demo's tally, which counts its jobs and shows whether the cluster has lost any or completed any twice.
+//! Draws the demo's *tally*: a line that counts its jobs, and shows whether any were lost or completed twice.
 
 use raftdeck_admin::load::ledger::Tally;
 use raftdeck_text::tone::Tone;
@@ -11,10 +11,12 @@ use crate::{
 /// Returns as much of the tally as fits in `room` cells. The "lost" and "completed twice" counts are never dropped.
 pub(crate) fn line(model: &Model, tally: &Tally, room: usize) -> Line<'static> {
     let skin = &model.skin;
+    // The cluster promises that these counts stay at zero, so each gets a tick or a cross.
     let promise = |count: u64, what: &str| {
         let (tone, mark) = if count == 0 { (Tone::Good, skin.glyphs.good) } else { (Tone::Bad, skin.glyphs.bad) };
         skin.strong(tone, format!("{mark} {count} {what}"))
     };
+    // Always report a broken promise. Only report that the promises hold if a quorum has confirmed the counts.
     let promises = if tally.is_broken() || (model.live.health().has_quorum() && !tally.is_unconfirmed) {
         Line::from(vec![
             promise(tally.lost, "lost"),

@@ -1,4 +1,6 @@
-//! The verdict at the start of the header, which says whether anything is wrong.
+//! The *verdict*: a few words at the start of the header that sum up the cluster's health, such as "No quorum".
+//!
+//! A *finding* is a problem that the diagnosis has detected.
 
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind},
@@ -21,6 +23,7 @@ pub(crate) fn findings(model: &Model) -> Vec<Finding> {
     [red, others].concat()
 }
 
+/// Returns the verdict as a coloured badge.
 pub(crate) fn chip(model: &Model, overview: &Overview, findings: Option<&[Finding]>) -> Span<'static> {
     let skin = &model.skin;
     let (tone, words) = verdict(model, overview, findings.unwrap_or_default());
@@ -32,11 +35,13 @@ pub(crate) fn chip(model: &Model, overview: &Overview, findings: Option<&[Findin
     Span::styled(format!(" {mark} {words} "), style)
 }
 
-/// Returns the verdict. Lessons and simulations have no findings, so their verdict describes the picture.
+/// Returns the verdict's tone and text, checking for the most serious conditions first. Lessons and simulations have no
+/// findings, so their verdict describes what the picture of the cluster shows.
 pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) -> (Tone, String) {
     let world = model.shown();
     let health = world.health();
     let is_leader_unseen = |id| world.by_id(id).is_some_and(|leader| !leader.live());
+    // A cluster that has never held an election has no quorum to lose.
     let is_new = overview.term.0 == 0;
     if !world.checks.broken.is_empty() {
         return (Tone::Bad, "BROKEN".into());
@@ -71,6 +76,7 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
     }
 }
 
+/// Names the trouble that is visible in the picture, if any: a partition, a missing leader, or nodes that are down.
 fn what_the_picture_shows(model: &Model, overview: &Overview) -> Option<(Tone, String)> {
     let world = model.shown();
     let down = Vec::from_iter(world.nodes.iter().filter(|node| world.is_down(overview, node)));

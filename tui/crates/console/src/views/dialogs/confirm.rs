@@ -25,6 +25,7 @@ impl<'a> Text<'a> {
         Text { model, width: canvas.width().min(WIDTH_MAX).saturating_sub(4), lines: Vec::new() }
     }
 
+    /// Appends wrapped text, with `label` before its first line and the other lines indented to match.
     pub(crate) fn add(&mut self, label: &str, tone: Tone, text: &str) {
         if text.is_empty() {
             return;
@@ -40,7 +41,9 @@ impl<'a> Text<'a> {
         self.lines.push(Line::default());
     }
 
+    /// Appends the command's warnings, the state before and after it, and how to undo it.
     fn add_effect(&mut self, preview: &Preview) {
+        // A command is dangerous if the user must type a phrase to confirm it, so its outcome is red.
         let after = if preview.needs_phrase() { Tone::Bad } else { Tone::Good };
         let note = if preview.hits_leader && !preview.needs_phrase() { Tone::Warn } else { after };
         for warning in preview.all_warnings().chain(&preview.partial_failure) {
@@ -59,6 +62,7 @@ impl<'a> Text<'a> {
 pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     let title = format!("Confirm on {}", model.context.as_ref().unwrap_or(&model.live.cluster_id));
     let mut text = Text::new(model, &canvas);
+    // Show a placeholder while we are still looking up what the command affects, or if it can no longer run.
     let preview = match commands::preview(model, &confirm.command) {
         Ok(preview) if confirm.binding.is_none() => preview,
         unready => {
@@ -70,8 +74,9 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
             return canvas.popup("Preview", text.width + 4, text.lines.len() + 2).lines(text.lines);
         }
     };
-    // The frame, the buttons and the line above them stay in place.
+    // Only the description scrolls. The frame, the buttons and the line above them take four rows.
     let room = canvas.height().saturating_sub(4);
+    // Build one screen more than is visible, which is enough to scroll down a page.
     describe(&mut text, confirm, confirm.top + 2 * room);
     let Text { width, mut lines, .. } = text;
     let top_max = lines.len().saturating_sub(room);
@@ -85,6 +90,7 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
     canvas.drawn.top_max = Some(top_max);
     canvas.lines(lines);
     let row = canvas.height().saturating_sub(1);
+    // These columns match the widths of `[ Cancel ]` and `[ Do it ]`.
     canvas.hit(row, start..start + 10, Hit::Button(Button::Cancel));
     canvas.hit(row, start + 11..start + 20, Hit::Button(Button::Go));
 }
@@ -136,7 +142,7 @@ fn describe(text: &mut Text<'_>, confirm: &Confirm, lines_max: usize) {
     }
 }
 
-/// Returns the last line, and the column of its first button.
+/// Returns the dialog's last line, which has the prompt and the buttons, and the column where the buttons start.
 fn buttons(model: &Model, confirm: &Confirm, needs_phrase: bool, width: usize) -> (Line<'static>, usize) {
     let skin = &model.skin;
     let chosen = confirm.chosen(needs_phrase);

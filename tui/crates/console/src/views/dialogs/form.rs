@@ -11,17 +11,20 @@ use crate::{
     views::widgets::canvas::{Canvas, Line, Span, edited, labelled, window},
 };
 
+/// The width of a field's label.
 const LABEL: usize = 16;
 
 pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
     let count = form.entries.len();
+    // Besides the fields, we need two rows for the frame, two empty rows, two for a note and one for the keys.
     let mut canvas = canvas.popup(form.spec.title, 74, count + 7);
     let width = canvas.width();
-    // If not all fields fit, those around the current one are shown.
+    // If not all fields fit, scroll to keep the current field in view.
     let room = canvas.height().saturating_sub(2).min(count);
     let start = window(count, room, form.at);
     canvas.below(1).lines((start..start + room).map(|at| field(model, form, at, width.saturating_sub(LABEL))));
     let names = model.names(&form.entries[form.at].kind);
+    // The note below the fields shows an error, or else the names to choose from, or else the command line.
     let (tone, note) = if !form.wrong.is_empty() {
         (Tone::Bad, form.wrong.clone())
     } else if !names.is_empty() {
@@ -40,6 +43,7 @@ pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
     canvas.text(4 + count, Tone::Dim, &format!("{keys}enter continue   tab next field   esc cancel"));
 }
 
+/// Returns a field's row: its label, its text, and a suggested completion or a hint.
 fn field(model: &Model, form: &Form, at: usize, room: usize) -> Line<'static> {
     let skin = &model.skin;
     let (entry, is_current) = (&form.entries[at], at == form.at);

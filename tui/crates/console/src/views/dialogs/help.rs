@@ -28,7 +28,8 @@ const KEY_CELLS: usize = 9;
 const ALL_KEYS_CELLS: usize = 12;
 const NAME_CELLS: usize = 16;
 
-/// Two keys that belong together share a line, so that the help fits a small screen.
+/// Pairs of related bindings, with a shared description. Each pair takes one line, so that the help fits a small
+/// screen.
 const PAIRS: [(&str, &str, &str); 4] = [
     ("kill", "restart", "kill the marked nodes or the selected one; restart them"),
     ("cut", "heal", "cut them off from the others; heal all faults"),
@@ -58,6 +59,7 @@ pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
 /// Returns the main keys of the current view, with their descriptions.
 fn keys(model: &Model) -> Vec<MainKey> {
     let mut keys = main_keys::list(model);
+    // A guided lesson has its own keys, which we list unchanged.
     if model.lesson.as_ref().is_some_and(|lesson| !lesson.is_free) {
         return keys;
     }
@@ -123,6 +125,7 @@ fn column(text: &str, cells: usize) -> String {
     fit(text, cells - 1, false) + " "
 }
 
+/// Draws the searchable list of all key bindings.
 fn draw_search(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let mut canvas = canvas.popup("Keys (type to search, enter runs, esc closes)", WIDTH_MAX, usize::MAX);

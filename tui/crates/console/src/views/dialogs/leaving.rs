@@ -9,6 +9,7 @@ use crate::{
     views::widgets::canvas::Canvas,
 };
 
+/// Maximum number of commands to list by name. The rest are only counted.
 const NAMED_MAX: usize = 4;
 
 pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) {

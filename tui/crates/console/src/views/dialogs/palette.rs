@@ -1,4 +1,5 @@
-//! Draws the `:` palette: the matching actions and verbs with their keys, or the completions of a command line.
+//! Draws the command palette that `:` opens. It lists the matching actions and commands, or completes a command's
+//! arguments.
 
 use raftdeck_text::{cells::clean, tone::Tone};
 
@@ -15,6 +16,7 @@ pub(crate) fn draw(model: &Model, palette: &Palette, mut canvas: Canvas<'_>) {
     let (width, height) = (canvas.width(), canvas.height());
     let [before, cursor, after] = edited(skin, &palette.field, width.saturating_sub(1));
     canvas.line(0, vec![skin.span(Tone::Key, ":"), before, cursor, after]);
+    // After a space, the user is typing arguments, so show the command's usage and possible completions.
     if line.contains(' ') {
         let hints = command_line::hints(model, &line);
         let usage = hints.usage.iter().flat_map(|text| labelled(Span::raw(""), &skin.span(Tone::Dim, text), width));

@@ -1,4 +1,5 @@
-//! Draws a log as a one-row bar. A line represents the older entries, to scale, and each square is one recent entry.
+//! Draws a node's Raft log as a one-row bar. On the left, a line represents the older entries, to scale. On the right,
+//! each square is one recent entry.
 
 use raftdeck_cluster::world::{
     log::replication::{difference, keeps_up, log_ends, reference},
@@ -35,25 +36,28 @@ pub(crate) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usiz
         last = last.min(own_last.saturating_add(IN_FLIGHT_MAX));
     }
 
-    // A short log is all squares, and begins at the left.
+    // If the whole log fits, every entry gets a square. Otherwise at most half of the cells are squares.
     let entries = last.saturating_sub(first).saturating_add(1);
     let squares = if entries <= cells as u64 { cells } else { (cells / 2).min(SQUARES_MAX) };
     let line_cells = cells - squares;
     let older = entries.saturating_sub(squares as u64);
+    // Maps a cell to the log index that it shows. The line's cells sample the older entries evenly.
     let index_at = |cell: usize| match cell.checked_sub(line_cells) {
         Some(square) => first.saturating_add(older).saturating_add(square as u64),
         None => first.saturating_add((u128::from(older) * cell as u128 / line_cells as u128) as u64),
     };
 
+    // Conflicting entries are at the end of the node's log. Reserve cells for them, or the sampling could skip them.
     let first_conflict = status.last.saturating_sub(conflicting).saturating_add(1);
     let conflict_start = (0..cells).rfind(|cell| index_at(*cell) <= first_conflict).unwrap_or_default();
     let conflict_cells = conflict_start..conflict_start + conflicting.min(CONFLICT_CELLS_MAX) as usize;
     let missing = if node.live() { skin.faint() } else { skin.shade(Tone::Bad, 100) };
     // Statuses do not show the entries that a node fetches while catching up. Committed entries are the same in all
-    // logs, so we take their terms from the reference log.
+    // logs, so we take their terms from the reference log, which all logs are compared with.
     let newest = reference(world, overview)?;
     let term_at = |index: u64| {
         let committed = || newest.log.term_at(Index(index)).filter(|_| index <= status.commit);
+        // Assume that entries newer than the node's last status belong to its current term.
         let unreported = (index > status.last && index <= own_last).then_some(status.term);
         node.log.term_at(Index(index)).or_else(committed).map(|term| term.0).or(unreported)
     };

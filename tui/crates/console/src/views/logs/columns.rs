@@ -1,5 +1,7 @@
-//! Chooses which entries the logs pane shows: the newest ones, and the point where the logs diverge. Long runs of
-//! similar entries in between are folded, so that the divergence stays on screen however many entries follow it.
+//! Chooses which entries the logs pane shows: the newest ones, and the point where the logs diverge.
+//!
+//! A *run* is a range of consecutive, similar entries. We *fold* a long run by replacing its middle with a single
+//! column, so that the divergence stays on screen however many entries follow it.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +13,7 @@ const FOLDED: u64 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Column {
     Entry(Index),
-    /// Stands for omitted entries like the one at this index.
+    /// Replaces a range of omitted entries. The index is that of one of them, and determines the column's style.
     Fold(Index),
 }
 
@@ -22,7 +24,7 @@ impl Column {
     }
 }
 
-/// Returns the newest entries up to `last`.
+/// Returns columns for the newest entries that fit in `room`, ending at index `last`.
 pub(crate) fn newest(last: u64, room: usize) -> Vec<Column> {
     let first = last.saturating_sub((room as u64).saturating_sub(1)).max(1);
     (first..=last).take(room).map(|index| Column::Entry(Index(index))).collect()
@@ -38,6 +40,7 @@ pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
     let ends = starts().skip(1).map(|next| next - 1).chain([last]);
     let runs: Vec<(u64, u64)> = starts().zip(ends).collect();
     let length = |(first, last): &(u64, u64)| last - first + 1;
+    // Every run gets enough columns for its folded form. The spare columns then unfold runs, newest first.
     let mut spare = (room as u64).saturating_sub(runs.iter().map(|run| length(run).min(FOLDED)).sum());
     let mut columns = Vec::new();
     for run in runs.iter().rev() {
@@ -52,6 +55,7 @@ pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
     columns.reverse();
     // If there are too many runs even when folded, omit the middle.
     if columns.len() > room {
+        // Keep the oldest two fifths, which show the divergence, then one fold, then the newest columns.
         let kept = room * 2 / 5;
         let rest = columns.len() - room.saturating_sub(kept + 1);
         if let Some(Column::Entry(index) | Column::Fold(index)) = columns.get(kept).copied() {
@@ -61,7 +65,8 @@ pub(crate) fn folded(starts: &BTreeSet<u64>, first: u64, last: u64, room: usize)
     columns
 }
 
-/// Adds any pinned entries that the columns lack, evicting the oldest unpinned entries to make room.
+/// Makes sure that the `pinned` entries are shown, evicting the oldest other entries to keep the number of columns.
+/// Returns the columns unchanged if the pinned entries alone do not fit.
 pub(crate) fn with_pinned(columns: Vec<Column>, pinned: &BTreeSet<Index>) -> Vec<Column> {
     if pinned.iter().all(|index| columns.contains(&Column::Entry(*index))) {
         return columns;
@@ -69,6 +74,7 @@ pub(crate) fn with_pinned(columns: Vec<Column>, pinned: &BTreeSet<Index>) -> Vec
     let mut entries = pinned.clone();
     entries.extend(columns.iter().filter(|column| matches!(column, Column::Entry(_))).map(|column| column.index()));
     loop {
+        // Rebuild the columns, with a fold in each gap between entries.
         let mut wanted: Vec<Column> = Vec::new();
         for index in &entries {
             let next = wanted.last().map(|before| before.index().next());

@@ -1,4 +1,7 @@
-//! Lays out the columns of the logs pane: which entries it shows, which of them have room for a name, and how wide each is.
+//! Lays out the columns of the logs pane: which entries it shows, and how wide each is.
+//!
+//! A wide column shows the entry's *name*, a short description of its content. A narrow column shows only the term. An
+//! entry is *in doubt* if it holds a job or a write that is stored but not committed.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +24,8 @@ const UNNAMED_CELLS_MIN: usize = 2;
 const NAMED_CELLS_MIN: usize = 7;
 const NAMED_CELLS_MAX: usize = 11;
 
-/// Names must leave room for this many entries, which is enough to show where the logs diverge and how they end.
+/// Minimum number of columns, however many names there are. This is enough to show where the logs diverge and how they
+/// end.
 const COLUMNS_MIN: usize = 7;
 
 /// In the picture layout, this many of the newest jobs stay in view, however many other entries follow them.
@@ -48,9 +52,11 @@ pub(crate) struct Field {
 pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells: usize) -> Vec<Field> {
     let world = model.shown();
     let highest_term = world.nodes.iter().filter_map(Node::last_status).map(|status| status.term).max();
+    // A column without a name must be wide enough for the highest term.
     let unnamed_cells =
         highest_term.unwrap_or_default().to_string().len().clamp(UNNAMED_CELLS_MIN, NAMED_CELLS_MIN - 1);
     let narrow = unnamed_cells + 1;
+    // Reserve three fifths of the width for names, if we know any.
     let for_names = if world.entries.is_empty() { 0 } else { cells * 3 / 5 };
     let room = ((cells - for_names) / narrow).max(COLUMNS_MIN).min(cells / narrow);
     let mut columns = match model.log_held {
@@ -66,6 +72,7 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
 
     let entries =
         |index: Index| nodes.iter().filter_map(move |node| Some(EntryId { term: node.log.term_at(index)?, index }));
+    // List the entries that have a name, newest first. The sorts below are stable, so the last sort takes priority.
     let mut named = Vec::from_iter(columns.iter().rev().filter_map(|column| match column {
         Column::Entry(index) => entries(*index).any(|id| world.entries.name(id, 0).is_some()).then_some(*index),
         Column::Fold(_) => None,
@@ -74,9 +81,10 @@ pub(crate) fn choose(model: &Model, overview: &Overview, nodes: &[&Node], cells:
         named.sort_by_cached_key(|index| !entries(*index).any(|id| world.entries.noun(id).is_some()));
     }
     named.sort_by_cached_key(|index| !entries(*index).any(|id| is_in_doubt(world, overview, id)));
+    // Keep as many names as the spare cells can widen to the minimum width.
     let spare = cells.saturating_sub(columns.len() * narrow);
     named.truncate(spare / (NAMED_CELLS_MIN - unnamed_cells));
-    // Odd widths centre most names, and change less often as entries arrive.
+    // Round down to an odd width. Odd widths centre most names, and change less often as entries arrive.
     let named_cells = ((unnamed_cells + spare / named.len().max(1)).min(NAMED_CELLS_MAX) - 1) | 1;
 
     let mut start = 0;
@@ -108,10 +116,12 @@ fn following<'a>(
     let Some(longest) = reference(world, overview) else { return newest(end, room) };
     let members = nodes.filter(|node| !world.gone(node)).chain([longest]);
     let members = || members.clone().filter_map(|node| Some((node, node.last_status()?)));
+    // Start a new run of similar entries wherever any log changes term, passes its commit index or ends.
     let mut starts = BTreeSet::new();
     for (node, status) in members() {
         starts.extend(node.log.changes().chain([status.commit, status.last].map(|index| index.saturating_add(1))));
     }
+    // The logs diverge at the first index that some node lacks, or has with a different term.
     let parts = |index: &&u64| {
         let index = Index(**index);
         let differs = |node: &Node, term| node.log.term_at(index).is_some_and(|own| own != term);
@@ -122,7 +132,7 @@ fn following<'a>(
     let term_start =
         longest.log.newest_term().map(|index| index.0).filter(|start| end.saturating_sub(*start) <= NEW_TERM_ENTRIES);
     let first = parted.min(term_start.unwrap_or(end)).saturating_sub(BEFORE).max(1);
-    // A job in doubt is not folded away.
+    // Start a run at the oldest job in doubt, because the first entry of a run is not folded away.
     starts.extend(world.entries.with_jobs().find(|job| is_in_doubt(world, overview, *job)).map(|job| job.index.0));
     folded(&starts, first.min(end), end, room)
 }

@@ -1,5 +1,5 @@
-//! The logs pane: the nodes' logs aligned by index, showing what each has stored and committed and what the leader
-//! knows.
+//! Draws the logs pane: one row for each node's Raft log, aligned by index. Each row ends with the node's commit index,
+//! and with the match and next indexes that the leader keeps for it.
 //!
 //! An entry's colour shows its term, and the entry is filled once its node knows that it is committed. An entry that
 //! the leader will overwrite is red and struck through. An entry that no status has shown is a question mark, and
@@ -52,13 +52,13 @@ const OVERWRITTEN_MS: u64 = 800;
 /// The width of the longest role, plus a leading space.
 const ROLE_CELLS: usize = 14;
 
-/// A narrower pane leaves out the roles.
+/// Minimum width for showing each node's role.
 const WIDTH_WITH_ROLES: usize = 76;
 
-/// From this width on, the titles of the indexes are written out.
+/// Minimum width for long titles, such as "match index" instead of "match".
 const WIDTH_WORDY: usize = 110;
 
-/// The log of a node, and the nodes that have the same one.
+/// One row of the pane: a node's log, and all nodes that share the row (`same` includes `node` itself).
 struct LogLine<'a> {
     slot: Slot,
     node: &'a Node,
@@ -75,15 +75,15 @@ struct Logs<'a> {
     overview: &'a Overview,
     leader: Option<&'a Node>,
     rows: Vec<LogLine<'a>>,
-    /// The cell at which the entries begin.
+    /// The screen column at which the entries begin.
     indent: usize,
     fields: Vec<Field>,
     /// The titles of the commit index, the match index and the next index, each as wide as its column.
     figures: [String; 3],
 }
 
-/// Draws the pane. With `has_job_line`, the last row tracks a job's progress. Otherwise the lower border tracks a job
-/// submitted by this console.
+/// Draws the pane. If `has_job_line` is set, the last row describes a job's progress. Otherwise that text goes in the
+/// lower border, and only for a job that this console submitted.
 pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut pane: Canvas<'_>) {
     let Some(room) = pane.height().checked_sub(2 + usize::from(has_job_line)).filter(|rows| *rows > 0) else { return };
     let (world, skin) = (model.shown(), &model.skin);
@@ -91,6 +91,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     pane.frame(&title, Tone::Dim, "");
     let mut canvas = pane.part(pane.area.inner(Margin::new(1, 0)));
     let replicas = world.nodes.iter().filter(|node| world.has_replica(node)).count();
+    // The indexes get their own row if one is spare. Otherwise they go in the upper border.
     let has_index_row = room > replicas;
     let logs = Logs::new(model, overview, room - usize::from(has_index_row), canvas.width());
 
@@ -104,12 +105,14 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
         let top = 1 + usize::from(has_index_row) + if is_spaced { 2 * at } else { at };
         let band = Rect { y: canvas.area.y + top as u16, height: 1 + u16::from(is_spaced), ..canvas.area };
         let mut band = canvas.part(band);
+        // During a partition, tint each row by whether its side can elect a leader.
         if let Some(tone) = node_state::side(overview, row.node).filter(|_| !world.seating.sides.is_empty()) {
             band.fill(skin.tint(tone, 9));
         }
         logs.draw_row(row, band.row(0));
     }
 
+    // If the slow demo has a read or write of its key `x` to show, describe that request instead of a job.
     let job = match model.register.as_ref().and_then(|register| register.shown.as_ref()) {
         Some((_, request)) if model.playback.is_none() => request.sentence(),
         _ => world.followed_job(overview, model.is_stage()),
@@ -171,7 +174,7 @@ impl<'a> Logs<'a> {
         }
     }
 
-    /// Writes the indexes of the entries and the titles of the figures into a row, which may be the upper border.
+    /// Draws the entries' indexes and the titles of the three number columns in `row`. Row 0 is the upper border.
     fn draw_indexes(&self, row: usize, title_cells: usize, canvas: &mut Canvas<'_>) {
         let shown = if self.leader.is_some() { self.figures.concat() } else { self.figures[0].clone() };
         let figures_start = canvas.width().saturating_sub(self.figures.concat().len() + 1);
@@ -179,6 +182,7 @@ impl<'a> Logs<'a> {
         if row == 0 && self.indent > title_cells + 12 {
             canvas.text_at(self.indent - " index ".len() - 1, 0, Tone::Dim, " index ");
         }
+        // Work from right to left, skipping any index that would overlap the one after it.
         let mut free_until = figures_start + 1;
         for field in self.fields.iter().rev() {
             let Column::Entry(index) = field.column else { continue };
@@ -196,6 +200,7 @@ impl<'a> Logs<'a> {
         canvas.hit(0, 0..usize::MAX, Hit::Node(row.slot));
         canvas.line(0, self.label(row));
         let Some(status) = row.node.last_status() else { return };
+        // Entries before the node's first index have been compacted into a snapshot, and are drawn as one block.
         let compacted = self.fields.partition_point(|field| field.column.index().0 < status.first);
         if let Some(last) = self.fields[..compacted].last() {
             let cells = last.start + last.cells;
@@ -231,6 +236,7 @@ impl<'a> Logs<'a> {
         let (model, skin, node) = (self.model, &self.model.skin, row.node);
         let index = field.column.index();
         let own = node.log.term_at(index);
+        // Keep showing an overwritten entry for a moment, so that the viewer can see it being replaced.
         let discard =
             node.last_discard.as_ref().filter(|discard| model.animation(discard.at.run_ms, OVERWRITTEN_MS) < 1.0);
         let overwritten = discard.and_then(|discard| discard.term_at(index));
@@ -309,17 +315,21 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<LogLine<'
         return all;
     }
     all.retain(|row| !world.gone(row.node));
+    // There are too few rows. Put the leader first, then any stale leaders, and merge logs that end alike.
     all.sort_by_key(|row| (overview.leader != Some(row.slot), !overview.stale.contains(&row.slot)));
-    // Under load, the logs of a leader and its followers always differ by what is in flight.
+    // Under load, healthy logs always differ by the entries in flight. Treat all nodes that keep up as equal, except in
+    // the large picture.
     let end = |node: &Node| {
         let keeps_up = !model.is_stage() && keeps_up(world, overview, node);
         (!keeps_up).then(|| (node.live(), overview.side(node), node.last_status().map(Status::log_end)))
     };
+    // The large picture also keeps rows apart that differ in leadership or commit index, if there is room.
     let standing = |node: &Node| node.last_status().map(|status| (status.role() == Role::Leader, status.commit));
     let mut rows = merged(&all, |a, b| end(a) == end(b) && (!model.is_stage() || standing(a) == standing(b)));
     if rows.len() > room {
         rows = merged(&all, |a, b| end(a) == end(b));
     }
+    // If rows must still be dropped, keep the first row and those that the cursor or a lesson points at.
     if let Some(others) = rows.get_mut(1..) {
         let is_pointed_at =
             |node: &&Node| is_lit(model, node) || world.nodes.get(model.cursor).is_some_and(|at| at.id == node.id);
@@ -331,6 +341,7 @@ fn rows<'a>(model: &'a Model, overview: &Overview, room: usize) -> Vec<LogLine<'
     rows
 }
 
+/// Merges the logs that `may_share` a row, keeping their order.
 fn merged<'a>(all: &[LogLine<'a>], may_share: impl Fn(&Node, &Node) -> bool) -> Vec<LogLine<'a>> {
     let mut rows: Vec<LogLine<'_>> = Vec::new();
     for &LogLine { slot, node, .. } in all {

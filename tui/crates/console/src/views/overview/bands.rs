@@ -14,6 +14,7 @@ use crate::{
 /// Minimum distance between two labels on the time axis.
 const TICK_CELLS_MIN: u16 = 20;
 
+/// A vertical stripe behind the graph, covering the time of a fault or an election.
 #[derive(Clone)]
 struct Band {
     columns: Columns<u16>,
@@ -33,6 +34,7 @@ impl Bands {
         let world = model.shown();
         let now_ms = world.now.unix_ms;
         let start_ms = now_ms.saturating_sub(range.ms);
+        // Maps a time to a screen column. The present is at the right edge.
         let column = |at_ms: u64| {
             let ago_ms = now_ms.saturating_sub(at_ms).min(range.ms - 1);
             plot.right().saturating_sub(1 + (ago_ms * u64::from(plot.width) / range.ms) as u16)
@@ -77,6 +79,7 @@ impl Bands {
 
     pub(crate) fn draw_elections(&self, canvas: &mut Canvas<'_>) {
         let skin = canvas.skin;
+        // Without background colours, draw a vertical line instead (the link glyph that goes up and down).
         let character = if skin.is_painted() { ' ' } else { skin.glyphs.link[0b1010] };
         for band in &self.elections {
             for position in self.area(band).positions() {
@@ -85,7 +88,8 @@ impl Bands {
         }
     }
 
-    /// Draws the labels into the first row of the plot if that is free, or else into the time axis below it.
+    /// Draws the bands' labels and the time axis. The labels go in the plot's first row if `has_own_row` is set.
+    /// Otherwise they share the time axis below the plot.
     pub(crate) fn draw_labels(&self, has_own_row: bool, canvas: &mut Canvas<'_>) {
         let skin = canvas.skin;
         let axis =
@@ -102,6 +106,7 @@ impl Bands {
             let label = Line::from(skin.span(band.tone, format!(" {} ", band.label)));
             let cells = label.width() as u16;
             let Columns { start, end } = band.columns;
+            // Try positions inside the band first, then at its start, then further left.
             let inside = (start..=end.saturating_sub(cells)).rev();
             let before = (start.saturating_sub(cells + 2)..=end.saturating_sub(cells)).rev();
             row.place(label, inside.chain([start, start + 1, start + 2]).chain(before), canvas);
@@ -120,6 +125,7 @@ impl Bands {
             row.place(label, [near].into_iter().chain(further_left), canvas);
         }
 
+        // Divide the time axis into four, two or one intervals, depending on its width.
         let ticks = [4, 2].into_iter().find(|ticks| self.plot.width / ticks >= TICK_CELLS_MIN).unwrap_or(1);
         for tick in 0..=ticks {
             let ago_ms = self.range.ms * u64::from(ticks - tick) / u64::from(ticks);
@@ -137,7 +143,7 @@ impl Bands {
     }
 }
 
-/// A row in which no label covers another.
+/// A row of labels. It remembers which columns are taken, so that labels do not overlap.
 struct LabelRow {
     area: Rect,
     taken: Vec<Columns<u16>>,

@@ -43,17 +43,19 @@ const GRAPHS: [Graph; 4] = [
     Graph { title: "Commit p99", metric: Metric::CommitP99Us, unit: 1000, label: span_us, tone: Tone::Dim },
 ];
 
-/// Draws the large graphs side by side, and returns the rows that they take.
+/// Draws as many graphs as fit side by side, and returns the number of rows used.
 pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     if canvas.height() < HEIGHT_MIN {
         return 0;
     }
     let rows = canvas.height() / 5;
+    // The frame and the time axis take three more rows.
     let area = Rect { height: rows as u16 + 3, ..canvas.area };
-    // Without a journal, as in a recording, only the waiting jobs are known.
+    // The other metrics come from the nodes' journals. Without those, as in a recording, we can only graph waiting
+    // jobs.
     let mut graphs =
         Vec::from_iter(GRAPHS.iter().take(if model.shown().figures.is_empty() { 1 } else { GRAPHS.len() }));
-    // Only give the failure graph a prominent place if there have been failures.
+    // Hide the graph of discarded jobs if there were none. Otherwise move it up to second place.
     if model.shown().series(Metric::DiscardedPerMinute, model.range.ms, 1)[0].unwrap_or(0) == 0 {
         graphs.retain(|graph| graph.metric != Metric::DiscardedPerMinute);
     } else {
@@ -85,7 +87,7 @@ fn draw_one(model: &Model, graph: &Graph, rows: usize, mut canvas: Canvas<'_>) {
     time_axis(model, cells, canvas.below(rows));
 }
 
-/// Centres each time below its cell. The last one ends at the edge.
+/// Draws the time axis. Each label is centred on its column, except that the last one is kept inside the right edge.
 fn time_axis(model: &Model, cells: usize, mut canvas: Canvas<'_>) {
     let ticks = (cells / TICK_MIN).max(1);
     for tick in 0..=ticks {

@@ -1,5 +1,5 @@
-//! The groups pane, worst group first. Each group normally has a row. If there are many groups, each node has a row
-//! instead, with one character per group.
+//! Draws the pane of Raft groups, least healthy group first. Each group normally has a row. If there are many groups,
+//! we use a *compact form* instead, with a row for each node and one character per group.
 
 use raftdeck_admin::groups::list::tone;
 use raftdeck_cluster::{
@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// From this many groups on, we use the compact form with one character per group.
+/// Minimum number of groups for the compact form.
 const COMPACT_FROM: usize = 30;
 
 /// The rows that the compact form needs apart from the nodes: the frame, and two rows for the groups' digits.
@@ -26,6 +26,7 @@ const COMPACT_ROWS: usize = 4;
 /// The width of a table row, excluding the node columns.
 const TABLE_CELLS: usize = 49;
 
+/// Returns a state's name, in capitals if the state is as bad as having no quorum.
 fn word(state: State) -> String {
     if state >= State::NoQuorum { state.to_string().to_uppercase() } else { state.to_string() }
 }
@@ -62,7 +63,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Returns the mark of a node in a group.
+/// Returns the symbol for a node's part in a group: none, missing, leader, new replica or follower.
 fn replica(model: &Model, group: &Group, node: &Node) -> (&'static str, Tone) {
     let glyphs = &model.skin.glyphs;
     match node.id.filter(|id| group.uses(*id)) {
@@ -74,7 +75,7 @@ fn replica(model: &Model, group: &Group, node: &Node) -> (&'static str, Tone) {
     }
 }
 
-/// Counts the replicas of a node, and the groups that it leads.
+/// Returns how many replicas a node has, and how many groups it leads.
 pub(crate) fn sums(groups: &[Group], node: &Node) -> [usize; 2] {
     let own = || groups.iter().filter(|group| node.id.is_some_and(|id| group.replicas.contains(&id)));
     [own().count(), own().filter(|group| group.leader == node.id).count()]
@@ -102,7 +103,7 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
         [vec![skin.span(Tone::Dim, " group")], head, vec![skin.span(Tone::Dim, " term commit behind  jobs  state")]]
             .concat(),
     );
-    // The worst groups stay in view, and so does the selected one.
+    // If not all groups fit, show the worst. The selected group takes the last row if it would otherwise be hidden.
     let mut shown: Vec<&Group> = groups.iter().take(canvas.height().saturating_sub(1)).collect();
     let selected = groups[shown.len()..].iter().find(|group| group.id == world.group());
     if let Some((last, selected)) = shown.last_mut().zip(selected) {
@@ -140,6 +141,7 @@ fn table(model: &Model, groups: &[Group], nodes: &[&Node], names: usize, mut can
         row.push(skin.span(tone(group), format!("{} {detail}", word(group.state))));
         row
     });
+    // Below the table, total each node's replicas and the groups that it leads.
     for (at, label) in ["has", "leads"].into_iter().enumerate().filter(|_| has_columns) {
         let sums: String = nodes.iter().map(|node| format!("{:>cell$}", sums(groups, node)[at])).collect();
         canvas.text(1 + shown.len() + at, Tone::Dim, &format!(" {label:<5}{sums}"));

@@ -1,6 +1,8 @@
-//! The overview. It answers, in this order: is anything wrong, who leads, do the logs agree, is work flowing?
+//! Lays out the overview, the console's dashboard. From top to bottom, it shows whether anything is wrong, which node
+//! leads, whether the logs agree, and whether jobs are being processed.
 //!
-//! The nodes and the queues get their space first. If they leave enough room, the picture goes beside them.
+//! The nodes and the queues get their space first. If they leave enough room, the picture of the cluster goes beside
+//! them.
 
 pub(super) mod bands;
 pub(super) mod depth;
@@ -22,10 +24,10 @@ use super::{
 };
 use crate::model::view::Pane;
 
-/// The upper and the lower border of a panel.
+/// The rows taken by a panel's upper and lower borders.
 const BORDERS: usize = 2;
 
-/// From this height on, the problems and the graph have more rows.
+/// Minimum screen height for giving the problems and the graph extra rows.
 const HEIGHT_TALL: usize = 34;
 
 /// The minimum useful size of the picture, and the minimum width of the panels beside it.
@@ -33,7 +35,7 @@ const PICTURE_WIDTH_MIN: u16 = 56;
 const PICTURE_HEIGHT_MIN: usize = 22;
 const TABLES_WIDTH_MIN: u16 = 60;
 
-/// The table of groups takes the place of the picture if it gets this width.
+/// Minimum width for showing the table of Raft groups in place of the picture.
 const GROUPS_WIDTH_MIN: u16 = 72;
 
 const EVENTS_HEIGHT_MIN: usize = 5;
@@ -76,6 +78,7 @@ fn side_pane(panes: Panes<'_>, queues: usize, area: Rect) -> Option<(Pane, Rect)
     if area.width < TABLES_WIDTH_MIN + PICTURE_WIDTH_MIN || needed + GRAPH_HEIGHT_TALL > all {
         return None;
     }
+    // The graph below gets about two fifths of the height, and the side pane about half of the width.
     let height = needed.max(all - (all * 41 / 100).min(GRAPH_HEIGHT_MAX)) as u16;
     let width = (area.width * 49 / 100).min(area.width - TABLES_WIDTH_MIN);
     let place = Rect { x: area.right() - width, width, height, ..area };
@@ -85,6 +88,7 @@ fn side_pane(panes: Panes<'_>, queues: usize, area: Rect) -> Option<(Pane, Rect)
     Picture::new(panes.model, panes.overview, place).map(|_| (Pane::Links, place))
 }
 
+/// Draws the nodes, queues and events to the left of the side pane, and the graph below them all.
 fn draw_beside(panes: Panes<'_>, queues: &[Queue<'_>], side: Rect, mut canvas: Canvas<'_>) {
     let left = Rect { width: side.x - canvas.area.x, height: side.height, ..canvas.area };
     let heights = [Length(nodes_height(panes) as u16), Length(queues_height(queues.len()) as u16), FILL];
@@ -100,6 +104,7 @@ fn draw_beside(panes: Panes<'_>, queues: &[Queue<'_>], side: Rect, mut canvas: C
 fn draw_stacked(panes: Panes<'_>, queues: &[Queue<'_>], graph_height_min: usize, mut canvas: Canvas<'_>) {
     let all = canvas.height();
     let all_nodes = nodes_height(panes);
+    // `middle` is the row of panels that holds the queues and the events.
     let [mut nodes, mut middle, mut graph] = [0; 3];
     let mut spare = Spare(all);
     spare.grow(&mut nodes, all_nodes.min(3 + BORDERS));

@@ -48,7 +48,7 @@ const BAR: usize = 8;
 /// Maximum width of a column. Only the last column may be wider.
 const COLUMN_MAX: usize = 17;
 
-/// A text and its meaning.
+/// The text of a table cell, and the tone that determines its colour.
 type Cell = (String, Tone);
 
 struct Column {
@@ -85,7 +85,7 @@ const TROUBLE: Column = text(STATE, 0, 7, |row| row.state());
 
 const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
 
-/// Role, term and log are those of the selected group.
+/// The usual columns for a cluster with several Raft groups. Role, term and log refer to the selected group.
 const BRIEF_WITH_GROUPS: [Column; 7] =
     [NAME, text("leads", 2, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, TROUBLE];
 
@@ -149,7 +149,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     }
 }
 
-/// Returns the text in the lower border.
+/// Returns the note in the lower border: a count of marked nodes, a membership change, the sort order or hidden nodes.
 fn summary(model: &Model, overview: &Overview, hidden: &[NodeLine<'_>]) -> (Tone, String) {
     let troubled = hidden.iter().filter(|row| matches!(row.state().1, Tone::Warn | Tone::Bad)).count();
     if !model.marked.is_empty() {
@@ -183,6 +183,7 @@ pub(crate) fn change_of_members(model: &Model, overview: &Overview) -> Option<St
     (!voters.outgoing.is_empty()).then(|| format!("{}; {}", set("old", &voters.outgoing), set("new", &voters.current)))
 }
 
+/// Returns a table of the columns that fit in `room` cells.
 fn fitted(model: &Model, rows: &[NodeLine<'_>], room: usize) -> Table<&'static Column> {
     let world = model.shown();
     let widest = |column: &Column| rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
@@ -204,6 +205,7 @@ fn fitted(model: &Model, rows: &[NodeLine<'_>], room: usize) -> Table<&'static C
         weight: column.weight,
     });
     let mut table = Table::new(measured.collect(), 2, room);
+    // Hand out the spare width: first a useful size for the log bar, then the state text, then the log bar again.
     table.widen(|column| column.title == LOG, LOG_CELLS_USUAL);
     table.widen(|column| column.title == STATE, all.last().map_or(0, widest));
     table.widen(|column| column.title == LOG, LOG_CELLS_MAX);
@@ -223,7 +225,7 @@ pub(crate) fn listed<'a>(
     order.into_iter().filter_map(|slot| Some((slot, model.shown().node(slot)?)))
 }
 
-/// A node, and what its cells depend on.
+/// One node's row in the table. Its methods compute the cells.
 struct NodeLine<'a> {
     model: &'a Model,
     overview: &'a Overview,
@@ -233,7 +235,7 @@ struct NodeLine<'a> {
 }
 
 impl NodeLine<'_> {
-    /// The tone of the whole row.
+    /// Returns the tone that tints the whole row.
     fn tone(&self) -> Tone {
         match node_state::role(self.model, self.overview, self.slot) {
             (_, Tone::Bad) => Tone::Bad,
@@ -268,6 +270,7 @@ impl NodeLine<'_> {
         })
     }
 
+    /// Computes a cell from the node's last status, or returns a dash if there is none for the selected group.
     fn reported(&self, cell: impl Fn(&Status) -> Cell) -> Cell {
         self.replica().map_or_else(none, cell)
     }
@@ -296,6 +299,7 @@ impl NodeLine<'_> {
         }
     }
 
+    /// Returns how the node's log differs from the reference log, which all logs are compared with.
     fn difference(&self) -> Option<Difference> {
         if !self.has_replica || self.is_gone() {
             return None;
@@ -311,7 +315,7 @@ impl NodeLine<'_> {
             .is_some_and(|status| self.has_faults() && status.faults.iter().all(|own| faults::cut(own).is_some()));
         let trouble = match side(self.overview, self.node) {
             Some(Tone::Bad) if self.node.live() => ("cut off".into(), Tone::Bad),
-            // A node on the majority side only has the other end of the cut links, and works fine.
+            // A node on the majority side of a partition works fine, even though its links to the minority are cut.
             Some(_) if has_only_cuts => none(),
             _ => self.fault(),
         };
@@ -441,6 +445,7 @@ impl NodeLine<'_> {
         }
     }
 
+    /// Describes the node's most important trouble: a lost connection, an injected fault, or a clock or disk problem.
     fn fault(&self) -> Cell {
         let world = self.model.shown();
         match (&self.node.conn, &self.node.status) {
@@ -471,8 +476,10 @@ impl NodeLine<'_> {
                 if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
                     faults = vec!["all".into()];
                 }
+                // A fault is only a warning if the node is on the side of a partition that can elect a leader.
                 let tone =
                     side(self.overview, self.node).filter(|tone| *tone == Tone::Good).map_or(Tone::Bad, |_| Tone::Warn);
+                // The faults' remaining time was reported with the status, so subtract the status's age.
                 let age = world.now.run_ms.saturating_sub(at.run_ms);
                 let left = match status.faults.iter().map(|fault| fault.left_ms).max() {
                     None | Some(NEVER) => String::new(),

@@ -1,4 +1,5 @@
-//! The first lines of the overview: the worst problems. Each line says who has the problem, what it is, and what to do.
+//! Draws the worst problems at the top of the overview. Each line says which node or queue has the problem, what it is,
+//! and what to do about it. A *finding* is a problem as reported by the diagnosis.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,7 @@ struct ProblemLine {
     tone: Tone,
     /// The id of the problem that this line belongs to.
     id: String,
-    /// None if it continues the row above.
+    /// The name of the affected node, queue or other object. `None` if this line continues the line above.
     object: Option<String>,
     text: String,
     advice: String,
@@ -69,7 +70,8 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
     let room = canvas.width().saturating_sub(INDENT + object_cells + 2 + width(&arrow) + 1);
     let rows = rows(model, overview, findings, room, canvas.height().saturating_sub(above));
 
-    // Align the remedies in a column, unless that would truncate a text. The ages only get what room is left.
+    // Align the advice in a column, unless that would truncate a description. A problem's age is shown only if room is
+    // left.
     let text_cells = rows.iter().filter(|row| row.object.is_some()).map(|row| width(&row.text)).max().unwrap_or(0);
     let advice_cells = rows.iter().map(|row| width(&row.advice)).max().unwrap_or(0);
     for (at, row) in rows.iter().enumerate() {
@@ -96,6 +98,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
         }
         tint_row(&mut canvas, above + at, row.tone);
         canvas.line(above + at, line);
+        // Flash a problem that has just appeared.
         if first_seen.get(&row.id).copied().flatten().is_some_and(|at_ms| model.now.run_ms < at_ms + NEW_MS) {
             canvas.row(above + at).fill(skin.solid(row.tone));
         }
@@ -123,6 +126,8 @@ fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, r
         let (who, text) = who_and_what(model, overview, finding);
         let mut below = Vec::from_iter(effects(model, finding));
         let mut advice = remedy(model, finding, room.saturating_sub(width(&text)));
+        // The last line counts the hidden problems instead of giving advice. Advice that is too long moves to a line of
+        // its own.
         if at + 1 == shown.len() && !hidden.is_empty() {
             advice = format!("{} more: press {key}", hidden.len());
         } else if width(&text) + width(&advice) > room && finding.kind != Kind::FaultInjected {
@@ -143,11 +148,13 @@ fn rows(model: &Model, overview: &Overview, findings: &[Finding], room: usize, r
     rows
 }
 
+/// Returns the name of the affected object, and a description of the problem.
 fn who_and_what(model: &Model, overview: &Overview, finding: &Finding) -> (String, String) {
     partition(model, overview, finding).unwrap_or_else(|| (finding.object.name().to_owned(), finding.headline()))
 }
 
-/// Describes an injected partition by its outcome. Returns `None` if there are other faults too, or more than two sides.
+/// Describes an injected partition by naming the nodes that are cut off. Returns `None` if there are other faults too,
+/// or more than two sides.
 fn partition(model: &Model, overview: &Overview, finding: &Finding) -> Option<(String, String)> {
     let world = model.shown();
     let [_, minority] = &overview.sides[..] else { return None };
@@ -176,11 +183,12 @@ fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
     })
 }
 
+/// Returns advice for a problem. We prefer a key that fixes it, and use a short hint if the full advice exceeds `room`.
 fn remedy(model: &Model, finding: &Finding, room: usize) -> String {
     if finding.kind == Kind::FaultInjected && model.allows(Action::Heal) {
         return format!("{} heals", model.keys.label("heal"));
     }
-    // Mention healing here too, since the faults' own line may not fit below the quorum's line.
+    // Mention the heal key here too, since the line about the faults may not fit on screen.
     if finding.kind == Kind::NoQuorum && model.shown().health().has_faults() && model.allows(Action::Heal) {
         return format!("{} heals the faults", model.keys.label("heal"));
     }

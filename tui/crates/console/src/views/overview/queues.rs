@@ -1,4 +1,5 @@
-//! The queues of the overview, the worst first: their backlog with its trend, their throughput, and what is wrong.
+//! Draws the overview's table of queues, least healthy first. It shows each queue's backlog, trend, throughput and
+//! state.
 
 use raftdeck_cluster::world::{
     figures::Metric,
@@ -35,7 +36,7 @@ const STATE_CELLS_MAX: usize = 16;
 const TREND_CELLS: usize = 8;
 const TREND_CELLS_MAX: usize = 30;
 
-/// A backlog that has never reached this size has no graph.
+/// Minimum backlog that a queue must have reached to get a trend graph.
 const TREND_FROM_JOBS: u64 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,6 +64,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     let table = table(model, shown, canvas.width());
     table.draw_titles_in_border(TITLE, "", &mut canvas);
     let names = Vec::from_iter(queues.iter().map(|queue| queue.name));
+    // Conditions are ordered from worst to best, so "less than" means "worse than".
     let has_trouble = queues.iter().any(|queue| queue.condition < Condition::Strained);
     for (at, queue) in shown.iter().enumerate() {
         let (state_tone, state) = state(model, queue);
@@ -106,7 +108,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     canvas.overlay_right(1, canvas.height().saturating_sub(1), skin.span(tone, more).into());
 }
 
-/// Says why there are no queues.
+/// Explains why the table is empty.
 fn draw_reason(model: &Model, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let why = match world.refusal() {
@@ -157,6 +159,7 @@ fn table(model: &Model, queues: &[Queue<'_>], room: usize) -> Table<Field> {
     table
 }
 
+/// Formats the value of a numeric column, or returns `-` if it is unknown.
 fn number(model: &Model, queue: &Queue<'_>, field: Field) -> String {
     let unknown = || "-".to_owned();
     let Some(status) = queue.status else { return unknown() };
@@ -214,6 +217,7 @@ fn trend(model: &Model, queue: &Queue<'_>, cells: usize) -> Vec<Option<u64>> {
     if is_telling { values } else { Vec::new() }
 }
 
+/// Returns the jobs completed in each interval of the last minute. All values are `None` if there were no such jobs.
 fn last_minute(queue: &Queue<'_>) -> Vec<Option<u64>> {
     let has_worked = queue.recently_completed.iter().any(|jobs| *jobs > 0);
     queue.recently_completed.iter().map(|jobs| has_worked.then_some(*jobs)).collect()

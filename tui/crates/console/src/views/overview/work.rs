@@ -1,6 +1,7 @@
-//! The graph of the overview. Completed jobs grow upwards and submitted ones downwards, on one scale, above a strip of failures.
+//! Draws the overview's throughput graph. Completed jobs are plotted upwards and submitted jobs downwards, on the same
+//! scale. A one-row strip below them shows failures.
 //!
-//! While the workers keep up, the two areas mirror each other. A short graph omits the submitted jobs.
+//! While the workers keep up, the two areas mirror each other. If the graph has few rows, it omits the submitted jobs.
 
 use raftdeck_cluster::world::work::{
     queues::{Queue, failed},
@@ -53,7 +54,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     };
     canvas.panel(TITLE, note);
 
-    // A mirrored graph keeps its first row for the labels of the bands.
+    // A graph that is tall enough to show submitted jobs reserves its first row for the labels of elections and faults.
     let labels_height = u16::from(is_mirrored);
     let submitted_height = if is_mirrored { (inside.height - 2) / 2 } else { 0 };
     let [_, completed, submitted, failures] =
@@ -82,11 +83,13 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     bands.draw_faults(&mut canvas);
     graph::draw_area(values(|work| work.completed), top, Tone::Good, Growth::Up, canvas.part(plot(completed)));
     graph::draw_area(values(|work| work.submitted), top, Tone::Dim, Growth::Down, canvas.part(plot(submitted)));
+    // Failures have their own scale. It is at least half of the main scale, so that a few failures look small.
     let failures_top = values(|work| work.failed).flatten().fold(top / 2.0, f64::max);
     graph::draw_area(values(|work| work.failed), failures_top, Tone::Warn, Growth::Up, canvas.part(plot(failures)));
     bands.draw_elections(&mut canvas);
     bands.draw_labels(is_mirrored, &mut canvas);
 
+    // Label the vertical axis, or say that there was no work.
     if series.iter().flatten().any(|work| *work != Work::default()) {
         let top = count(top as u64);
         let mut ticks = vec![(completed.bottom().saturating_sub(1), "0"), (completed.y, &*top)];
@@ -101,6 +104,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     }
 }
 
+/// Returns the submission rate as a note for the title, for a graph that is too short to plot it.
 fn submitted_note(model: &Model, work: Work) -> Line<'static> {
     let skin = &model.skin;
     let mut note = Line::from(vec![skin.span(Tone::Title, rate(work.submitted)), skin.span(Tone::Dim, " submitted")]);

@@ -1,7 +1,9 @@
-//! A node's card in the picture: its name and role on a coloured bar, with its term, its activity and its timer below.
+//! Draws a *card*, the box that represents a node in the picture of the cluster. It has the node's name and role on a
+//! coloured bar, with its term, its activity and its election timer below.
 //!
-//! A large card also shows one value in large digits: `x` in the slow demo, and otherwise the term. Themes without
-//! backgrounds draw a frame around the card instead.
+//! A large card also shows one value in large digits. In the slow demo, that is the value of the key `x` (the
+//! *register*), which the user reads and writes. Otherwise it is the term. Themes without backgrounds draw a frame
+//! around the card instead of colouring it.
 
 use raftdeck_admin::keys::register::KEY;
 use raftdeck_cluster::{
@@ -38,7 +40,7 @@ use crate::{
     },
 };
 
-/// From this height on, a card has large digits and a footer line.
+/// Minimum height of a large card, which has large digits and a footer line.
 const LARGE_HEIGHT: usize = 6;
 
 /// The minimum width left for text beside the large digits.
@@ -73,6 +75,7 @@ impl Card<'_> {
         let margin = if canvas.height() >= LARGE_HEIGHT { 2 } else { 1 };
         let mut body = canvas.part(canvas.area.inner(Margin::new(margin, 0)));
         let cells = body.width();
+        // The layout depends on the card's height. If the role did not fit in the title, it takes the second row.
         match body.height() {
             LARGE_HEIGHT.. => self.draw_large(canvas),
             _ if !has_role => {
@@ -158,6 +161,7 @@ impl Card<'_> {
         let cells = canvas.width() - 4;
         let scale = if foot >= 7 { 2 } else { 1 };
         let (label, number, tone) = self.large_value();
+        // Use the largest digits that leave enough room for the text beside them.
         let digits = (1..=scale).rev().filter_map(|scale| font::large(&number, scale));
         let digits = digits.filter(|_| skin.glyphs.has_blocks).find(|rows| width(&rows[0]) + TEXT_CELLS_MIN < cells);
         let digit_cells = digits.as_ref().map_or(0, |rows| width(&rows[0]) + 1);
@@ -170,10 +174,11 @@ impl Card<'_> {
             for (row, line) in digits.iter().enumerate() {
                 canvas.overlay_right(2, first + row, Span::styled(line.clone(), skin.shade(tone, 100)).into());
             }
+            // The digits already show the term, so use the first line for the commit index.
             if self.model.register.is_none() {
                 lines[0] = self.commit();
             }
-            // The label stands beside the digits, in a row that has room for it.
+            // Put the digits' label to their left, preferably in the middle row.
             let has_room = |row: &usize| lines[*row].width() + label.len() < text_cells;
             if let Some(row) = [1, 0, 2].into_iter().find(has_room) {
                 canvas.overlay_right(2 + digit_cells, top + row, skin.span(tone, label).into());
@@ -185,6 +190,7 @@ impl Card<'_> {
             canvas.overlay(2, top + row, line);
         }
 
+        // The footer shows a fault, or else what became of the newest job or write.
         if let Some((tone, text)) = self.fault().map(|text| (Tone::Bad, text)).or_else(|| self.newest_entry(cells)) {
             canvas.row(foot).fill(skin.tint(tone, 32));
             let text = format!(" {} ", fit(&text, width(&text).min(cells), false));
@@ -216,13 +222,14 @@ impl Card<'_> {
         if register::applied(self.node).is_some() && own >= newest { Tone::You } else { Tone::Dim }
     }
 
-    /// In the slow demo, the value of `x` that the node has applied.
+    /// Returns the value of `x` that the node has applied. Returns `None` outside the slow demo.
     fn value(&self) -> Option<Span<'static>> {
         self.model.register.as_ref()?;
         Some(self.skin().span(self.value_tone(), format!("{KEY}={}", register::applied(self.node)?)))
     }
 
-    /// Returns a line of up to `cells` cells that ends with the value, if there is one.
+    /// Returns a line of up to `cells` cells, with the value of `x` (if any) at the right. `before` supplies the rest,
+    /// given the width that is left.
     fn with_value(&self, cells: usize, before: impl Fn(usize) -> Line<'static>) -> Line<'static> {
         let Some(value) = self.value() else { return before(cells) };
         let mut line = before(cells.saturating_sub(value.width() + 1));
@@ -257,7 +264,8 @@ impl Card<'_> {
         Line::from(vec![self.skin().span(Tone::Dim, label), value])
     }
 
-    /// Returns the last row of a small card: the election timer, or the node's relation to the others.
+    /// Returns the last row of a small card. A live node that is not a leader shows its election timer, and any other
+    /// node shows [`Card::relation`].
     fn activity(&self, cells: usize) -> Line<'static> {
         match self.node.live_status() {
             Some(status) if status.role() != Role::Leader => self.timer(cells),
@@ -265,7 +273,8 @@ impl Card<'_> {
         }
     }
 
-    /// Says whom the node reaches, follows or has voted for.
+    /// Describes the node's relation to its peers: how many a leader reaches, or whom another node follows or voted
+    /// for.
     fn relation(&self, cells: usize) -> Line<'static> {
         let skin = self.skin();
         let Some(status) = self.node.last_status() else { return Line::default() };
@@ -349,7 +358,7 @@ impl Card<'_> {
         (![0, status.node].contains(&id)).then(|| world.short_name(&world.name(NodeId(id)), OTHER_NAME_CELLS))
     }
 
-    /// Describes a fault on this node that the picture does not already show as a tear.
+    /// Describes a fault on this node. Skips links that are cut in both directions, which the picture already shows.
     fn fault(&self) -> Option<String> {
         let world = self.model.shown();
         let status = self.node.live_status()?;
@@ -365,8 +374,8 @@ impl Card<'_> {
         }
     }
 
-    /// Describes the fate of the newest job or write in the log. Only a leader's card shows this, unless the entry can
-    /// never commit.
+    /// Says whether the newest job or write in the log is committed. Only a leader's card shows this, unless the entry
+    /// can never commit.
     fn newest_entry(&self, cells: usize) -> Option<(Tone, String)> {
         let world = self.model.shown();
         let status = self.node.live_status().filter(|_| world.is_slow_motion())?;

@@ -1,4 +1,8 @@
-//! Positions the picture's cards in a ring or on the sides of a partition, based only on sizes and node counts.
+//! Positions the *cards* (the boxes that represent nodes) in the picture, based only on sizes and node counts.
+//!
+//! The cards normally form a ring. During a partition, each side has its own area, where the cards are stacked in rows
+//! called *tiers*. A *tear* is the zigzag gap between two sides. A *seat* is a card's position, and the *stage* is the
+//! whole drawing area.
 
 use ratatui::layout::{Position, Rect, Size};
 
@@ -44,9 +48,9 @@ const TIERS_MAX: u16 = 4;
 pub(super) struct Geometry {
     /// The area available to cards and links.
     pub(super) area: Rect,
-    /// In the order of the nodes that were given.
+    /// The cards' areas, in the order in which the caller listed the nodes.
     pub(super) cards: Vec<Rect>,
-    /// The sides of a partition, from left to right. They meet in the middle of the tears.
+    /// The areas of a partition's sides, from left to right. Neighbouring sides meet in the middle of a tear.
     pub(super) sides: Vec<Rect>,
     pub(super) tears: Vec<Rect>,
 }
@@ -89,7 +93,7 @@ impl Geometry {
     }
 }
 
-/// Returns the middle of an area, with a margin if it is large enough for one.
+/// Returns the centre of an area, leaving a margin if there is room and limiting the size to [`SIZE_MAX`].
 fn padded(area: Rect) -> Rect {
     let width = area.width.saturating_sub(if area.width >= 100 { 6 } else { 2 }).min(SIZE_MAX.width);
     let height = area.height.saturating_sub(if area.height >= 23 || (15..20).contains(&area.height) { 2 } else { 0 });
@@ -97,7 +101,7 @@ fn padded(area: Rect) -> Rect {
     Rect::new(area.x + (area.width - width) / 2, area.y + (area.height - height) / 2, width, height)
 }
 
-/// Returns the sizes of cards to try, the best first.
+/// Returns the card sizes to try, best first. Sizes that are widened for long names come before the plain sizes.
 fn sizes(area: Rect, nodes: usize, name_cells: u16) -> impl Iterator<Item = Size> {
     let widened = CARDS.into_iter().flat_map(move |(width, height)| {
         // A large card has room for a long name anyway.
@@ -112,6 +116,7 @@ fn sizes(area: Rect, nodes: usize, name_cells: u16) -> impl Iterator<Item = Size
     widened.chain(plain).filter(is_affordable).map(|(_, size)| size)
 }
 
+/// Places a card of the given size on each seat. Returns `None` if the cards would be too close together.
 fn arrange(area: Rect, seats: &[(u16, u16)], Size { width, height }: Size) -> Option<Vec<Rect>> {
     let free_width = area.width.checked_sub(width)?;
     let free_height = area.height.checked_sub(height)?;
@@ -123,11 +128,11 @@ fn arrange(area: Rect, seats: &[(u16, u16)], Size { width, height }: Size) -> Op
     (0..cards.len()).all(|at| cards[..at].iter().all(|other| are_apart(other, &cards[at]))).then_some(cards)
 }
 
-/// How the cards of a side are stacked.
+/// How the cards on one side of a partition are stacked.
 #[derive(Clone, Copy)]
 struct Shape {
     tiers: u16,
-    /// Whether the first node has the upper tier to itself.
+    /// True if the side's first node is alone in the top tier.
     has_own_tier: bool,
 }
 
@@ -141,6 +146,7 @@ impl Shape {
         std::iter::repeat_n(1, first).chain(lower).collect()
     }
 
+    /// Lays out all sides in this shape. Returns `None` if cards of this size do not fit.
     fn arrange(self, stage: Rect, area: Rect, sides: &[Vec<usize>], size: Size) -> Option<Geometry> {
         // Leave a row above and below the cards, if there is room.
         let margin = u16::from(area.height >= 16);

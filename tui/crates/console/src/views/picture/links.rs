@@ -1,4 +1,8 @@
-//! Draws the picture's links and the messages on them. We only draw links for leaders, candidates, faults and messages.
+//! Draws the links between the nodes' boxes (*cards*) in the picture, and the messages that travel on them.
+//!
+//! To avoid clutter, we only draw the links of leaders and candidates, links with a fault, and links that carry a
+//! message. A *flight* is a message in transit. A *tear* is the gap between two sides of a partition, where lost
+//! messages end.
 
 use std::collections::BTreeSet;
 
@@ -30,10 +34,10 @@ const TRAIL_FADED_PERCENT: usize = 55;
 
 const NAME_CELLS: usize = 6;
 
-/// From this many messages on, their labels are shortened in a cluster of any size.
+/// With this many messages in flight, we shorten their labels. A smaller cluster's limit is its number of nodes.
 const CROWD: usize = 5;
 
-/// A link between two cards that is drawn with or without a message on it.
+/// A link that is drawn even when it carries no message. `from` and `to` are card indexes.
 struct Standing {
     from: usize,
     to: usize,
@@ -42,6 +46,7 @@ struct Standing {
 pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
     let standing = standing_links(picture);
     let flights = visible_flights(picture);
+    // Route the standing links first. A message reuses an existing link in either direction, or else adds its own.
     let mut links = Vec::from_iter(standing.iter().map(|link| (link.from, End::Card(link.to))));
     for (_, link) in &flights {
         if !links.contains(link) && reversed(*link).is_none_or(|back| !links.contains(&back)) {
@@ -67,7 +72,7 @@ pub(super) fn draw(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
             Some(State::Voted) => (Stroke::Plain, skin.shade(Tone::Good, 100)),
             Some(State::Fine) | None => (Stroke::Plain, skin.faint()),
         };
-        // A message that ends at a tear has only its trail.
+        // Draw no line to a tear. A message that ends there is shown only by its trail.
         if matches!(links[at].1, End::Card(_)) {
             wires.line(route, stroke, |_| style);
         }
@@ -118,7 +123,8 @@ fn reversed((from, to): Link) -> Option<Link> {
     }
 }
 
-/// Returns the links of the leaders and the candidates, and then those that have a fault. No link crosses a tear.
+/// Returns the links to draw even without a message: those of leaders and candidates, then those with a fault. No link
+/// crosses a tear.
 fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
     let statuses = Vec::from_iter(picture.nodes.iter().map(|(_, node)| node.live_status()));
     let cards = &picture.geometry.cards;
@@ -137,6 +143,7 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
             let votes = picture.model.shown().votes(rival.id());
             others.retain(|to| picture.nodes[*to].1.id.is_some_and(|id| votes.contains(&id)));
         }
+        // A row counts as four columns here, so nodes at the same height come first.
         others.sort_by_key(|to| cards[from].x.abs_diff(cards[*to].x) + 4 * cards[from].y.abs_diff(cards[*to].y));
         pairs.extend(others.into_iter().map(|to| (from, to)));
     }
@@ -161,7 +168,7 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
 
 enum State {
     Fine,
-    /// The candidate has counted the vote of the other node.
+    /// The candidate has received the other node's vote.
     Voted,
     /// The other node is down.
     Silent,
@@ -196,7 +203,7 @@ fn state(picture: &Picture<'_>, link: &Standing) -> State {
     }
 }
 
-/// Marks a fault on its link: in words if there is room, or else with one sign.
+/// Marks a fault on its link, in words if there is room, or else with a single symbol.
 fn add_mark(picture: &Picture<'_>, state: &State, route: &[Position], wires: &mut Wires<'_>) {
     let skin = &picture.model.skin;
     let middle = route.len() / 2;
@@ -219,6 +226,7 @@ fn visible_flights(picture: &Picture<'_>) -> Vec<(Flight, Link)> {
     let world = picture.model.shown();
     let mut flights: Vec<(Flight, Link)> = Vec::new();
     let mut all = picture.model.flights();
+    // Other messages take priority over heartbeats on the same link.
     all.sort_by_key(|flight| is_heartbeat(&flight.message));
     for flight in all {
         let SentMessage { from, to, .. } = flight.message;
@@ -249,7 +257,9 @@ impl Travelling {
         if flight.is_lost && matches!(end, End::Card(_)) {
             route.truncate(route.len() / 2 + 2);
         }
+        // A lost message stops at `CUT_AT` of its flight, which must correspond to the end of its shortened route.
         let progress = if flight.is_lost { flight.progress / CUT_AT } else { flight.progress };
+        // The route's first and last cells are not drawn, so the head moves from index 1 to the last but one.
         let head = 1 + (route.len().checked_sub(3)? as f32 * progress.min(1.0)).round() as usize;
         Some(Travelling { flight, route, head })
     }
@@ -262,6 +272,7 @@ impl Travelling {
         self.head + 2 == self.route.len()
     }
 
+    /// Draws the fading trail behind the message. A lost message's trail reaches all the way back to its sender.
     fn add_trail(&self, picture: &Picture<'_>, wires: &mut Wires<'_>) {
         let start = if self.flight.is_lost { 0 } else { self.head.saturating_sub(TRAIL_CELLS) };
         let style = |at: usize| {
@@ -285,7 +296,7 @@ impl Travelling {
             _ if model.opened_message == Some(message) => skin.solid(Tone::Focus),
             _ if self.flight.is_lost && skin.is_painted() => skin.style(Tone::Title).patch(skin.tint(Tone::Bad, 32)),
             _ if self.flight.is_lost => skin.solid(Tone::Bad),
-            // A solid warning would look like the title of a candidate.
+            // Use a tint, because a solid warning colour would look like a candidate's title bar.
             Tone::Warn if skin.is_painted() => skin.strong(tone, "").style.patch(skin.tint(tone, 25)),
             _ => skin.solid(tone),
         };

@@ -47,7 +47,7 @@ pub(super) fn label(model: &Model, message: &SentMessage, is_crowded: bool) -> (
     (tone, words.to_owned())
 }
 
-/// Returns the name of a message whose label shows only its content.
+/// Returns the message type to write above the label, for messages whose label shows only their content.
 pub(super) fn name_above(message: &SentMessage) -> Option<&'static str> {
     match message.kind() {
         MessageKind::Append => Some("AppendEntries"),
@@ -56,14 +56,14 @@ pub(super) fn name_above(message: &SentMessage) -> Option<&'static str> {
     }
 }
 
-/// The name of the last entry of an append.
+/// Returns a short description of the last entry in an append message.
 fn entry_name(model: &Model, message: &SentMessage) -> Option<String> {
     let index = Index(message.index);
     let term = model.shown().by_id(NodeId(message.from))?.log.term_at(index).filter(|_| message.entries > 0)?;
     model.entry_name(EntryId { term, index }, NAME_CELLS)
 }
 
-/// Draws the opened message over the lowest rows.
+/// Draws a popup at the bottom of the canvas that explains the message that the user has opened.
 pub(in crate::views) fn draw_details(model: &Model, flight: &Flight, mut canvas: Canvas<'_>) {
     let (world, message) = (model.shown(), &flight.message);
     let fate = if flight.is_lost { "it is lost" } else { "it is on its way" };
@@ -84,6 +84,7 @@ pub(in crate::views) fn draw_details(model: &Model, flight: &Flight, mut canvas:
     canvas.drawn.hits = hits;
 }
 
+/// Explains a message in plain words, as if its sender were speaking.
 fn meaning(model: &Model, message: &SentMessage) -> String {
     let world = model.shown();
     let SentMessage { index, entries, .. } = *message;

@@ -1,7 +1,8 @@
-//! The picture of the cluster: a card for each node, the messages between them, and a caption about what just happened.
+//! Draws the picture of the cluster: a box (*card*) for each node, the messages between them, and a sentence below (the
+//! *caption*) that says what just happened. During a partition, a zigzag *tear* separates the sides.
 //!
-//! The picture depends only on the world and its time, so the same code draws the present, the past, recordings and
-//! lessons. Every message in it was reported by its sender.
+//! The picture depends only on the cluster state being shown and its time, so the same code draws the present, the
+//! past, recordings and lessons. Every message in it was reported by its sender.
 
 mod card;
 mod geometry;
@@ -31,7 +32,7 @@ const CAPTION_CELLS: u16 = 76;
 
 const NAME_CELLS_MAX: usize = 14;
 
-/// With more nodes, the picture leaves out former members.
+/// If there are more nodes than this, the picture leaves out former members.
 const ROOMY_NODES_MAX: usize = 5;
 
 pub(super) struct Picture<'a> {
@@ -64,6 +65,7 @@ impl<'a> Picture<'a> {
         let mut canvas = canvas.frame(&in_group(model, "Cluster"), tone, &state);
         let seating = &model.shown().seating;
         let progress = seating.changed_run_ms.map_or(1.0, |at_ms| model.animation(at_ms, SLIDE_MS));
+        // When a partition starts or ends, the cards slide to their new places. `before` is the layout that they left.
         let before = (progress < 1.0).then(|| seat(&self.nodes, &seating.before, self.stage)).flatten();
         let before = before.map(|(_, geometry)| geometry).filter(|before| *before != self.geometry);
 
@@ -80,6 +82,7 @@ impl<'a> Picture<'a> {
         for tear in tears {
             tear::draw_tear(*tear, opened, &mut canvas);
         }
+        // Links are routed for the final layout, so hide them while the cards are moving.
         if before.is_none() {
             links::draw(self, &mut canvas);
         }
@@ -95,6 +98,7 @@ impl<'a> Picture<'a> {
         let (tone, text) = self.model.caption(self.overview);
         let tone = if tone == Tone::Bad { tone } else { Tone::Plain };
         let mut lines = wrap(&text, canvas.width());
+        // If the caption needs more lines than we have, join the rest into the last line and truncate that.
         let rest = lines.split_off(lines.len().min(canvas.height()) - 1).join(" ");
         lines.push(fit(&rest, width(&rest).min(canvas.width()), false));
         let top = canvas.height() - lines.len();
@@ -103,7 +107,7 @@ impl<'a> Picture<'a> {
         }
     }
 
-    /// Returns the place of the cursor: at the left of the selected card.
+    /// Returns where to draw the cursor, which is to the left of the selected card.
     fn cursor(&self) -> Option<Rect> {
         let card = self.geometry.cards[self.nodes.iter().position(|(slot, _)| slot.0 == self.model.cursor)?];
         Some(Rect::new(card.x.saturating_sub(2).max(self.stage.x), card.y, 1, 1))
@@ -117,12 +121,14 @@ impl<'a> Picture<'a> {
     fn tear_between(&self, from: usize, to: usize) -> Option<usize> {
         let side_of = |card: usize| self.sides.iter().position(|side| side.contains(&card));
         let (from, to) = (side_of(from)?, side_of(to)?);
+        // Tear `i` lies between side `i` and side `i + 1`.
         (from != to).then(|| if to > from { from } else { from - 1 })
     }
 }
 
 /// Arranges the nodes by their sides of a partition. Falls back to a ring if there is no partition or no room for one.
 fn seat(nodes: &[(Slot, &Node)], seating: &Sides, stage: Rect) -> Option<(Vec<Vec<usize>>, Geometry)> {
+    // Card sizes assume a two-letter name, so this is the extra width that the longest name needs.
     let name_cells = (nodes.iter().map(|(_, node)| width(&node.name)).max()?.clamp(2, NAME_CELLS_MAX) - 2) as u16;
     let ring = Geometry::ring(stage, nodes.len(), name_cells)?;
     let card_of = |id: &NodeId| nodes.iter().position(|(_, node)| node.id == Some(*id));

@@ -1,4 +1,6 @@
-//! Routes the links: at right angles, around the cards, with few bends, and away from the links routed earlier.
+//! Finds a path on screen for each link in the picture. Paths turn at right angles, go around the nodes' boxes
+//! (*cards*), have few bends, and avoid the links routed earlier. A link ends at a card, or at the gap (*tear*) between
+//! the sides of a partition.
 
 use std::{cell::RefCell, cmp::Reverse, collections::BinaryHeap, rc::Rc};
 
@@ -6,7 +8,7 @@ use ratatui::layout::{Position, Rect};
 
 use super::geometry::Geometry;
 
-/// The costs of a route. A row is twice as high as a column is wide.
+/// The costs that the search minimises. A vertical step costs double, because a cell is twice as high as it is wide.
 const STEP_ACROSS: u32 = 2;
 const STEP_DOWN: u32 = 4;
 const BEND: u32 = 12;
@@ -24,7 +26,7 @@ pub(super) enum End {
     Tear(usize),
 }
 
-/// The card at which a link begins, and its other end.
+/// The index of the card where a link begins, and where the link ends.
 pub(super) type Link = (usize, End);
 
 /// The cells of a link, or empty if there is no route. The first and last lie inside its ends and are not drawn.
@@ -42,6 +44,7 @@ pub(super) fn find(geometry: &Geometry, links: &[Link]) -> Vec<Route> {
             known_geometry.clone_from(geometry);
             known.clear();
         }
+        // Reuse the cached routes up to the first link that has changed, and route the rest again.
         let same = known.iter().zip(links).take_while(|((known, _), link)| known == *link).count();
         if same < links.len() {
             known.truncate(same);
@@ -87,6 +90,7 @@ impl Grid {
         grid
     }
 
+    /// Returns a cell's index in `costs`, or `None` if the cell is outside the grid.
     fn place(&self, cell: Position) -> Option<usize> {
         let area = self.area;
         area.contains(cell)
@@ -99,10 +103,11 @@ impl Grid {
         }
     }
 
+    /// Makes the cells on and beside a route more expensive, so that later routes avoid them.
     fn occupy(&mut self, route: &[Position]) {
         for step in route.windows(2) {
             self.raise(step[1], ON_LINK);
-            // The cells beside a link are where its labels go.
+            // Keep the cells beside a link free for its labels.
             let beside: &[(i32, i32)] = if step[0].y == step[1].y {
                 &[(0, -1), (0, 1)]
             } else {
@@ -118,6 +123,7 @@ impl Grid {
             End::Card(card) => (geometry.cards[card], true),
             End::Tear(tear) => (geometry.tears[tear], false),
         };
+        // The A* heuristic: the cost of reaching the target if nothing were in the way.
         let distance = |cell: Position| {
             let across = target.x.saturating_sub(cell.x).max((cell.x + 1).saturating_sub(target.right()));
             let down = target.y.saturating_sub(cell.y).max((cell.y + 1).saturating_sub(target.bottom()));
@@ -143,12 +149,14 @@ impl Grid {
                 continue;
             }
             came_from[state] = Some((before, direction_before));
+            // Go straight on, turn right or turn left, but never back.
             for turn in [0, 1, 3] {
                 let onwards = (direction + turn) % DIRECTIONS.len();
                 let Some(next) = moved(cell, DIRECTIONS[onwards]) else { continue };
                 let extra = if !target.contains(next) {
                     self.place(next).and_then(|place| self.costs[place])
                 } else if is_card {
+                    // Enter a card only through a port that faces us. Adding 2 reverses a direction.
                     let is_entrance = |port: &&(Position, usize, u32)| port.0 == next && port.1 == (onwards + 2) % 4;
                     entrances.iter().find(is_entrance).map(|(.., cost)| *cost)
                 } else {
@@ -163,6 +171,7 @@ impl Grid {
         Route::default()
     }
 
+    /// Follows `came_from` back from `end` to the card `from`, and returns the cells in forward order.
     fn retrace(
         &self,
         came_from: &[Option<(Position, usize)>],

@@ -1,4 +1,6 @@
-//! Draws a partition: a tinted, labelled area for each side, and a zigzag tear between the sides.
+//! Draws a network partition: a tinted, labelled area for each side, and a zigzag line (the *tear*) between the sides.
+//!
+//! The tear is drawn with Braille characters, which give each cell a grid of two by four dots.
 
 use raftdeck_text::tone::Tone;
 use ratatui::layout::{Position, Rect};
@@ -32,7 +34,7 @@ pub(super) fn draw_sides(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
         part.fill(skin.tint(tone, 9));
         part.row(0).fill(skin.tint(tone, 19));
         let count = format!("{} of {}", share.have, share.of);
-        // The tear takes a few cells of the side.
+        // Leave room for the tear, which overlaps the edge of the side.
         let room = part.width().saturating_sub(name.len() + 5);
         let details =
             [format!("  {count}, {ability}"), format!(" {count}")].into_iter().find(|text| text.len() <= room);
@@ -44,6 +46,7 @@ pub(super) fn draw_sides(picture: &Picture<'_>, canvas: &mut Canvas<'_>) {
 pub(super) fn draw_tear(tear: Rect, opened: f32, canvas: &mut Canvas<'_>) {
     let skin = canvas.skin;
     let free_dots = usize::from(tear.width) * DOTS.len() - THICKNESS;
+    // For each row of dots, find the column of the tear's leftmost dot.
     let starts = Vec::from_iter(zigzag().take(usize::from(tear.height) * 4).map(|percent| free_dots * percent / 100));
     let rows = (f32::from(tear.height) * opened).ceil() as usize;
     for (y, starts) in (tear.y..).zip(starts.chunks(4)).take(rows) {
@@ -65,7 +68,7 @@ pub(super) fn draw_tear(tear: Rect, opened: f32, canvas: &mut Canvas<'_>) {
     }
 }
 
-/// Returns how far across the tear is in each row of dots, in percent.
+/// Returns the zigzag's horizontal position for each row of dots, in percent, by interpolating between its corners.
 fn zigzag() -> impl Iterator<Item = usize> {
     let legs = CORNERS.into_iter().cycle().zip(CORNERS.into_iter().cycle().skip(1));
     legs.flat_map(|((_, from), (dots, to))| (0..dots).map(move |dot| (from * (dots - dot) + to * dot) / dots))

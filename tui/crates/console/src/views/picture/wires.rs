@@ -1,4 +1,8 @@
-//! Collects the picture's lines, and places labels on top of them so that no label covers a card or another label.
+//! Collects the picture's lines and texts before drawing them, so that no text covers a node's box (*card*) or another
+//! text.
+//!
+//! A *route* is the list of cells that a link passes through. A *label* lies on its route, a *note* lies beside it, and
+//! a *caption* lies above or below a label.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +17,7 @@ use crate::{
     views::widgets::canvas::{Canvas, Span},
 };
 
-/// To avoid covering another link, a label moves at most this many cells along its own.
+/// How many cells a label may move along its own link to avoid covering another link.
 const DETOUR_MAX: usize = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +27,7 @@ pub(super) enum Stroke {
     Heavy,
 }
 
+/// The part of a line that lies in one cell.
 #[derive(Clone, Copy)]
 struct Piece {
     /// A bit for each of the [`DIRECTIONS`] in which the line continues.
@@ -64,13 +69,13 @@ impl<'a> Wires<'a> {
         }
     }
 
-    /// Writes a text without checking that its place is free.
+    /// Adds a text at `place`, without checking that the place is free.
     pub(super) fn write(&mut self, place: Rect, text: Span<'static>) {
         self.texts.push((place, text));
     }
 
     fn is_free(&self, place: Rect) -> bool {
-        // Two texts in one row keep a cell between them.
+        // Require a space between two texts in the same row, unless one of them is a single symbol.
         let with_spaces = Rect { x: place.x.saturating_sub(1), width: place.width + 2, ..place };
         let is_apart =
             |other: &Rect| !other.intersects(if place.width > 1 && other.width > 1 { with_spaces } else { place });
@@ -86,6 +91,7 @@ impl<'a> Wires<'a> {
         text: impl Fn(usize) -> Span<'static>,
     ) -> Option<Rect> {
         let cells = text(head).width() as u16;
+        // Try the label centred on the route first, then shifted further and further to either side.
         let shifts = (0..cells).map(|shift| {
             if shift % 2 == 0 { cells / 2 + shift / 2 } else { (cells / 2).saturating_sub(shift / 2 + 1) }
         });
@@ -96,6 +102,7 @@ impl<'a> Wires<'a> {
         let candidates = || nearest(route, head).flat_map(places_at).filter(|(_, place)| self.is_free(*place));
         let covers_only_its_link =
             |place: &Rect| place.positions().all(|cell| !self.pieces.contains_key(&cell) || route.contains(&cell));
+        // Prefer a nearby place that covers no other link. Failing that, take the nearest free place.
         let mut near = candidates().take_while(|(at, _)| at.abs_diff(head) <= DETOUR_MAX);
         let (at, place) = near.find(|(_, place)| covers_only_its_link(place)).or_else(|| candidates().next())?;
         self.write(place, text(at));
@@ -117,7 +124,8 @@ impl<'a> Wires<'a> {
         Some(place)
     }
 
-    /// Writes a text in the row above a label or below it, if it covers no line there.
+    /// Writes a text in `row`, as close to centred on `label` as possible. The text is dropped if it would cover a
+    /// line.
     pub(super) fn caption(&mut self, label: Rect, row: u16, text: Span<'static>) {
         let cells = text.width() as u16;
         let centred = (label.x + label.width / 2).saturating_sub(cells / 2);
@@ -129,7 +137,7 @@ impl<'a> Wires<'a> {
         }
     }
 
-    /// Whether a text here would cover no line, and have a space between itself and any line or card beside it.
+    /// Returns true if a text at `place` would cover nothing, and would not touch a line or card on its left or right.
     fn is_clear(&self, place: Rect) -> bool {
         let with_spaces = Rect { x: place.x.saturating_sub(1), width: place.width + 2, ..place };
         let has_lines = with_spaces.positions().any(|cell| self.pieces.contains_key(&cell));

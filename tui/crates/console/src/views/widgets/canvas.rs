@@ -23,16 +23,17 @@ use crate::{
 /// Resets a cell's style, except for its background.
 const ONLY_BACKGROUND: Style = Style::new().fg(Color::Reset).remove_modifier(Modifier::all());
 
-/// Whether a character is a grapheme of width one: printable ASCII, a dot, an arrow, or a box, block or shape.
+/// Returns true if we know that a character takes exactly one cell. This covers printable ASCII and our own symbols.
 fn fills_one_cell(character: char) -> bool {
     matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '★' | '✓' | '✗' | '‖')
 }
 
-/// A part of the screen.
+/// A rectangle of the screen to draw on. Rows and columns are relative to its upper left corner.
 pub(in crate::views) struct Canvas<'a> {
     pub(in crate::views) area: Rect,
     pub(super) buf: &'a mut Buffer,
     pub(in crate::views) skin: &'a Skin,
+    /// Records what this frame drew and where, for example to handle mouse clicks.
     pub(in crate::views) drawn: &'a mut Drawn,
     pub(super) has_focus: bool,
 }
@@ -42,6 +43,7 @@ impl<'a> Canvas<'a> {
         Canvas { area: area.intersection(buf.area), buf, skin, drawn, has_focus: false }
     }
 
+    /// Returns a sub-canvas for `area`, which is in screen coordinates and is clipped to this canvas.
     pub(in crate::views) fn part(&mut self, area: Rect) -> Canvas<'_> {
         Canvas {
             area: area.intersection(self.area),
@@ -122,7 +124,7 @@ impl<'a> Canvas<'a> {
         self.overlay(self.width().saturating_sub(line.width()) / 2, row, line);
     }
 
-    /// Draws one character at a position of the screen. It keeps the background that is there, unless the style has one.
+    /// Draws one character at an absolute screen position. The existing background stays, unless `style` sets one.
     pub(in crate::views) fn cell(&mut self, position: Position, style: Style, character: char) {
         if self.area.contains(position) {
             self.buf[position].set_char(character).set_style(ONLY_BACKGROUND.patch(style));
@@ -142,7 +144,7 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    /// Registers what a click on these columns of a row does.
+    /// Makes the given columns of a row clickable. `hit` says what a click there means.
     pub(in crate::views) fn hit(&mut self, row: usize, columns: std::ops::Range<usize>, hit: Hit) {
         if let Some(line) = self.area.rows().nth(row) {
             let [start, end] = [columns.start, columns.end].map(|column| column.min(self.width()) as u16);
@@ -150,7 +152,7 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    /// Draws the cursor over a row.
+    /// Highlights a row as selected.
     pub(in crate::views) fn cursor(&mut self, row: usize) {
         let selection = self.skin.selection();
         self.row(row).fill(selection);
@@ -180,7 +182,8 @@ pub(in crate::views) fn window(count: usize, rows: usize, cursor: usize) -> usiz
     cursor.saturating_sub(rows / 2).min(count.saturating_sub(rows))
 }
 
-/// Breaks a text into lines of at most `room` cells. The first line starts with the label, the others are indented.
+/// Wraps text into lines of at most `room` cells. The first line starts with the label, and the others are indented to
+/// match.
 pub(in crate::views) fn labelled(label: Span<'static>, text: &Span<'_>, room: usize) -> Vec<Line<'static>> {
     let indent = Span::raw(" ".repeat(label.width()));
     let labels = std::iter::once(label).chain(std::iter::repeat(indent.clone()));

@@ -1,4 +1,4 @@
-//! Graphs: a shaded area with one column for each value, and its one-row form for tables.
+//! Draws graphs: shaded area graphs with one column per value, and one-row sparklines for tables.
 
 use raftdeck_text::tone::Tone;
 use ratatui::{layout::Position, style::Modifier};
@@ -10,10 +10,11 @@ use crate::style::theme::Skin;
 const SHADE_AT_BASE: usize = 34;
 const SHADE_AT_EDGE: usize = 92;
 
-/// The steps in which a cell can be filled.
+/// Block characters can fill a cell in steps of one eighth.
 const EIGHTHS: usize = 8;
 
-/// A peak above this multiple of the usual high value is a burst. The scale then ends just above the usual value.
+/// A peak counts as a burst if it exceeds the usual high value by `BURST_FACTOR`. The scale then ends at the usual high
+/// value times `HEADROOM_FACTOR`.
 const BURST_FACTOR: f64 = 1.5;
 const HEADROOM_FACTOR: f64 = 1.25;
 
@@ -44,6 +45,7 @@ pub(in crate::views) fn draw_area(
     mut canvas: Canvas<'_>,
 ) {
     let (skin, area, rows) = (canvas.skin, canvas.area, canvas.height());
+    // The colour gets stronger with the distance from the base, in steps of half a cell.
     let shade_of_half = |half: usize| {
         let percent = SHADE_AT_BASE + (SHADE_AT_EDGE - SHADE_AT_BASE) * half / (2 * rows - 1);
         if rows == 1 { SHADE_AT_EDGE as u8 } else { percent as u8 }
@@ -62,6 +64,8 @@ pub(in crate::views) fn draw_area(
                     let arrow = if growth == Growth::Up { skin.glyphs.here } else { skin.glyphs.below };
                     (skin.shade(tone, 100), first(arrow))
                 }
+                // A full cell shows two shades: the half block colours its lower half, and the background its upper
+                // half.
                 Growth::Down if !skin.glyphs.has_blocks => (skin.shade(tone, far), ':'),
                 Growth::Up if filled == EIGHTHS && skin.is_painted() && skin.glyphs.has_blocks => {
                     (skin.shade(tone, near).patch(skin.tint(tone, far)), '▄')
@@ -69,7 +73,8 @@ pub(in crate::views) fn draw_area(
                 Growth::Down if filled == EIGHTHS && skin.is_painted() => {
                     (skin.shade(tone, far).patch(skin.tint(tone, near)), '▄')
                 }
-                // There are no blocks that hang from the top, so the empty rest of the cell is drawn in reverse.
+                // Our block characters all rise from the bottom. To fill a cell from the top, draw its empty part in
+                // reverse video.
                 Growth::Down if filled < EIGHTHS => {
                     (skin.shade(tone, near).add_modifier(Modifier::REVERSED), rise(EIGHTHS - filled))
                 }
@@ -80,9 +85,9 @@ pub(in crate::views) fn draw_area(
     }
 }
 
-/// Returns a graph of one row, scaled to its own peak. The newest value is at its right end.
+/// Returns a one-row graph, scaled to its own peak, with the newest value on the right.
 pub(in crate::views) fn sparkline(skin: &Skin, values: &[Option<u64>], tone: Tone, cells: usize) -> Span<'static> {
-    // The highest bar leaves a gap to the row above.
+    // Stop short of the full cell height, to leave a gap below the row above.
     const RISE_MAX: u128 = 5;
     let values = &values[values.len().saturating_sub(cells)..];
     let peak = values.iter().flatten().copied().max().unwrap_or(0).max(1);

@@ -10,7 +10,8 @@ use crate::style::{
     theme::{Fill, Skin},
 };
 
-/// Returns an entry as a box with its name. A box without a name shows its term, as in the Raft paper.
+/// Returns an entry as a box of `cells` cells that contains `name`. Without a name, the box shows the term, as in the
+/// Raft paper.
 pub(in crate::views) fn boxed(skin: &Skin, term: u64, fill: Fill, name: Option<&str>, cells: usize) -> Line<'static> {
     let text = match (name, fill) {
         // Add a mark, since not every terminal can strike text through.
@@ -28,7 +29,7 @@ pub(in crate::views) fn boxed(skin: &Skin, term: u64, fill: Fill, name: Option<&
     Line::from(vec![margin(free / 2), Span::styled(text, style), margin(free - free / 2)])
 }
 
-/// Returns an entry as one cell of a bar.
+/// Returns an entry as a single character, for the one-row drawing of a log.
 pub(in crate::views) fn square(skin: &Skin, term: u64, fill: Fill) -> Span<'static> {
     match fill {
         Fill::Conflicting => Span::styled(skin.glyphs.cross, skin.solid(Tone::Bad)),

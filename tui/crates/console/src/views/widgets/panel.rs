@@ -11,7 +11,8 @@ use ratatui::{
 use super::canvas::{Canvas, Line, Span};
 use crate::style::{text::fit, theme::Surface};
 
-/// The corner and one piece of the border, before the title and after the note.
+/// The width of a corner plus one border character. This much of the border is left before the title and after the
+/// note.
 const CORNER_CELLS: usize = 2;
 
 impl Canvas<'_> {
@@ -25,7 +26,7 @@ impl Canvas<'_> {
         self.panel(title, self.skin.span(tone, note).into())
     }
 
-    /// Draws a panel, and returns the part inside.
+    /// Draws a panel with a styled note, and returns the canvas inside its frame.
     pub(in crate::views) fn panel(&mut self, title: &str, mut note: Line<'_>) -> Canvas<'_> {
         // Clear the upper border, which may have been drawn as another panel's lower border.
         Clear.render(Rect { height: self.area.height.min(1), ..self.area }, self.buf);
@@ -49,7 +50,7 @@ impl Canvas<'_> {
         Block::bordered().border_set(set).border_style(style).render(self.area, self.buf);
     }
 
-    /// Turns the upper corners of the panel that fills this part into joints.
+    /// Joins this canvas's panel to the panel above, by replacing its upper corners with T-junctions.
     pub(in crate::views) fn join_to_frame_above(&mut self) {
         if self.area.is_empty() {
             return;
@@ -59,11 +60,12 @@ impl Canvas<'_> {
         }
     }
 
-    /// Draws an empty panel in the middle, over what is there. Returns the part inside.
+    /// Draws an empty panel in the centre, on top of the existing content, and returns the canvas inside it.
     pub(in crate::views) fn popup(&mut self, title: &str, width: usize, height: usize) -> Canvas<'_> {
         let (width, height) = (width.min(self.width()) as u16, height.min(self.height()) as u16);
         let (x, y) = (self.area.x + (self.area.width - width) / 2, self.area.y + (self.area.height - height) / 2);
         self.area = Rect { x, y, width, height };
+        // Nothing behind the popup should react to clicks.
         self.drawn.hits.clear();
         Clear.render(self.area, self.buf);
         self.fill(self.skin.surface(Surface::Bar));

@@ -5,8 +5,10 @@ use raftdeck_text::tone::Tone;
 use super::canvas::{Line, Span};
 use crate::style::theme::Skin;
 
-/// Styles a sentence, giving each Raft term that it mentions its own colour. A warning keeps one colour throughout.
+/// Styles a sentence, colouring each mention of a Raft term (such as `term 7`) by that term. A warning or an error
+/// keeps one colour throughout.
 pub(in crate::views) fn sentence(skin: &Skin, tone: Tone, text: &str) -> Line<'static> {
+    // The prefix `YOU` marks an event that this console's user caused.
     if let Some(action) = text.strip_prefix("YOU ") {
         return Line::from(vec![skin.span(Tone::You, "You "), Span::raw(action.to_owned())]);
     }
@@ -34,7 +36,7 @@ fn find_term(text: &str) -> Option<(usize, usize, u64)> {
     found.min()
 }
 
-/// Returns a key and what it does.
+/// Returns a highlighted key followed by a description of its action.
 pub(in crate::views) fn key_hint(skin: &Skin, key: &str, action: &str) -> Line<'static> {
     Line::from(vec![skin.span(Tone::Key, key.to_owned()), skin.span(Tone::Dim, format!(" {action}"))])
 }

@@ -8,7 +8,7 @@ use crate::style::{text::fit, theme::Skin};
 /// The cells before the first column, which hold the cursor and a mark.
 pub(in crate::views) const MARGIN: usize = 2;
 
-/// A column. Its `key` tells the view which cell belongs there.
+/// A table column. The caller uses `key` to decide what goes in the column's cells.
 pub(in crate::views) struct Column<K> {
     pub(in crate::views) key: K,
     pub(in crate::views) title: String,
@@ -25,7 +25,7 @@ pub(in crate::views) struct Table<K> {
 }
 
 impl<K> Table<K> {
-    /// Creates a table from the columns that fit in `room` cells. The last cell stays empty.
+    /// Creates a table, dropping columns until it fits in `room` cells. One cell at the right edge is left empty.
     pub(in crate::views) fn new(columns: Vec<Column<K>>, gap: usize, room: usize) -> Table<K> {
         let mut table = Table { columns, gap, room };
         while table.width() > room {
@@ -46,7 +46,7 @@ impl<K> Table<K> {
         self.room.saturating_sub(self.width())
     }
 
-    /// Widens a column towards `cells`, as far as the spare cells allow.
+    /// Widens the first column whose key matches to at most `cells` cells, as far as the spare width allows.
     pub(in crate::views) fn widen(&mut self, is_meant: impl Fn(&K) -> bool, cells: usize) {
         let spare = self.spare();
         if let Some(column) = self.columns.iter_mut().find(|column| is_meant(&column.key)) {
@@ -54,7 +54,7 @@ impl<K> Table<K> {
         }
     }
 
-    /// Returns each column with the cell at which it begins.
+    /// Returns each column with its offset from the left edge.
     pub(in crate::views) fn places(&self) -> impl Iterator<Item = (usize, &Column<K>)> {
         self.columns.iter().scan(MARGIN, |next, column| {
             let start = *next;
@@ -77,7 +77,8 @@ impl<K> Table<K> {
         }
     }
 
-    /// Returns a row. A cell of one span is padded or cut to its column, and a cell of several must fill its column exactly.
+    /// Builds a row, calling `cell` for each column. A cell with a single span is padded or truncated to fit. A cell
+    /// with several spans must already have the column's width.
     pub(in crate::views) fn row(
         &self,
         margin: [Span<'static>; MARGIN],
@@ -96,7 +97,7 @@ impl<K> Table<K> {
     }
 }
 
-/// Returns the cells before a row that can be selected and marked.
+/// Returns a row's left margin, which shows whether the row is selected and whether it is marked.
 pub(in crate::views) fn margin(skin: &Skin, is_selected: bool, is_marked: bool) -> [Span<'static>; MARGIN] {
     [
         skin.span(Tone::You, if is_selected { skin.glyphs.cursor } else { " " }),
@@ -104,7 +105,7 @@ pub(in crate::views) fn margin(skin: &Skin, is_selected: bool, is_marked: bool) 
     ]
 }
 
-/// Gives a row the background of a fault or a warning.
+/// Tints a row's background if the tone is an error or a warning.
 pub(in crate::views) fn tint_row(canvas: &mut Canvas<'_>, row: usize, tone: Tone) {
     let tint = match tone {
         Tone::Bad => canvas.skin.tint(tone, 20),
