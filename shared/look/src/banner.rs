@@ -1,4 +1,5 @@
-//! The banner at the top of a node's tab, which shows its name, role and term as large as the terminal allows.
+//! The banner at the top of the terminal tab in which a node runs. It shows the node's name, role and term, as large as
+//! the terminal allows.
 //!
 //! A running node draws its own banner. After the node dies, the process that keeps the tab open draws over it.
 
@@ -27,7 +28,7 @@ pub enum Mood {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Banner {
     pub name: String,
-    /// In capitals.
+    /// The node's role, in capitals, because the large font has few lower-case letters.
     pub role: &'static str,
     pub term: Option<u64>,
     pub mood: Mood,
@@ -38,7 +39,7 @@ pub struct Banner {
 /// The environment variable that tells a node that it has the terminal to itself.
 pub const OWN_TERMINAL_VARIABLE: &str = "RAFTDECK_OWNS_TERMINAL";
 
-/// Returns the rows that a banner takes in a terminal of this height.
+/// Returns the banner's height in a terminal with this many rows.
 pub fn height(terminal_rows: usize) -> usize {
     if terminal_rows >= TERMINAL_ROWS_MIN && !terminal::needs_ascii() { LARGE_ROWS + 1 } else { 1 }
 }
@@ -61,7 +62,8 @@ impl Banner {
         format!("\x1b[?7l\x1b[H{}\x1b[0m\x1b[?7h", lines.join("\x1b[0m\r\n"))
     }
 
-    /// Returns the large rows for the name and role, and for the term. If not everything fits, the role has priority.
+    /// Renders the large text for the left side (name and role) and the right side (term). If not everything fits, the
+    /// role has priority.
     fn large_parts(&self, columns: usize) -> (Vec<String>, Vec<String>) {
         let nothing = vec![String::new(); LARGE_ROWS];
         let term = self.term.and_then(|term| font::large(&term.to_string(), 1));
@@ -81,7 +83,7 @@ impl Banner {
         fitting.unwrap_or((nothing.clone(), nothing))
     }
 
-    /// Returns the SGR parameters for the banner and for its term.
+    /// Returns the ANSI style codes (SGR parameters) for the banner and for its term.
     fn styles(&self, colours: Colours) -> (String, String) {
         let palette: &Palette = if terminal::is_light() { &palette::LIGHT } else { &palette::DARK };
         let term = self.term.unwrap_or_default();
@@ -110,9 +112,11 @@ impl Banner {
 
 /// Returns the SGR parameter that selects one of the 16 basic colours for text.
 fn basic_code(colour: u8) -> u8 {
+    // Colours 0 to 7 have the codes 30 to 37, and the bright colours 8 to 15 have 90 to 97.
     if colour < 8 { 30 + colour } else { 82 + colour }
 }
 
+/// Prefixes each row with its margin, and appends a space.
 fn framed(rows: &[String], margins: [&str; LARGE_ROWS]) -> Vec<String> {
     rows.iter().zip(margins).map(|(row, margin)| format!("{margin}{row} ")).collect()
 }

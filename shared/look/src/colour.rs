@@ -1,6 +1,6 @@
 //! RGB colours, with mixing and conversion to the nearest of a terminal's 256 colours.
 
-/// The values that red, green and blue can take in colours 16 to 231.
+/// Colours 16 to 231 form a 6×6×6 cube, in which red, green and blue each take one of these values.
 const CUBE_LEVELS: [u8; 6] = [0, 95, 135, 175, 215, 255];
 const CUBE_START: u8 = 16;
 
@@ -27,7 +27,8 @@ impl Rgb {
         Rgb(channel(self.0, other.0), channel(self.1, other.1), channel(self.2, other.2))
     }
 
-    /// Returns the value of one of the 256 colours, or `None` for the first 16, which each terminal defines for itself.
+    /// Converts an index in the 256-colour palette to RGB. Returns `None` for the first 16, which each terminal defines
+    /// for itself.
     pub fn of_index(index: u8) -> Option<Rgb> {
         if let Some(step) = index.checked_sub(GREYS_START) {
             let grey = 8 + 10 * step;
@@ -45,6 +46,8 @@ impl Rgb {
         let highest = self.0.max(self.1).max(self.2);
         if highest - lowest < GREY_SPREAD {
             let mean = channels.into_iter().map(u16::from).sum::<u16>() / 3;
+            // The greys end at 238, so use the cube's white for anything much lighter. Otherwise round to the nearest
+            // grey.
             return match mean {
                 247.. => GREYS_START - 1,
                 _ => GREYS_START + (mean.saturating_sub(3) / 10).min(23) as u8,

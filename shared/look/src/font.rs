@@ -6,7 +6,7 @@ const DOT_ROWS: usize = 5;
 /// and default node names, and any other character makes this return `None`.
 pub fn large(text: &str, scale: usize) -> Option<Vec<String>> {
     let glyphs: Vec<[&str; DOT_ROWS]> = text.chars().map(glyph).collect::<Option<_>>()?;
-    // With an odd number of dots, the empty half row is at the top.
+    // A cell holds two rows of dots. If the number of dot rows is odd, add an empty one at the top.
     let mut dots: Vec<Vec<bool>> = vec![Vec::new(); DOT_ROWS * scale % 2];
     for row in 0..DOT_ROWS {
         let line = Vec::from_iter(glyphs.iter().map(|glyph| glyph[row])).join(".");

@@ -1,4 +1,5 @@
-//! The visual elements shared by the console and a node's tab: the palette, large letters and terminal capabilities.
+//! Visual elements shared by the console and the banner that a node draws in its terminal: colours, large letters and
+//! detection of the terminal's capabilities.
 
 pub mod banner;
 pub mod colour;

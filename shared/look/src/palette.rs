@@ -4,7 +4,7 @@
 
 use crate::colour::Rgb;
 
-/// The number of terms after which their colours repeat.
+/// The number of distinct colours for Raft terms. Later terms reuse them in a cycle.
 pub const TERM_COLOURS: usize = 6;
 
 /// The colours for Raft terms on a 16-colour terminal.
@@ -16,7 +16,7 @@ pub struct Palette {
     /// The background of the header, the section bar and the row under the cursor.
     pub bar: Rgb,
     pub card: Rgb,
-    /// The background of a follower's card title, and of the open section.
+    /// The background of a follower's title bar in the picture of the cluster, and of the selected tab.
     pub title: Rgb,
     pub text: Rgb,
     /// For text on a term's fill colour, and for large digits.
@@ -47,7 +47,7 @@ const fn term(text: u32, fill: u32) -> TermColours {
     TermColours { text: Rgb::hex(text), fill: Rgb::hex(fill) }
 }
 
-/// Returns the index of a term's colour, below [`TERM_COLOURS`].
+/// Returns the index of a term's colour. Term 1 gets index 0, and the indexes repeat every [`TERM_COLOURS`] terms.
 pub fn term_place(term: u64) -> usize {
     ((term % TERM_COLOURS as u64) as usize + TERM_COLOURS - 1) % TERM_COLOURS
 }

@@ -5,6 +5,7 @@ use std::env;
 /// These terminals support true colour. We recognise them by `TERM`, because `ssh` drops `COLORTERM`.
 const TRUE_COLOUR_TERMINALS: [&str; 6] = ["direct", "kitty", "alacritty", "ghostty", "foot", "wezterm"];
 
+/// How many colours a terminal supports, from fewest to most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Colours {
     None,
@@ -29,6 +30,7 @@ impl Colours {
     }
 
     fn of(term: &str, colorterm: &str) -> Colours {
+        // DEC terminals such as the `vt100` are monochrome.
         let is_dec = term.strip_prefix("vt").is_some_and(|model| model.starts_with(|c: char| c.is_ascii_digit()));
         if term == "dumb" || is_dec || term.ends_with("-mono") || term.ends_with("-m") {
             return Colours::None;

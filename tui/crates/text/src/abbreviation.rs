@@ -14,9 +14,11 @@ pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: ch
     }
     let cut = fit(name, cells, false, mark).trim_end().to_owned();
     let others = others.iter().map(AsRef::as_ref).filter(|other| *other != name);
+    // Find the position at which each other name first differs from this one.
     let differences = others
         .map(|other| name.chars().zip(other.chars()).take_while(|(a, b)| a == b).count())
         .collect::<BTreeSet<_>>();
+    // Cutting off the end is enough if all those positions come before the mark.
     if differences.last().is_none_or(|last| last + 1 < cut.chars().count()) {
         return cut;
     }
@@ -34,6 +36,7 @@ pub fn abbreviate(name: &str, others: &[impl AsRef<str>], cells: usize, mark: ch
     if kept.is_empty() { cut } else { with_marks(&characters, &kept, mark) }
 }
 
+/// Joins the characters at the `kept` positions, replacing each omitted range with one `mark`.
 fn with_marks(characters: &[char], kept: &BTreeSet<usize>, mark: char) -> String {
     let mut text = String::new();
     let mut next = 0;

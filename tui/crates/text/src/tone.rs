@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The meaning of a text.
+/// The role that a piece of text plays on screen, which determines its colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tone {
     Plain,
@@ -13,12 +13,12 @@ pub enum Tone {
     Good,
     Warn,
     Bad,
-    /// Done by the operator of this console.
+    /// Something that the user of this console did.
     You,
     /// The row under the cursor.
     Cursor,
     /// A key that can be pressed.
     Key,
-    /// Belongs to this Raft term.
+    /// Something that belongs to the given Raft term. Each term has its own colour.
     Term(u64),
 }

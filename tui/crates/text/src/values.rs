@@ -15,6 +15,7 @@ const DAY_MS: u64 = 86_400_000;
 
 /// Parses a duration such as `500ms`, `5s`, `2m`, `1h`, `7d`, `1.5s`, `90 s` or `1h30m`, rounded to milliseconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
+    // Reject microseconds. Adding half a millisecond makes the conversion round to the nearest one.
     let duration = parse(text)
         .filter(|_| !text.ends_with("us"))
         .map(|exact| Duration::from_millis(ms(exact + Duration::from_micros(500))));
@@ -78,6 +79,7 @@ pub fn host(text: &str) -> Result<String, String> {
             && !label.starts_with('-')
             && label.bytes().all(|c| c.is_ascii_alphanumeric() || b"-_".contains(&c))
     };
+    // A name that ends in a number is a malformed IP address, such as `10.0.0.256`.
     let is_number = text.rsplit('.').next().is_some_and(|last| last.bytes().all(|c| c.is_ascii_digit()));
     match text.trim_matches(['[', ']']).parse::<std::net::IpAddr>() {
         Ok(address) if address.is_unspecified() => Err("expected the address by which a machine is reached".into()),

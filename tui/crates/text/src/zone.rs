@@ -23,6 +23,7 @@ impl Zone {
             .map_or(0, |offset| i64::from(offset.whole_seconds()) * 1000)
     }
 
+    /// Adds the zone's offset to a time, so that the UTC formatters print the local time.
     fn shifted(self, unix_ms: u64) -> u64 {
         unix_ms.saturating_add_signed(self.offset_ms(unix_ms))
     }
@@ -66,6 +67,7 @@ pub fn age(unix_ms: u64, now_ms: u64) -> String {
         ms if ms < 2 * DAY_MS => span_ms(ms),
         ms => format!("{}d", ms / DAY_MS),
     };
+    // A time less than a second ahead counts as now, rather than as "in 0s".
     if unix_ms > now_ms.saturating_add(999) { format!("in {span}") } else { span }
 }
 
