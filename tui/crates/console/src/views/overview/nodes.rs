@@ -476,7 +476,7 @@ impl NodeLine<'_> {
                 if status.peers.len() > 1 && status.peers.iter().all(|peer| is_cut(peer.node)) {
                     faults = vec!["all".into()];
                 }
-                // A fault is only a warning if the node is on the side of a partition that can elect a leader.
+                // Show faults in red, except on the side of a partition that can still elect a leader.
                 let tone =
                     side(self.overview, self.node).filter(|tone| *tone == Tone::Good).map_or(Tone::Bad, |_| Tone::Warn);
                 // The faults' remaining time was reported with the status, so subtract the status's age.

@@ -358,7 +358,7 @@ impl Card<'_> {
         (![0, status.node].contains(&id)).then(|| world.short_name(&world.name(NodeId(id)), OTHER_NAME_CELLS))
     }
 
-    /// Describes a fault on this node. Skips links that are cut in both directions, which the picture already shows.
+    /// Describes a fault that affects the whole node. The picture shows partitions and link faults elsewhere.
     fn fault(&self) -> Option<String> {
         let world = self.model.shown();
         let status = self.node.live_status()?;

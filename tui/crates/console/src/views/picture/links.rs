@@ -143,7 +143,7 @@ fn standing_links(picture: &Picture<'_>) -> Vec<Standing> {
             let votes = picture.model.shown().votes(rival.id());
             others.retain(|to| picture.nodes[*to].1.id.is_some_and(|id| votes.contains(&id)));
         }
-        // A row counts as four columns here, so nodes at the same height come first.
+        // A row counts as four columns here, which favours nodes at a similar height.
         others.sort_by_key(|to| cards[from].x.abs_diff(cards[*to].x) + 4 * cards[from].y.abs_diff(cards[*to].y));
         pairs.extend(others.into_iter().map(|to| (from, to)));
     }

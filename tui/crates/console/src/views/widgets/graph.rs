@@ -64,9 +64,8 @@ pub(in crate::views) fn draw_area(
                     let arrow = if growth == Growth::Up { skin.glyphs.here } else { skin.glyphs.below };
                     (skin.shade(tone, 100), first(arrow))
                 }
-                // A full cell shows two shades: the half block colours its lower half, and the background its upper
-                // half.
                 Growth::Down if !skin.glyphs.has_blocks => (skin.shade(tone, far), ':'),
+                // A full cell shows two shades: the character colours the lower half, and the background the upper.
                 Growth::Up if filled == EIGHTHS && skin.is_painted() && skin.glyphs.has_blocks => {
                     (skin.shade(tone, near).patch(skin.tint(tone, far)), '▄')
                 }
