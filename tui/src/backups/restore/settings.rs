@@ -52,7 +52,7 @@ pub(super) enum Loss {
     Tls,
     /// The backup has no settings, but contains this many users, which shows that the cluster used TLS.
     Users(usize),
-    LogCompaction {
+    Retention {
         setting: String,
         old: u64,
         new: u64,
@@ -77,7 +77,7 @@ impl fmt::Display for Loss {
             Loss::Users(users) => {
                 write!(f, "the backup has {}, and a cluster without TLS would check no caller", count(*users, "user"))
             }
-            Loss::LogCompaction { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
+            Loss::Retention { setting, old, new } => write!(f, "{} was {old} and would be {new}", plain(setting)),
             Loss::RetentionScope => f.write_str("keep_finished_per was \"group\" and would be \"cluster\""),
             Loss::SizeBound(mb) => write!(f, "keep_finished_mb was {mb}, and its default may be lower"),
             Loss::Handler(name) => write!(f, "the new cluster has no handler {}", plain(name)),
@@ -93,12 +93,12 @@ pub(super) fn losses(old: &ClusterFile, new: &ClusterFile) -> Vec<Loss> {
     for queue in [None].into_iter().chain(queues.into_iter().map(Some)) {
         for ((name, old), (_, new)) in retention(&old.jobs, queue).into_iter().zip(retention(&new.jobs, queue)) {
             let setting = queue.map_or_else(|| name.to_owned(), |queue| format!("{name} of queue {queue}"));
-            losses.extend((new < old).then_some(Loss::LogCompaction { setting, old, new }));
+            losses.extend((new < old).then_some(Loss::Retention { setting, old, new }));
         }
     }
     match (old.jobs.keep_finished_mb, new.jobs.keep_finished_mb) {
         (Some(old), Some(new)) if new < old => {
-            losses.push(Loss::LogCompaction { setting: "keep_finished_mb".to_owned(), old, new });
+            losses.push(Loss::Retention { setting: "keep_finished_mb".to_owned(), old, new });
         }
         (Some(old), None) => losses.push(Loss::SizeBound(old)),
         _ => {}
