@@ -341,7 +341,7 @@ impl Place {
             "and from there to /etc/raftdeck for a service; after a change of the cluster file, run `raftdeck reload`";
         match machines::fill(&self.path, &self.file) {
             Ok(()) => {
-                outcome.text += &format!("\ncopy the directories in {} to their machines, {how}", directory.display())
+                outcome.text += &format!("\ncopy the directories in {} to their machines, {how}", directory.display());
             }
             Err(why) => outcome.failed = Some(why),
         }
